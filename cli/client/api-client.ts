@@ -1,6 +1,5 @@
-/** The HTTP client for the daemon that saved-connection.ts chooses. API errors become ShoalErrors with the daemon's message. */
+/** The HTTP client for one daemon. API errors become ShoalErrors with the daemon's message. */
 
-import { existsSync, readFileSync } from 'node:fs';
 import {
   type ClientRequest,
   request as httpRequest,
@@ -8,47 +7,20 @@ import {
   type RequestOptions,
 } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { join } from 'node:path';
 import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, within, withTimeout } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
-import { parseSshHost, SshAgent, type SshHost } from './ssh-connection.ts';
+import { ConnectionError, type Host, isService, nameOf, readCertificate, reasonOf } from './hosts.ts';
+import { livenessTimeoutMs, watchForDeath, watchForSilence } from './silent-daemons.ts';
+import { SshAgent } from './ssh-connection.ts';
 
-/** How long a request may go unanswered before the client pings the daemon. A daemon restart usually takes less time. */
-const requestTimeoutMs = 2_000;
-/** The timeout for a ping. It must be longer than the daemon's own wait for its engine during a ping. */
-const pingTimeoutMs = 3_000;
-
-export const defaultHost = 'unix:///run/shoal/shoal.sock';
 /** The version of the API that the client speaks. */
 export const clientApiVersion = '1.47';
 const apiPrefix = `/v${clientApiVersion}`;
-
-/**
- * A daemon's address: a local socket, a socket reached over ssh, or a TCP address. TCP uses TLS only with a directory of client
- * certificates.
- */
-export type Host =
-  | SshHost
-  | { readonly kind: 'unix'; readonly path: string }
-  | {
-      readonly kind: 'tcp';
-      readonly hostname: string;
-      readonly port: number;
-      readonly certPath: string | undefined;
-    };
-
-/** Parses `unix:///path`, `tcp://host:port` or `ssh://user@host`. Returns undefined for anything else. */
-export function parseHost(text: string, certPath: string | undefined): Host | undefined {
-  if (/^unix:\/\/.+/.test(text)) return { kind: 'unix', path: text.slice('unix://'.length) };
-  const tcp = /^tcp:\/\/(\[[^\]]+\]|[^:/]+):(\d+)$/.exec(text);
-  if (tcp) return { kind: 'tcp', hostname: tcp[1]!.replace(/^\[|\]$/g, ''), port: Number(tcp[2]), certPath };
-  return parseSshHost(text);
-}
 
 type Query = Record<string, string | undefined>;
 type Headers = Record<string, string>;
@@ -79,6 +51,8 @@ export class ApiClient {
   /** The end of connection errors, which says where the host came from. */
   readonly #origin: string;
 
+  #hasFailed = false;
+
   /**
    * `prefix` is the API version at the start of every path. Daemons other than Shoal's may need a different prefix. With
    * `checksRelease`, the client sends no writes to a daemon that is too old for it.
@@ -100,6 +74,37 @@ export class ApiClient {
   /** Whether requests stay on this machine. */
   get isLocal(): boolean {
     return this.#host.kind === 'unix';
+  }
+
+  /** Whether a connection has failed, or the daemon has answered with 503, since the last call of `ping`. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
+  /** Returns the node's state, such as `active/manager` or `locked`. Time spent at a password prompt does not count. */
+  async ping(timeoutMs: number): Promise<string> {
+    if (this.#ssh) this.#ssh.connectTimeoutMs = timeoutMs;
+    this.#hasFailed = false;
+    return this.#inTurn(() => this.#ping(timeoutMs));
+  }
+
+  async #ping(timeoutMs: number): Promise<string> {
+    const late = new AbortController();
+    const sent = this.#send('GET', '/_ping', undefined, {}, late.signal).then(readResponse);
+    await Promise.race([sent, this.#ssh?.login]);
+    const answer = await within(realClock, timeoutMs, sent);
+    if (answer) return String(answer.response.headers.swarm);
+    late.abort();
+    throw this.#unreachable(new Error(`no answer within ${timeoutMs / 1000} s`));
+  }
+
+  /** Every request passes through here, so that a subclass can choose the daemon that gets it. */
+  protected via<T>(_isWrite: boolean, work: (client: ApiClient) => Promise<T>): Promise<T> {
+    return work(this);
+  }
+
+  #exchange<T>(method: string, work: (client: ApiClient) => Promise<T>): Promise<T> {
+    return this.via(method !== 'GET', (client) => client.#inTurn(() => work(client)));
   }
 
   /** Returns the daemon's version of Shoal. Call it before a setting that Docker's daemon would store as a label and ignore. */
@@ -124,14 +129,18 @@ export class ApiClient {
   /** Sends a GET request that the daemon forwards to a server that may never answer. Rejects with 'timeout' after `timeoutMs`. */
   async getWithin<T>(timeoutMs: number, path: string, headers: Headers): Promise<T> {
     const late = `no answer within ${timeoutMs / 1000} s`;
-    const exchange = async (signal: AbortSignal) => {
+    const exchange = async (client: ApiClient, signal: AbortSignal) => {
       try {
-        return await readResponse(await this.#send('GET', this.#urlOf(path, {}), undefined, headers, signal));
+        return await readResponse(
+          await client.#send('GET', this.#urlOf(path, {}), undefined, headers, signal),
+        );
       } catch (error) {
         throw signal.reason ?? error;
       }
     };
-    const answer = await this.#inTurn(() => withTimeout({ clock: realClock }, timeoutMs, late, exchange));
+    const answer = await this.#exchange('GET', (client) =>
+      withTimeout({ clock: realClock }, timeoutMs, late, (signal) => exchange(client, signal)),
+    );
     return jsonOf(path, answer);
   }
 
@@ -158,27 +167,35 @@ export class ApiClient {
     const url = this.#urlOf(path, query);
     return jsonOf(
       path,
-      await this.#inTurn(async () => readResponse(await this.#send(method, url, body, headers))),
+      await this.#exchange(method, async (client) =>
+        readResponse(await client.#send(method, url, body, headers)),
+      ),
     );
   }
 
   /** Sends a request whose response is a stream. Resolves with the response once its headers report success. */
-  async open(
+  open(
     method: string,
     path: string,
     query: Query = {},
     body?: unknown,
     headers: Headers = {},
   ): Promise<IncomingMessage> {
-    const response = await this.#inTurn(() => this.#send(method, this.#urlOf(path, query), body, headers));
-    if (!isSuccess(response)) throw errorOf(response, await readText(response));
-    return response;
+    return this.via(method !== 'GET', async (client) => {
+      const response = await client.#inTurn(() =>
+        client.#send(method, this.#urlOf(path, query), body, headers),
+      );
+      if (!isSuccess(response)) throw errorOf(response, await readText(response));
+      return response;
+    });
   }
 
   /** Posts JSON and hijacks the connection, which then carries raw bytes in both directions. */
   async upgrade(path: string, body: unknown): Promise<Duplex> {
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
-    const response = await this.#inTurn(() => this.#send('POST', this.#urlOf(path, {}), body, headers));
+    const response = await this.#exchange('POST', (client) =>
+      client.#send('POST', this.#urlOf(path, {}), body, headers),
+    );
     if (response.statusCode !== 101) throw errorOf(response, await readText(response));
     return response.socket;
   }
@@ -188,8 +205,10 @@ export class ApiClient {
     options: RequestOptions,
     onResponse: (response: IncomingMessage) => void,
     onError: (error: ShoalError) => void,
-  ): ClientRequest {
-    return this.#request(options, onResponse).on('error', (error) => onError(this.#unreachable(error)));
+  ): Promise<ClientRequest> {
+    return this.via(options.method !== 'GET' && options.method !== 'HEAD', async (client) =>
+      client.#watched(options, onResponse).on('error', (error) => onError(client.#unreachable(error))),
+    );
   }
 
   #urlOf(path: string, query: Query): string {
@@ -227,7 +246,8 @@ export class ApiClient {
     const options = { method, path, headers: { ...payload?.headers, ...headers }, signal };
     return new Promise((resolve, reject) => {
       let isAnswered = false;
-      const request = this.#request(options, (response) => {
+      const startMs = realClock.monotonicMs();
+      const request = this.#watched(options, (response) => {
         isAnswered = true;
         const unsupported = this.#unsupportedDaemon(path, response);
         if (!unsupported) return resolve(response);
@@ -239,7 +259,10 @@ export class ApiClient {
         resolve(response);
       });
       request.on('error', (error) => {
-        if (method === 'GET' && request.reusedSocket && !isAnswered && !signal?.aborted)
+        // A closed connection fails at once. After a longer silence, a second attempt would only double the wait.
+        const wasClosed = request.reusedSocket && realClock.monotonicMs() - startMs < livenessTimeoutMs;
+        const mayRepeat = wasClosed || this.#ssh?.leavesSharedConnection(error);
+        if (method === 'GET' && mayRepeat && !isAnswered && !signal?.aborted)
           resolve(this.#send(method, path, body, headers, signal));
         else reject(this.#unreachable(error));
       });
@@ -288,6 +311,31 @@ export class ApiClient {
     });
   }
 
+  /** Begins a request that ends with an error if the daemon dies, even if its host can no longer close the connection. */
+  #watched(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
+    const request = this.#request(options, (response) => {
+      if (response.statusCode === 503) this.#hasFailed = true;
+      // Node's own error for a response that ends early is just "aborted".
+      const { socket } = response;
+      const onClose = () => {
+        if (response.complete || response.destroyed) return;
+        const cause = socket.errored ?? new Error('the connection was closed');
+        response.destroy(this.#unreachable(cause, 'lost the connection to'));
+      };
+      socket.prependOnceListener('close', onClose);
+      response.once('close', () => socket.off('close', onClose));
+      onResponse(response);
+    });
+    const hasTimeout = options.path === '/_ping' && options.signal !== undefined;
+    if (!this.isLocal && !hasTimeout) watchForDeath(request, () => this.#checkLiveness());
+    return request;
+  }
+
+  /** On a connection of its own, ssh checks the host itself, and a ping would need another login. */
+  async #checkLiveness(): Promise<void> {
+    if (!this.#ssh || (await this.#ssh.isShared())) await this.#ping(livenessTimeoutMs);
+  }
+
   #request(options: RequestOptions, onResponse: (response: IncomingMessage) => void) {
     if (this.#host.kind === 'unix')
       return httpRequest({ ...options, socketPath: this.#host.path }, onResponse);
@@ -299,46 +347,11 @@ export class ApiClient {
     return httpsRequest({ ...options, hostname, port, ...tls }, onResponse);
   }
 
-  #unreachable(error: Error & { code?: string }): ShoalError {
-    const message = `cannot connect to the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
-    return new ShoalError('unavailable', `${message}${this.#origin}`, { cause: error });
+  #unreachable(error: Error, what = 'cannot connect to'): ConnectionError {
+    this.#hasFailed = true;
+    const message = `${what} the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
+    return new ConnectionError(`${message}${this.#origin}`, error);
   }
-}
-
-function nameOf(host: Host): string {
-  if (host.kind === 'unix') return host.path;
-  return host.kind === 'ssh' ? host.destination : `${host.hostname}:${host.port}`;
-}
-
-function isDefaultSocket(host: Host): boolean {
-  return host.kind === 'unix' && `unix://${host.path}` === defaultHost;
-}
-
-/** Whether `host` is the socket of shoald.socket on a machine that runs systemd and has that unit. */
-function isService(host: Host): boolean {
-  const hasUnit = ['/etc', '/usr/lib'].some((root) => existsSync(`${root}/systemd/system/shoald.service`));
-  return isDefaultSocket(host) && hasUnit && existsSync('/run/systemd/system');
-}
-
-function reasonOf({ code, message }: Error & { code?: string }, host: Host): string {
-  if (code === 'ECONNREFUSED' && host.kind === 'tcp')
-    return 'nothing listens there. Check the address, and that the daemon is running. shoald listens on TCP only with the setting "host" in /etc/shoal/shoald.json';
-  if (code === 'ENOENT' && isDefaultSocket(host) && !isService(host))
-    return 'nothing listens there. To create a cluster on other machines or connect to one, run "shoal setup", or select a daemon with -H or SHOAL_HOST. To run one here, start "shoald"';
-  if (code === 'ENOENT' || code === 'ECONNREFUSED') {
-    const advice = isService(host)
-      ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
-      : 'Start it with "shoald"';
-    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST`;
-  }
-  if (code === 'ECONNRESET' && host.kind === 'tcp')
-    return `${message}. Only managers accept users over TCP: check that this node is still a manager`;
-  if (code === 'EACCES')
-    return 'permission denied. Run as root, or as a member of the group that owns the socket';
-  if ((code === 'ECONNRESET' || code === 'EPIPE') && isService(host)) {
-    return `${message}. The daemon has stopped or failed to start: see "systemctl status shoald"`;
-  }
-  return message;
 }
 
 /** Encodes a request body. Bytes are sent unchanged, and everything else as JSON. */
@@ -365,18 +378,6 @@ function sendStream(body: Readable, request: ClientRequest, fail: (error: unknow
   });
   request.on('close', () => body.destroy());
   body.pipe(request);
-}
-
-function readCertificate(directory: string, name: string, origin: string): Buffer {
-  try {
-    return readFileSync(join(directory, name));
-  } catch (error) {
-    throw new ShoalError(
-      'invalid-argument',
-      `a tcp:// host needs client certificates: ${join(directory, name)} can't be read; set SHOAL_CERT_PATH to a directory with ca.pem, cert.pem and key.pem${origin}`,
-      { cause: error },
-    );
-  }
 }
 
 async function readResponse(response: IncomingMessage) {
@@ -413,28 +414,4 @@ function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): Sh
 /** Replaces `docker` with `shoal` in the commands that the daemon's messages suggest. */
 export function withShoalCommands(message: string): string {
   return message.replace(/(?<=["'`])docker (?=(?:swarm|node|service|stack|info|secret|config)\b)/g, 'shoal ');
-}
-
-/**
- * Calls `onSilent` if neither `request` nor a ping gets a response for some seconds. The ping distinguishes an absent daemon from
- * a daemon that is busy with a long request. While shoald starts or fails to start, systemd keeps the socket open, so requests
- * hang instead of failing.
- */
-function watchForSilence(
-  request: ClientRequest,
-  clock: Clock,
-  startPing: () => ClientRequest,
-  onSilent: () => void,
-): void {
-  let ping: ClientRequest | undefined;
-  let timer: Timer = clock.after(requestTimeoutMs, () => {
-    timer = clock.after(pingTimeoutMs, onSilent);
-    ping = startPing().once('response', stop).on('error', stop);
-    ping.end();
-  });
-  function stop(): void {
-    timer.cancel();
-    ping?.destroy();
-  }
-  request.prependOnceListener('response', stop).once('upgrade', stop).once('error', stop);
 }

@@ -4,9 +4,10 @@ import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { UsageError } from '../usage-error.ts';
 import type { ApiClient } from './api-client.ts';
+import type { ClusterClient } from './cluster-client.ts';
 
-export interface Context {
-  readonly client: () => ApiClient;
+export interface Context<Client extends ApiClient = ClusterClient> {
+  readonly client: () => Client;
   readonly clock: Clock;
 }
 

@@ -2,11 +2,22 @@
 import { createInterface } from 'node:readline/promises';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { UsageError } from '../usage-error.ts';
+import type { ClusterClient } from './cluster-client.ts';
 
-/** Throws an error with the message `declined` unless the user agrees. `action` completes the sentence "add --yes to …". */
-export async function confirm(question: string, action: string, declined: string): Promise<void> {
+/**
+ * Throws an error with the message `declined` unless the user agrees. `action` completes the sentence "add --yes to …". With
+ * `client`, the question names its cluster if this machine knows several.
+ */
+export async function confirm(
+  question: string,
+  action: string,
+  declined: string,
+  client?: ClusterClient,
+): Promise<void> {
   if (!process.stdin.isTTY) throw new UsageError(`${declined}: add --yes to ${action} without a terminal`);
-  if (!(await agrees(question))) throw new ShoalError('failed-precondition', declined);
+  const cluster = await client?.announce();
+  if (!(await agrees(cluster ? `Cluster ${cluster}: ${question}` : question)))
+    throw new ShoalError('failed-precondition', declined);
 }
 
 /** Asks on the terminal. The default is no. */

@@ -5,7 +5,7 @@ import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { defaultHost } from './api-client.ts';
+import { defaultHost } from './hosts.ts';
 
 /** The file has one line, with a value as for -H. */
 export function savedHostFile(): string {

@@ -20,6 +20,7 @@ import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
+import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { parseAvailability, parseDuration } from '../flags/value-parsers.ts';
@@ -63,7 +64,11 @@ function addCreate(backup: Command, context: Context): void {
     .action((file: string, flags: CreateFlags) => createBackup(context, file, flags));
 }
 
-export async function createBackup(context: Context, file: string, flags: CreateFlags): Promise<void> {
+export async function createBackup(
+  context: Context<ApiClient>,
+  file: string,
+  flags: CreateFlags,
+): Promise<void> {
   if (existsSync(file) && !flags.force) {
     throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
   }
@@ -103,7 +108,7 @@ export async function createBackup(context: Context, file: string, flags: Create
 
 /** Chooses the key for a new backup. The result's `note` tells the user which key that is. */
 async function keyForCreate(
-  context: Context,
+  context: Context<ApiClient>,
   flags: KeyFlags,
 ): Promise<{ text: string; note?: string; isUnlockKey?: true }> {
   if (flags.keyFile !== undefined) return { text: readKeyFile(flags.keyFile) };

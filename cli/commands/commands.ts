@@ -1,22 +1,21 @@
 /** Assembles the `shoal` program from all its commands. */
-import { homedir } from 'node:os';
-import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import { ApiClient, defaultHost, parseHost } from '../client/api-client.ts';
+import { ClusterClient, chooseTarget, type Purpose } from '../client/cluster-client.ts';
 import type { Context } from '../client/command-context.ts';
-import { type ChosenHost, chooseHost } from '../client/saved-connection.ts';
+import { defaultHost } from '../client/hosts.ts';
 import { relayCommand, relayStandardStreams } from '../client/ssh-connection.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
-import { visible } from '../output/output.ts';
+import { printNote, visible } from '../output/output.ts';
 import { realClock } from '../runtime.ts';
 import { UsageError } from '../usage-error.ts';
 import { addAudit } from './access/audit.ts';
 import { addUserCommands } from './access/user.ts';
 import { addBackupCommands } from './backup.ts';
 import { addComposeCommands } from './compose/compose.ts';
+import { addContextCommands } from './context.ts';
 import { addDockerHints } from './docker-command-hints.ts';
 import { addDoctor } from './doctor.ts';
 import { arrangeHelp } from './help.ts';
@@ -36,6 +35,15 @@ import { addVolumeCommands } from './volume/volume.ts';
 
 const usageStatus = 2;
 
+/** The commands that act on the node that receives them, so that they never go to another manager. See `Purpose.nodeStates`. */
+const nodeCommands: Readonly<Record<string, readonly string[]>> = {
+  'shoal swarm init': ['inactive'],
+  'shoal swarm join': ['inactive'],
+  'shoal swarm leave': ['inactive'],
+  'shoal swarm unlock': ['locked'],
+  'shoal backup restore': ['inactive'],
+};
+
 /** Builds the command tree. Parsing a command line with it runs the command. */
 export function makeProgram(): Command {
   const program = new Command('shoal')
@@ -45,18 +53,24 @@ export function makeProgram(): Command {
       '-H, --host <host>',
       `daemon to connect to (default: $SHOAL_HOST, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
     )
+    .option('--context <context>', 'cluster to use (default: $SHOAL_CONTEXT, or that of "shoal context use")')
     .enablePositionalOptions()
     .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
-  let client: ApiClient | undefined;
+  let client: ClusterClient | undefined;
+  let purpose: Purpose | undefined;
+  program.hook('preAction', (_program, command) => {
+    purpose = purposeOf(command);
+  });
   const context: Context = {
     clock: realClock,
     client: () => {
       // All requests of a command share one client, so that they reuse its connection.
-      client ??= clientOf(chooseHost(program.opts<{ host?: string }>().host));
+      client ??= new ClusterClient(chooseTarget(program.opts()), printNote, purpose);
       return client;
     },
   };
   addSetupCommand(program, context);
+  addContextCommands(program);
   addSwarmCommands(program, context);
   addNodeCommands(program, context);
   addServiceCommands(program, context);
@@ -88,14 +102,12 @@ export function makeProgram(): Command {
   return program;
 }
 
-function clientOf({ text, origin }: ChosenHost): ApiClient {
-  const host = parseHost(text, process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal'));
-  const print = (line: string) => void process.stderr.write(`${line}\n`);
-  if (host)
-    return new ApiClient(host, undefined, { clock: realClock, print }, { checksRelease: true, origin });
-  throw new UsageError(
-    `"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT${origin}`,
-  );
+function purposeOf(command: Command): Purpose {
+  const namesOwnNode = command.parent?.name() === 'node' && command.args.includes('self');
+  return {
+    isPlan: command.opts().dryRun || command.name() === 'what-if',
+    nodeStates: namesOwnNode ? [] : nodeCommands[pathOf(command)],
+  };
 }
 
 /** Applies the settings of every command: help is grouped, errors are thrown, and a hint about --help follows each error. */

@@ -54,7 +54,7 @@ const commandGroups: Readonly<Record<string, Groups>> = {
   '': {
     Applications: 'compose stack service task',
     Resources: 'volume secret config network route image',
-    Cluster: 'setup swarm node user backup import',
+    Cluster: 'setup context swarm node user backup import',
     Monitoring: 'doctor dashboard notify audit info',
     'Other commands': 'version completion help',
   },

@@ -1,8 +1,16 @@
 /** Computes the completions for a `shoal` command line: commands, flags, or the names of objects. Pure. */
 import type { Command, Option } from 'commander';
 
-/** A kind of object whose names the daemon knows. */
-export type NamedKind = 'services' | 'nodes' | 'stacks' | 'secrets' | 'configs' | 'networks' | 'volumes';
+/** A kind of object whose names the daemon or this machine knows. */
+export type NamedKind =
+  | 'services'
+  | 'nodes'
+  | 'stacks'
+  | 'secrets'
+  | 'configs'
+  | 'networks'
+  | 'volumes'
+  | 'contexts';
 
 export type Completion =
   | { readonly kind: 'words'; readonly words: readonly string[] }
@@ -18,6 +26,7 @@ const kindOfArgument: Readonly<Record<string, NamedKind>> = {
   node: 'nodes',
   stack: 'stacks',
   volume: 'volumes',
+  context: 'contexts',
 };
 const kindOfNoun: Readonly<Record<string, NamedKind>> = {
   secret: 'secrets',
@@ -71,6 +80,7 @@ function takesValue(option: Option): boolean {
 
 function valuesOf(option: Option): Completion {
   if (option.flags.endsWith('<node>')) return { kind: 'names', of: 'nodes' };
+  if (option.flags.endsWith('<context>')) return { kind: 'names', of: 'contexts' };
   if (option.long === '--route-certificate') return { kind: 'names', of: 'secrets' };
   return option.argChoices ? { kind: 'words', words: option.argChoices } : none;
 }

@@ -3,8 +3,8 @@
  * `__complete`, which prints one candidate on each line, or nothing when the daemon doesn't answer.
  */
 import { Argument, type Command } from 'commander';
-import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
+import { listContexts } from '../client/contexts.ts';
 import { printExact } from '../output/output.ts';
 import { complete, type NamedKind } from './candidates.ts';
 import { type Shell, scripts, shells } from './shell-scripts.ts';
@@ -24,14 +24,16 @@ export function addCompletionCommands(program: Command, context: Context): void 
     .passThroughOptions()
     .action(async (words: string[]) => {
       const found = complete(program, words);
-      const apart = words.flatMap((word) => /^(-H|--host(?==))=?(.+)/.exec(word)?.slice(1) ?? word);
-      const host = apart.findIndex((word) => word === '-H' || word === '--host');
-      if (host >= 0) program.setOptionValue('host', apart[host + 1]);
+      const apart = words.flatMap(
+        (word) => /^(-H|--(?:host|context)(?==))=?(.+)/.exec(word)?.slice(1) ?? word,
+      );
+      for (const [at, word] of apart.entries()) {
+        if (word === '-H' || word === '--host') program.setOptionValue('host', apart[at + 1]);
+        if (word === '--context') program.setOptionValue('context', apart[at + 1]);
+      }
       if (found.kind === 'none') return;
       const names =
-        found.kind === 'words'
-          ? found.words
-          : await namesOf(context.client(), found.of).catch((): string[] => []);
+        found.kind === 'words' ? found.words : await namesOf(context, found.of).catch((): string[] => []);
       if (names.length > 0) printExact(names.join('\n'));
     });
 }
@@ -42,8 +44,9 @@ interface Named {
   readonly Description?: { readonly Hostname?: string };
 }
 
-async function namesOf(client: ApiClient, kind: NamedKind): Promise<string[]> {
-  const objects = await client.get<readonly Named[] | null>(
+async function namesOf({ client }: Context, kind: NamedKind): Promise<string[]> {
+  if (kind === 'contexts') return listContexts().map(({ name }) => name);
+  const objects = await client().get<readonly Named[] | null>(
     kind === 'volumes' ? '/swarm/volumes' : `/${kind}`,
   );
   return (objects ?? [])

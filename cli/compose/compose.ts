@@ -14,6 +14,7 @@ import { firstItems } from '../../proto/syntax/wording.ts';
 import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env-files.ts';
 import { canonicalTree, mergeTrees } from './merge.ts';
 import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
+import { clusterOf } from './project-cluster.ts';
 import type { ComposeFile } from './schema.ts';
 import { checkSchema } from './schema-check.ts';
 import { ProblemList, type ReadFile, Scope } from './scope.ts';
@@ -132,6 +133,7 @@ function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: st
     refusals: scope.refusals.errors,
     places: scope.places,
     source: sourceOf(parsed.tree),
+    cluster: clusterOf(toPlain(parsed.tree) as object),
   };
 }
 

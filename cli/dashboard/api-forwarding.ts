@@ -5,6 +5,7 @@ import { type Duplex, pipeline } from 'node:stream';
 import { errorCodeHeader } from '../../proto/api/http-errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { refuse, refuseUpgrade } from './browser-requests.ts';
+import { type Connection, connectionHeader } from './connection-header.ts';
 
 /** Only these headers are forwarded, so the session cookie never reaches the daemon. */
 const forwardedHeaders = /^(content-(type|length)|transfer-encoding|sec-websocket-.*)$/;
@@ -14,18 +15,20 @@ function optionsOf({ method, headers }: IncomingMessage, path: string, more = {}
   return { method, path, headers: { ...Object.fromEntries(kept), ...more } };
 }
 
-export function forwardRequest(
+export async function forwardRequest(
   client: ApiClient,
   path: string,
   request: IncomingMessage,
   response: ServerResponse,
-): void {
-  const forwarded = client.forward(
+  connection: () => Connection,
+): Promise<void> {
+  const forwarded = await client.forward(
     optionsOf(request, path),
     (answer) => {
       const code = answer.headers[errorCodeHeader];
       response.writeHead(answer.statusCode ?? 502, {
         'Content-Type': answer.headers['content-type'] ?? 'text/plain',
+        [connectionHeader]: encodeURIComponent(JSON.stringify(connection())),
         ...(code && { [errorCodeHeader]: code }),
       });
       response.flushHeaders();
@@ -33,17 +36,18 @@ export function forwardRequest(
     },
     ({ message }) => refuse(response, 502, message),
   );
+  if (response.closed) return void forwarded.destroy();
   response.once('close', () => forwarded.destroy());
   request.pipe(forwarded);
 }
 
-export function forwardWebSocket(
+export async function forwardWebSocket(
   client: ApiClient,
   path: string,
   request: IncomingMessage,
   browser: Duplex,
-): void {
-  const forwarded = client.forward(
+): Promise<void> {
+  const forwarded = await client.forward(
     optionsOf(request, path, { connection: 'Upgrade', upgrade: 'websocket' }),
     (answer) => refuseUpgrade(browser, answer.statusCode ?? 502, 'the daemon refused the WebSocket'),
     ({ message }) => refuseUpgrade(browser, 502, message),
@@ -54,6 +58,7 @@ export function forwardWebSocket(
     browser.write(rest);
     pipeline(browser, daemon, browser, () => {});
   });
+  if (browser.closed) return void forwarded.destroy();
   browser.once('close', () => forwarded.destroy());
   forwarded.end();
 }

@@ -18,7 +18,8 @@ export function addDashboardCommand(program: Command, context: Context): void {
       // Send one request first, so that errors appear in the terminal instead of later in the page.
       (await client.open('GET', '/swarm/overview')).destroy();
       const { LocalServer } = await import('./local-server.ts');
-      const server = new LocalServer(client);
+      const server = new LocalServer(client, await client.identity());
+      await client.announce();
       await server.listen(Number(port));
       const link = server.newLink();
       print(link);

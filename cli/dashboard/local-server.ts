@@ -5,18 +5,20 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import type { ApiClient } from '../client/api-client.ts';
+import type { ClusterClient, Identity } from '../client/cluster-client.ts';
 import { isOwnUser } from '../client/socket-owner.ts';
 import { realRandom } from '../runtime.ts';
 import { forwardRequest, forwardWebSocket } from './api-forwarding.ts';
 import { isApiPath, originFault, protect, refuse, refuseUpgrade } from './browser-requests.ts';
+import type { Connection } from './connection-header.ts';
 import { loadPage } from './page-files.ts';
 
 const noSession =
   'This browser has no session, and a link works only once. To get a new link, press Enter in the terminal that runs "shoal dashboard".';
 
 export class LocalServer {
-  readonly #client: ApiClient;
+  readonly #client: ClusterClient;
+  readonly #cluster: Identity;
   readonly #servePage = loadPage();
   readonly #cookie = `shoal=${newSecret()}`;
   /** A secret cookie path hides the session from other local users' servers, because browsers send cookies to every port of a host. */
@@ -25,7 +27,8 @@ export class LocalServer {
   #login: string | undefined;
   #host = '';
 
-  constructor(client: ApiClient) {
+  constructor(client: ClusterClient, cluster: Identity) {
+    this.#cluster = cluster;
     this.#client = client;
   }
 
@@ -69,7 +72,13 @@ export class LocalServer {
     if (!isApiPath(path)) return this.#servePage(path, request, response);
     const foreign = originFault(request.headers, 'http');
     if (foreign) refuse(response, 403, foreign);
-    else forwardRequest(this.#client, path, request, response);
+    else await forwardRequest(this.#client, path, request, response, () => this.#connection());
+  }
+
+  /** The page shows this, because the daemon knows neither the cluster's names on this machine nor how it was reached. */
+  #connection(): Connection {
+    const { name, aliases } = this.#cluster;
+    return { name, aliases, url: this.#client.url };
   }
 
   async #upgrade(request: IncomingMessage, connection: Duplex): Promise<void> {
@@ -77,7 +86,7 @@ export class LocalServer {
     const path = this.#sessionPath(request);
     if (fault) refuseUpgrade(connection, 403, fault);
     else if (!path) refuseUpgrade(connection, 401, noSession);
-    else forwardWebSocket(this.#client, path, request, connection);
+    else await forwardWebSocket(this.#client, path, request, connection);
   }
 
   async #callerFault({ headers, socket }: IncomingMessage): Promise<string | undefined> {

@@ -2,7 +2,8 @@
 
 import type { NetworkResource } from '../../proto/api/docker.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { ApiClient, type Host, parseHost } from '../client/api-client.ts';
+import { ApiClient } from '../client/api-client.ts';
+import { type Host, parseHost } from '../client/hosts.ts';
 import { UsageError } from '../usage-error.ts';
 import type { SourceSwarm } from './import-plan.ts';
 

@@ -24,6 +24,8 @@ export interface CompiledStack {
   readonly places: ReadonlyMap<string, string>;
   /** The merged compose files, with variables substituted and the contents of secrets left out. */
   readonly source: string;
+  /** The value of `x-shoal-context`: the only cluster that the stack may be deployed to. */
+  readonly cluster?: string | undefined;
 }
 
 /** Checks a stack's name by Docker's rule. Throws ShoalError 'invalid-argument'. */

@@ -1,6 +1,6 @@
 /** Tests how the client prints the answer of `node what-if`, with answers that a manager would give. */
 import assert from 'node:assert/strict';
-import type { ApiClient } from '../../cli/client/api-client.ts';
+import type { ClusterClient } from '../../cli/client/cluster-client.ts';
 import { noteWhatIf } from '../../cli/commands/what-if.ts';
 import { whatIfText } from '../../cli/output/what-if-text.ts';
 import type { AffectedService, Obstacle, WhatIf } from '../../proto/api/what-if.ts';
@@ -46,7 +46,7 @@ async function notesFor(...answers: (WhatIf | Error)[]): Promise<string> {
   };
   try {
     await noteWhatIf(
-      { clock, client: () => ({ get }) as unknown as ApiClient },
+      { clock, client: () => ({ get }) as unknown as ClusterClient },
       'shop',
       new AbortController().signal,
     );

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
 import { readTextFile } from '../../client/text-files.ts';
 import {
   mapValues,
@@ -13,6 +14,7 @@ import {
   type ProjectService,
   withoutEscapes,
 } from '../../compose/project/project.ts';
+import { clusterOf } from '../../compose/project-cluster.ts';
 import { printNote } from '../../output/output.ts';
 
 /** The flags that precede the subcommand of `shoal compose`. */
@@ -27,20 +29,26 @@ export interface ProjectFlags {
 const defaultFiles = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
 
 export class ComposePlugin {
+  readonly #context: Context;
   readonly #flags: ProjectFlags;
   readonly #command = findCompose();
   /** The text read from standard input for `-f -`. It is kept because each run of Compose needs it again. */
   readonly #input: string;
 
-  constructor(flags: ProjectFlags) {
+  constructor(context: Context, flags: ProjectFlags) {
+    this.#context = context;
     this.#flags = flags;
     this.#input = flags.file?.includes('-') ? readTextFile('-', 'the compose file') : '';
   }
 
-  /** Returns the project with `services` and their dependencies, or by default with all active services. Prints Compose's warnings. */
+  /**
+   * Returns the project with `services` and their dependencies, or by default with all active services. Prints Compose's warnings,
+   * and restricts the command to the project's cluster.
+   */
   project(services: readonly string[] = []): Project {
     const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
     for (const warning of warnings) printNote(warning);
+    this.#context.client().restrictTo(clusterOf(project));
     return this.#withRouteSecrets(this.#withCreateHostPath(project));
   }
 
@@ -110,6 +118,13 @@ export class ComposePlugin {
     }
   }
 
+  /** Returns the project, without substituting variables if some are missing. */
+  asFarAsReadable(): Project {
+    return (
+      this.withAllProfiles() ?? this.#config(this.#projectFlags(), ['--no-interpolate'], this.#input).project
+    );
+  }
+
   /** Builds the images of `services` for `platform`, with Compose's output on standard error. Returns false when the build fails. */
   build(services: readonly string[], platform: string, project: Project, words: readonly string[]): boolean {
     const narrowed = withSinglePlatform(project, platform);
@@ -145,10 +160,7 @@ export class ComposePlugin {
     if (this.#flags.projectDirectory) return resolve(this.#flags.projectDirectory);
     const files = this.#flags.file ?? this.#filesOfEnvironment();
     if (files) return resolve(dirname(files.find((file) => file !== '-') ?? '-'));
-    let directory = process.cwd();
-    const hasFile = () => defaultFiles.some((name) => existsSync(join(directory, name)));
-    while (!hasFile() && dirname(directory) !== directory) directory = dirname(directory);
-    return directory;
+    return nearestProject(process.cwd()) ?? process.cwd();
   }
 
   #filesOfEnvironment(): string[] | undefined {
@@ -265,11 +277,33 @@ function messagesOf(stderr: string): string[] {
   return [...new Set(lines.map((line) => messageOf(line) ?? line))];
 }
 
-/** Returns the name of the project's stack. As with Compose, no files are read when the name is given explicitly. */
-export function stackNameOf(flags: ProjectFlags): string {
-  return givenName(flags) ?? new ComposePlugin(flags).project().name;
+/** Returns the name of the project's stack. */
+export function stackNameOf(context: Context, flags: ProjectFlags): string {
+  return givenName(context, flags) ?? new ComposePlugin(context, flags).project().name;
 }
 
-export function givenName({ projectName, file }: ProjectFlags): string | undefined {
-  return file ? undefined : projectName || process.env.COMPOSE_PROJECT_NAME || undefined;
+/** As with Compose, a name that is given explicitly needs no files. But if there are files, their cluster applies. */
+export function givenName(context: Context, flags: ProjectFlags): string | undefined {
+  const name = flags.file ? undefined : flags.projectName || process.env.COMPOSE_PROJECT_NAME || undefined;
+  const mayHaveFiles = () =>
+    process.env.COMPOSE_FILE || existsSync('.env') || nearestProject(resolve(flags.projectDirectory ?? '.'));
+  if (name !== undefined && mayHaveFiles()) context.client().restrictTo(clusterOfFiles(context, flags));
+  return name;
+}
+
+/** Returns undefined if Compose is missing or can't read the files. */
+function clusterOfFiles(context: Context, flags: ProjectFlags): string | undefined {
+  let project: Project | undefined;
+  try {
+    project = new ComposePlugin(context, flags).asFarAsReadable();
+  } catch (error) {
+    if (!isShoalError(error)) throw error;
+  }
+  return project && clusterOf(project);
+}
+
+/** Returns `directory` or the nearest directory above it that has a compose file. */
+function nearestProject(directory: string): string | undefined {
+  if (defaultFiles.some((name) => existsSync(join(directory, name)))) return directory;
+  return dirname(directory) === directory ? undefined : nearestProject(dirname(directory));
 }

@@ -36,9 +36,10 @@ export function addCp(compose: Command, context: Context): void {
       const [from, to] = [source, destination].map((text) => /^([\w-][\w.-]*):(.*)$/s.exec(text));
       if (!from === !to) throw new UsageError('write exactly one of the two paths as SERVICE:PATH');
       const [, name = '', path] = (from ?? to)!;
-      const named = servicesNamed(await fetchStack(context, stackNameOf(compose.opts<ProjectFlags>())), [
-        name,
-      ]);
+      const named = servicesNamed(
+        await fetchStack(context, stackNameOf(context, compose.opts<ProjectFlags>())),
+        [name],
+      );
       const replicas =
         flags.index === undefined ? replicasOf(named[0]!) : [replicaAt(named[0]!, flags.index)];
       const running = replicas.filter(({ state }) => state === 'running');
@@ -68,17 +69,22 @@ export function addCp(compose: Command, context: Context): void {
 /** Offers the client's connection on a socket in a private directory, so that the docker CLI needs no settings and no second login. */
 async function withLocalSocket(client: ApiClient, use: (socket: string) => Promise<void>): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cp-'));
-  const server = createServer({ requestTimeout: 0 }, (request, response) => {
+  const server = createServer({ requestTimeout: 0 }, async (request, response) => {
     const {
       method,
       url: path,
       headers: { host: _, connection: __, ...headers },
     } = request;
-    const forwarded = client.forward(
-      { method, path, headers },
-      (answer) => pipeline(answer, response.writeHead(answer.statusCode ?? 502, answer.headers), () => {}),
-      ({ message }) => (response.headersSent ? response.destroy() : response.writeHead(502).end(message)),
-    );
+    const fail = ({ message }: Error) =>
+      void (response.headersSent ? response.destroy() : response.writeHead(502).end(message));
+    const forwarded = await client
+      .forward(
+        { method, path, headers },
+        (answer) => pipeline(answer, response.writeHead(answer.statusCode ?? 502, answer.headers), () => {}),
+        fail,
+      )
+      .catch(fail);
+    if (!forwarded) return;
     response.once('close', () => response.writableFinished || forwarded.destroy());
     request.pipe(forwarded);
   });

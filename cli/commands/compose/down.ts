@@ -66,8 +66,8 @@ async function down(
   flags: DownFlags,
 ): Promise<void> {
   // With --volumes the compose files must be read, because only they say which volumes Compose would remove.
-  const name = flags.volumes ? undefined : givenName(projectFlags);
-  const plugin = name === undefined ? new ComposePlugin(projectFlags) : undefined;
+  const name = flags.volumes ? undefined : givenName(context, projectFlags);
+  const plugin = name === undefined ? new ComposePlugin(context, projectFlags) : undefined;
   const project = plugin?.project(names);
   const stack = await fetchStack(context, name ?? project!.name);
   const known = flags.removeOrphans ? plugin?.withAllProfiles()?.services : undefined;
@@ -85,7 +85,7 @@ async function down(
     return print('Nothing was changed.');
   }
   if (names.length === 0 && !flags.removeOrphans) await requireNoRun(context, stack.name);
-  if (volumes.length > 0) await confirmRemoval(volumes, flags);
+  if (volumes.length > 0) await confirmRemoval(context, volumes, flags);
   await removeServices(context, stack, removed, names);
   if (!project || !flags.volumes) return;
   const gone = volumes.map(({ Name }) => Name);
@@ -134,7 +134,7 @@ export async function removeAnonymousVolumes(
     for (const volume of volumes)
       printNote(`Volume ${volumeText(volume)} will be removed, which the plan below does not show.`);
   if (flags.dryRun) return;
-  await confirmRemoval(volumes, flags);
+  await confirmRemoval(context, volumes, flags);
   await removeServices(
     context,
     stack,
@@ -208,10 +208,14 @@ function volumeText(volume: InspectedVolume): string {
   return `${volume.Name} (${places.map((one) => `on ${one.Node}, size ${sizeText(one)}`).join('; ')})`;
 }
 
-async function confirmRemoval(volumes: readonly InspectedVolume[], { yes }: DownFlags): Promise<void> {
+async function confirmRemoval(
+  context: Context,
+  volumes: readonly InspectedVolume[],
+  { yes }: DownFlags,
+): Promise<void> {
   printNote('These volumes will be removed with their data. Their backups are kept.');
   for (const volume of volumes) printNote(`  ${volumeText(volume)}`);
-  if (!yes) await confirm('Remove them?', 'remove these volumes', 'nothing was removed');
+  if (!yes) await confirm('Remove them?', 'remove these volumes', 'nothing was removed', context.client());
 }
 
 /** Like Compose, returns only after the services' containers have stopped. */

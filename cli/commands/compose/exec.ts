@@ -31,7 +31,7 @@ export function addExec(compose: Command, context: Context): void {
     .addOption(new Option('-t').hideHelp())
     .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp())
     .action(async (name: string, words: string[], flags: ExecFlags & { readonly index?: number }) => {
-      const stack = await fetchStack(context, stackNameOf(compose.opts<ProjectFlags>()));
+      const stack = await fetchStack(context, stackNameOf(context, compose.opts<ProjectFlags>()));
       const service = servicesNamed(stack, [name])[0]!;
       const replicas = flags.index === undefined ? replicasOf(service) : [replicaAt(service, flags.index)];
       const running = replicas.find(({ state }) => state === 'running');

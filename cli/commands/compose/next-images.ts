@@ -66,7 +66,7 @@ async function pull(
   names: readonly string[],
   flags: PullFlags,
 ): Promise<void> {
-  const project = new ComposePlugin(projectFlags).project(names);
+  const project = new ComposePlugin(context, projectFlags).project(names);
   const stack = await fetchStack(context, project.name);
   const say = flags.quiet ? () => {} : printNote;
   const failures: string[] = [];

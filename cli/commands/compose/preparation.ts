@@ -60,7 +60,7 @@ export async function prepareStack(
   flags: PreparationFlags,
   oneOff?: string,
 ): Promise<PreparedStack> {
-  const plugin = new ComposePlugin(projectFlags);
+  const plugin = new ComposePlugin(context, projectFlags);
   const chosen = withFlags(plugin.project(named), named, flags);
   const whole = plugin.withAllProfiles();
   const directory = plugin.directory();

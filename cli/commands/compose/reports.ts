@@ -23,7 +23,7 @@ export function addReports(compose: Command, context: Context): void {
     .argument('[words...]', 'flags and services for `docker compose config`')
     .allowUnknownOption()
     .action((words: string[]) => {
-      process.exitCode = new ComposePlugin(compose.opts<ProjectFlags>()).printConfig(words);
+      process.exitCode = new ComposePlugin(context, compose.opts<ProjectFlags>()).printConfig(words);
     });
   compose
     .command('top')

@@ -68,8 +68,8 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
 
 /** Fetches the project's stack and the services that a command names. As with Compose, a service of the files need not be deployed. */
 export async function selectServices(context: Context, flags: ProjectFlags, names: readonly string[]) {
-  const given = givenName(flags);
-  const plugin = given === undefined ? new ComposePlugin(flags) : undefined;
+  const given = givenName(context, flags);
+  const plugin = given === undefined ? new ComposePlugin(context, flags) : undefined;
   const project = plugin?.project();
   const stack = await fetchStack(context, given ?? project!.name);
   const missing = names.filter((name) => !stack.services.some((one) => one.name === name));

@@ -104,6 +104,7 @@ async function requestOf(
   { isQuiet = false } = {},
 ) {
   const client = context.client();
+  client.restrictTo(compiled.cluster);
   const access = registryAccess(
     client,
     flags.withRegistryAuth === true,

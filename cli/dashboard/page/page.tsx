@@ -3,6 +3,7 @@
 import { effect, type ReadonlySignal, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { notice, openDialog } from './actions/dialog.tsx';
+import { connection } from './data/api.ts';
 import { connectionProblem, followCluster, isAdmin, mayDeploy, user } from './data/cluster.ts';
 import { href, viewPath } from './data/view-path.ts';
 import { Users } from './objects/users.tsx';
@@ -49,12 +50,13 @@ const colorScheme = signal(localStorage.getItem('colorScheme') ?? 'light dark');
 
 function Sidebar() {
   const me = user.value;
+  const url = connection.value?.url;
   const isLive = me && !connectionProblem.value;
   return (
     <header>
       <div class="brand">
         <img src="icon.svg" alt="" width={26} height={26} />
-        <b>Shoal</b>
+        <b>{connection.value?.name ?? 'Shoal'}</b>
         <Badge tone={isLive ? 'good' : 'busy'} word={isLive ? 'live' : 'offline'} />
       </div>
       <nav aria-label="Sections">
@@ -68,7 +70,8 @@ function Sidebar() {
       </nav>
       {me && (
         <small class="user">
-          <b>{me.Name}</b> {me.Role}
+          {/* Over ssh, the daemon sees only a client of its local socket. */}
+          <b>{url?.startsWith('ssh://') ? url : me.Name}</b> {me.Role}
           {me.Stacks.length > 0 && `: ${me.Stacks.join(', ')}`}
         </small>
       )}
@@ -120,6 +123,10 @@ function Page() {
 effect(() => {
   document.documentElement.style.colorScheme = colorScheme.value;
   localStorage.setItem('colorScheme', colorScheme.value);
+});
+effect(() => {
+  const name = connection.value?.name;
+  document.title = name ? `${name} – Shoal` : 'Shoal';
 });
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || document.activeElement?.matches('input, textarea, select')) return;

@@ -5,7 +5,8 @@ import http from 'node:http';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ApiClient, parseHost } from '../../../cli/client/api-client.ts';
+import { ApiClient } from '../../../cli/client/api-client.ts';
+import { parseHost } from '../../../cli/client/hosts.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
 /** A relay that keeps running when the daemon closes the connection. */

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { defaultHost } from '../../../cli/client/api-client.ts';
+import { defaultHost } from '../../../cli/client/hosts.ts';
 import { chooseHost, savedHost, saveHost } from '../../../cli/client/saved-connection.ts';
 import { runProgram, runShoal } from '../clusters/daemon.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';

@@ -19,8 +19,9 @@ export class StandInSsh {
     this.#log = join(folder, 'logins');
     writeFileSync(this.#log, '');
     const script = `#!/bin/sh
+[ "$1" != -O ] || exit 255
 echo >>${this.#log}
-[ "$*" = "-o ConnectTimeout=30 -p 2222 -T -- root@h1 shoal __connect" ] || { echo "ssh: no route to host" >&2; exit 255; }
+case "$*" in *" -p 2222 -T -- root@h1 "*) ;; *) echo "ssh: no route to host" >&2; exit 255 ;; esac
 SHOAL_HOST=unix://${socket} exec "${process.execPath}" ${relay}
 `;
     writeFileSync(join(folder, 'ssh'), script, { mode: 0o755 });

@@ -24,9 +24,11 @@ interface RunOptions {
   readonly env?: Record<string, string>;
 }
 
-/** A command that names no host must not use the developer's saved connection. Tests of that connection set HOME. */
+/** A command that names no host must not use the developer's saved connection or contexts. Tests of those set HOME. */
 function environmentOf({ env }: RunOptions): NodeJS.ProcessEnv {
-  return { ...process.env, NO_COLOR: '1', SHOAL_HOST: env?.HOME ? '' : 'unix:///nowhere/shoal.sock', ...env };
+  const connection = { SHOAL_HOST: env?.HOME ? '' : 'unix:///nowhere/shoal.sock', SHOAL_CONTEXT: '' };
+  const store = env?.HOME ? {} : { DOCKER_CONFIG: '/nowhere/docker' };
+  return { ...store, ...process.env, NO_COLOR: '1', ...connection, ...env };
 }
 
 /** Runs a client command in a reused process. Use `runProgram` to test the process itself. */

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { ApiClient } from '../../../cli/client/api-client.ts';
 import { ComposePlugin } from '../../../cli/commands/compose/compose-plugin.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
+import { realClock } from '../../../cli/runtime.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { testImage } from '../../manager/images/test-image.ts';
@@ -106,7 +107,10 @@ describe('shoal compose', function () {
     try {
       process.env.PATH = composeFolder;
       process.chdir(project.path);
-      const plugin = new ComposePlugin({});
+      const plugin = new ComposePlugin(
+        { client: () => assert.fail('it needs no daemon'), clock: realClock },
+        {},
+      );
       assert.equal(plugin.directory(), join(project.path, 'sub'));
       assert.deepEqual(plugin.variables(plugin.directory(), ['KEY', 'EMPTY', 'UNSET']), {
         KEY: 'a$b\nC=d',

@@ -11,7 +11,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, extname, join } from 'node:path';
-import { ApiClient } from '../../../cli/client/api-client.ts';
+import { ClusterClient } from '../../../cli/client/cluster-client.ts';
 import { prepareStack } from '../../../cli/commands/compose/preparation.ts';
 import { stackPath } from '../../../cli/commands/stack/deploy.ts';
 import { clusterName, type Project } from '../../../cli/compose/project/project.ts';
@@ -39,7 +39,7 @@ function supplyFiles(project: Project, root: string): boolean {
 }
 
 /** Creates placeholders for the project's external objects, and returns the API paths for removing them. */
-async function supplyExternals(client: ApiClient, project: Project): Promise<string[]> {
+async function supplyExternals(client: ClusterClient, project: Project): Promise<string[]> {
   const paths: string[] = [];
   for (const kind of ['networks', 'secrets', 'configs', 'volumes'] as const) {
     const external = Object.values(project[kind] ?? {}).filter((one) => one.external);
@@ -60,7 +60,7 @@ async function supplyExternals(client: ApiClient, project: Project): Promise<str
 
 /** Does the same as `shoal compose up --build --dry-run`, but in this process, which takes half the time. */
 async function refusalOf(
-  client: ApiClient,
+  client: ClusterClient,
   cwd: string,
   env: NodeJS.ProcessEnv,
 ): Promise<string | undefined> {
@@ -103,7 +103,7 @@ function causeOf(line: string): string {
 async function planAll(root: string, daemon: TestDaemon): Promise<number> {
   await daemon.out('swarm', 'init');
   await daemon.out('swarm', 'update', '--allow-privileges', 'all');
-  const client = new ApiClient({ kind: 'unix', path: daemon.socket });
+  const client = new ClusterClient({ hosts: [`unix://${daemon.socket}`], origin: '' }, () => {});
   const files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((path) =>
     /^(docker-)?compose\.ya?ml$/.test(basename(path)),
   );

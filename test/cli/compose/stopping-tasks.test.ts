@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { ApiClient } from '../../../cli/client/api-client.ts';
+import type { ClusterClient } from '../../../cli/client/cluster-client.ts';
 import { waitUntilStopped } from '../../../cli/commands/service/stopping-tasks.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { realClock } from '../../../cli/runtime.ts';
@@ -15,7 +15,7 @@ describe('waiting for the containers of removed services', () => {
       assert.ok(++polls <= 2, 'it keeps waiting');
       return task;
     };
-    await waitUntilStopped({ client: () => ({ get }) as unknown as ApiClient, clock: realClock }, [task]);
+    await waitUntilStopped({ client: () => ({ get }) as unknown as ClusterClient, clock: realClock }, [task]);
     assert.deepEqual(states, []);
   });
 });

@@ -4,6 +4,7 @@ import type { RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { shellLine } from '../../../../proto/syntax/shell-line.ts';
+import { connection } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
 import { mayDeploy } from '../data/cluster.ts';
 import { CommandLine, type Parent, Problem } from '../parts/elements.tsx';
@@ -101,6 +102,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
   const dialog = useRef<HTMLDialogElement>(null);
   const [error, setError] = useState('');
   const [isBusy, setBusy] = useState(false);
+  const cluster = connection.value?.name;
   const { close, cancel, ...handlers } = useClosing(dialog);
   useLayoutEffect(() => {
     if (error) dialog.current?.querySelector('[role=alert]')?.scrollIntoView();
@@ -125,10 +127,18 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
   return (
     <dialog ref={dialog} aria-label={title} {...handlers}>
       <form class="column" onSubmit={submit}>
-        <h2>{title}</h2>
+        <h2>
+          {title}
+          {cluster && ` in ${cluster}`}
+        </h2>
         {children}
         <CommandLine
-          line={shellLine([...(variables.length > 0 ? ['env', ...variables] : []), 'shoal', ...command])}
+          line={shellLine([
+            ...(variables.length > 0 ? ['env', ...variables] : []),
+            'shoal',
+            ...(cluster ? ['--context', cluster] : []),
+            ...command,
+          ])}
         />
         <Problem text={error} />
         <div class="buttons">

@@ -7,7 +7,7 @@ import { resolveStackImages } from '../../../../proto/images/resolution.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
-import { call, imageSources } from '../data/api.ts';
+import { call, connection, imageSources } from '../data/api.ts';
 import { href } from '../data/view-path.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';
 import type { DeployedStack } from './compose-compiler.ts';
@@ -32,6 +32,11 @@ async function deployedStack(name: string): Promise<DeployedStack | undefined> {
 async function planOf(name: string, text: string, variables: string[], files: File[], prune: boolean) {
   const { compile } = await import('./compose-compiler.ts');
   const compiled = await compile(name, text, variables, files, await deployedStack(name));
+  // A page that a manager serves does not know the names on the user's machine.
+  if (compiled.cluster && connection.value?.aliases.includes(compiled.cluster) === false)
+    throw new Error(
+      `x-shoal-context ties this file to cluster ${compiled.cluster}, and this dashboard shows another one.`,
+    );
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
   const { specs, warnings, notes } = await resolveStackImages(

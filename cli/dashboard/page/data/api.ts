@@ -1,21 +1,29 @@
 /** Requests to the HTTP API. Paths are relative, because the page may be served below a secret path. */
 
-import { effect, signal, untracked } from '@preact/signals';
+import { computed, effect, signal, untracked } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
 import { type ImageSources, type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { type Connection, connectionHeader } from '../../connection-header.ts';
 import { delay } from './clock.ts';
 
 export function urlOf(path: string): string {
   return new URL(`v1.47${path}`, location.href).href;
 }
 
+const connectionText = signal<string | null>(null);
+/** Undefined if a manager serves the page itself. */
+export const connection = computed((): Connection | undefined =>
+  connectionText.value ? JSON.parse(decodeURIComponent(connectionText.value)) : undefined,
+);
+
 /** Rejects with the daemon's error. */
 export async function open(path: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(urlOf(path), init).catch(() => {
     throw new Error(`${location.host} does not answer. Is the dashboard server still running?`);
   });
+  connectionText.value = response.headers.get(connectionHeader) ?? connectionText.peek();
   if (response.ok) return response;
   throw errorOfResponse(response.status, response.headers.get(errorCodeHeader), await response.text());
 }

@@ -1,0 +1,13 @@
+/** Reads the cluster that a project is tied to. */
+import { ShoalError } from '../../proto/runtime/errors.ts';
+
+/** Returns the value of `x-shoal-context` at the top level of the merged files. An empty value, as of an unset variable, is refused. */
+export function clusterOf(project: object): string | undefined {
+  if (!('x-shoal-context' in project)) return undefined;
+  const cluster = project['x-shoal-context'];
+  if (typeof cluster === 'number' || (typeof cluster === 'string' && cluster !== '')) return String(cluster);
+  throw new ShoalError(
+    'invalid-argument',
+    "x-shoal-context must be the name of a context, or a cluster's ID",
+  );
+}
