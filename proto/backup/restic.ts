@@ -11,6 +11,7 @@ import { withTimeout } from '../runtime/runtime.ts';
 import { findDamage, lacksData, removeDamagedData, showsDamage } from './restic-checks.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
+import { resticFault, resticVersionOf } from './restic-version.ts';
 import {
   formatTag,
   formatTags,
@@ -70,6 +71,7 @@ export class Restic {
   /** Returns the snapshots, oldest first, or undefined when the repository doesn't exist. */
   async snapshots(): Promise<Snapshot[] | undefined> {
     const program = this.#program;
+    await this.#requireVersion();
     const suspect = isS3Target(this.location) ? 'the address and the firewall' : 'the share and its server';
     const silence = `${this.location} did not answer within ${listTimeoutMs / 1000} s: check ${suspect}`;
     const givenUp = new AbortController();
@@ -199,6 +201,8 @@ export class Restic {
       },
     });
     if (result.status === 0) return;
+    // An old restic may try, because it can read the repositories that it created.
+    await this.#requireVersion();
     if (!damage) throw program.failureOf(result);
     const reason = program.reasonOf({ ...result, stderr: damage });
     throw new ShoalError('corrupted', `snapshot ${shortId(id)} in ${this.location} is damaged: ${reason}`);
@@ -206,6 +210,14 @@ export class Restic {
 
   async #change(args: readonly string[]): Promise<void> {
     this.#program.outputOf(await runLocking(this.#program, args));
+  }
+
+  async #requireVersion(): Promise<void> {
+    const { clock, signal } = this.#program.options;
+    const fault = resticFault(
+      resticVersionOf((await runProgram(['restic', 'version'], { clock, signal })).stdout),
+    );
+    if (fault) throw new ShoalError('failed-precondition', fault);
   }
 
   /** The target directory must exist. If a share is not mounted, restic would create the directory and fill the node's own disk. */

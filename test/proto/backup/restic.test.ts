@@ -99,6 +99,21 @@ for (const [release, folder] of [
         });
     });
 
+    it('refuses a restic that is older than 0.14, and names the version if its restore fails', async () => {
+      const old = fs.mkdtempSync(join(root, 'old-'));
+      const script = `case $1 in version) echo 'restic 0.12.1 compiled with go1.18.1 on linux/amd64' ;;
+        *) echo 'Fatal: config cannot be loaded: unsupported repository version' >&2; exit 1 ;; esac`;
+      fs.writeFileSync(join(old, 'restic'), `#!/bin/sh\n${script}`, { mode: 0o755 });
+      const before = process.env.PATH;
+      process.env.PATH = old;
+      try {
+        await assert.rejects(resticWith().open(), /restic 0.12.1 is too old .* install 0.14 or newer/);
+        await assert.rejects(resticWith().restore(first, old), /restic 0.12.1 is too old/);
+      } finally {
+        process.env.PATH = before;
+      }
+    });
+
     it('keeps the lock of a running restic process, and removes the lock once that process has been killed', async () => {
       await resticWith().backup(nodeDirectory('h2'), '_data', { ...facts, run: 'r2' }, true);
       const other = spawn('restic', ['--no-cache', 'backup', '--stdin', '--tag', 'by-hand'], {
