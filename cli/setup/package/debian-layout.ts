@@ -54,8 +54,11 @@ export function controlFiles(release: Release, architecture: Architecture, insta
   const sums = [...installed.keys()]
     .sort()
     .map((path) => `${createHash('md5').update(installed.get(path)!.data).digest('hex')}  ${path}\n`);
+  // Node 26 needs this library, and Node 24 does not.
+  const { buffer, byteOffset, length } = installed.get(`${home}/${installedNode.binary}`)!.data;
+  const libraries = Buffer.from(buffer, byteOffset, length).includes('libatomic.so.1') ? ', libatomic1' : '';
   return new Map([
-    ['control', fileOf(control(release, architecture, sizeKiB))],
+    ['control', fileOf(control(release, architecture, sizeKiB, libraries))],
     ['conffiles', fileOf(`/${needrestartPath}\n`)],
     ['md5sums', fileOf(sums.join(''))],
     ...['postinst', 'prerm', 'postrm'].map(
@@ -106,7 +109,12 @@ shoal: hardening-no-pie [usr/lib/shoal/bin/node]
 `;
 
 /** HAProxy is only a suggested package, because installing it starts a process that a cluster without routes doesn't need. */
-function control({ version }: Release, architecture: Architecture, sizeKiB: number): string {
+function control(
+  { version }: Release,
+  architecture: Architecture,
+  sizeKiB: number,
+  libraries: string,
+): string {
   return `Package: shoal
 Version: ${version}
 Architecture: ${architecture}
@@ -114,7 +122,7 @@ Maintainer: ${maintainer}
 Installed-Size: ${sizeKiB}
 Section: admin
 Priority: optional
-Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
+Depends: libc6 (>= 2.28), libstdc++6${libraries}, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools, rsync, restic
 Suggests: haproxy (>= 2.6), keepalived, drbd-utils, e2fsprogs, docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
 Description: Docker Swarm compatible cluster scheduler with fast failover

@@ -63,14 +63,24 @@ describe('Debian packages', function () {
     });
   });
 
+  const release = {
+    version: '1.0.0',
+    archive: Buffer.of(),
+    files: new Map(),
+    mtime: new Date(0),
+    text: () => '',
+  };
+
+  it('depend on libatomic1 if their Node needs it', () => {
+    const controlFor = (binary: Buffer) =>
+      String(
+        controlFiles(release, 'amd64', installedFiles(release, { binary, licence: '' })).get('control')!.data,
+      );
+    assert.match(controlFor(Buffer.from('\0libatomic.so.1\0libc.so.6\0')), /^Depends: .* libatomic1,/m);
+    assert.doesNotMatch(controlFor(Buffer.from('\0libc.so.6\0')), /libatomic/);
+  });
+
   it('keep needrestart from restarting shoald, in a configuration file that leaves other entries alone', () => {
-    const release = {
-      version: '1.0.0',
-      archive: Buffer.of(),
-      files: new Map(),
-      mtime: new Date(0),
-      text: () => '',
-    };
     const installed = installedFiles(release, { binary: Buffer.of(), licence: '' });
     const path = 'etc/needrestart/conf.d/shoal.conf';
     assert.equal(String(controlFiles(release, 'amd64', installed).get('conffiles')!.data), `/${path}\n`);
