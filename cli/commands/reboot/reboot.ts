@@ -50,7 +50,7 @@ export function addReboot(node: Command, context: Context): void {
       await checkKernels(order);
       await printPlan(context, order, ownBootId);
       if (flags.dryRun) return;
-      if (!flags.yes) await confirm('Reboot?', 'reboot', 'nothing was rebooted');
+      if (!flags.yes) await confirm('Reboot?', 'reboot', 'nothing was rebooted', context.client());
       await rebootInTurn({ ...context, force, timeoutMs, ownBootId }, order, checkKernels);
     });
 }
@@ -77,6 +77,7 @@ async function printPlan(
   ownBootId: string | undefined,
 ): Promise<void> {
   const client = context.client();
+  await client.announce();
   const hasAutolock = (await client.get<Cluster>('/swarm')).Spec.EncryptionConfig?.AutoLockManagers === true;
   printNote(`These hosts will be drained and rebooted, one at a time: ${order.map(nodeName).join(', ')}`);
   for (const node of order) {
@@ -104,7 +105,7 @@ async function rebootInTurn(
       // During the earlier reboots, the host may have got a new kernel or a copy.
       if (node !== order[0]) await checkKernels([node]);
       await new HostReboot({ ...options, signal }, await readScene(options, node.ID)).run();
-      print(nodeName(node));
+      print(process.stdout.isTTY ? `${nodeName(node)}: rebooted` : nodeName(node));
     }
   } catch (error) {
     if (left.length === 0) throw error;

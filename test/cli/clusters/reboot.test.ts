@@ -9,8 +9,9 @@ import { newId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import type { FaultyKernel } from '../../../proto/volumes/drbd-kernel.ts';
 import { waitFor } from '../../agent/wait.ts';
+import { Terminal } from '../../lab/clients/terminal.ts';
 import { testPair } from '../../manager/volumes/replication/pair-examples.ts';
-import { freePort, runProgram, runShoal } from './daemon.ts';
+import { freePort, programs, runProgram, runShoal } from './daemon.ts';
 import { clusterOf, Hosts } from './hosts.ts';
 
 describe('shoal node reboot', function () {
@@ -206,7 +207,13 @@ describe('shoal node reboot', function () {
   });
 
   it('continues an interrupted reboot, and with --force outlasts the loss of the quorum', async () => {
-    assert.match((await succeed('node reboot --yes --force m2')).stderr, /no quorum while m2 reboots/);
+    const words = ['-H', address(), 'node', 'reboot', '--yes', '--force', 'm2'];
+    const terminal = new Terminal([process.execPath, join(programs, 'shoal.js'), ...words], {
+      ...process.env,
+      HOME: hosts.folder,
+    });
+    assert.equal(await terminal.ended, 0, terminal.shown);
+    await terminal.until(/no quorum while m2 reboots.*\nm2: rebooted\r\n$/s);
     assert.deepEqual([rebooted, specOf('m2')], [['m2'], { ...untouched, Role: 'manager' }]);
   });
 });
