@@ -49,11 +49,11 @@ export function addDoctor(program: Command, context: Context): void {
     });
 }
 
-/** `ignoredId` names a problem that the caller expects. */
-export async function reportOf(client: ApiClient, ignoredId?: string): Promise<Report> {
+/** `ignoredIds` name the problems that the caller expects. */
+export async function reportOf(client: ApiClient, ignoredIds: readonly string[] = []): Promise<Report> {
   const info = client.get<Info>('/info').catch(() => undefined);
   try {
-    return await clusterReportOf(client, info, ignoredId);
+    return await clusterReportOf(client, info, ignoredIds);
   } catch (error) {
     // A manager whose address has changed receives nothing from the leader, so it can check only its own address.
     const findings = ownAddressFindings([], (await info)?.Swarm);
@@ -65,7 +65,7 @@ export async function reportOf(client: ApiClient, ignoredId?: string): Promise<R
 async function clusterReportOf(
   client: ApiClient,
   asked: Promise<Info | undefined>,
-  ignoredId: string | undefined,
+  ignoredIds: readonly string[],
 ): Promise<Report> {
   const [nodes, services, checks, images, info] = await Promise.all([
     client.get<ListedNode[]>('/nodes'),
@@ -75,7 +75,9 @@ async function clusterReportOf(
     asked,
   ]);
   // Fetch the problems after the host checks, which can take a while.
-  const problems = (await client.get<Problem[]>('/swarm/problems')).filter(({ ID }) => ID !== ignoredId);
+  const problems = (await client.get<Problem[]>('/swarm/problems')).filter(
+    ({ ID }) => !ignoredIds.includes(ID),
+  );
   return {
     findings: [
       ...ownAddressFindings(nodes, info?.Swarm),

@@ -4,6 +4,7 @@ import { mkdir, mkdtemp } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Command } from 'commander';
+import type { ListedNode } from '../../proto/api/docker.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { ApiClient } from '../client/api-client.ts';
@@ -39,6 +40,8 @@ interface SetupFlags {
   readonly backupKeyFile?: string;
   readonly sudoPasswordStdin?: true;
   readonly replaceConnection?: true;
+  readonly context?: string;
+  readonly dockerGroup: boolean;
 }
 
 export function addSetupCommand(program: Command, context: Context): void {
@@ -46,6 +49,7 @@ export function addSetupCommand(program: Command, context: Context): void {
     .command('setup')
     .description('make Debian or Ubuntu hosts a cluster over ssh, add hosts to it, or upgrade it')
     .argument('<host...>', 'the hosts as [USER@]HOST[:PORT]; USER is root or may use sudo')
+    .option('--context <name>', 'name of the cluster on this machine (default: its present name, or shoal)')
     .option('--dry-run', 'check the hosts and show the plan, and change nothing')
     .option('--open-ports', 'add the rules that the cluster needs to ufw or firewalld, where one is active')
     .option('--managers <count>', 'number of managers (default 3, or 1 with fewer than three hosts)')
@@ -55,9 +59,13 @@ export function addSetupCommand(program: Command, context: Context): void {
       collect,
     )
     .option('--sudo-password-stdin', "read sudo's password from standard input")
+    .option('--no-docker-group', 'add no user to the group docker, which amounts to root')
     .option('--replace-connection', 'save the connection to this cluster even if another is saved')
     .option('--upgrade', 'make a backup, and upgrade the hosts one at a time')
-    .option('-y, --yes', 'with --upgrade: upgrade the last manager without asking')
+    .option(
+      '-y, --yes',
+      'do not ask before a second cluster, a promotion, or the upgrade of the last manager',
+    )
     .option('--ignore-doctor', 'with --upgrade: begin even if doctor finds problems')
     .option(
       '--backup-key-file <path>',
@@ -68,7 +76,7 @@ export function addSetupCommand(program: Command, context: Context): void {
       const folder = await mkdtemp(join(tmpdir().length > 30 ? '/tmp' : tmpdir(), 'shoal-setup-'));
       process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
       process.once('SIGINT', () => process.exit(interruptedStatus));
-      await run(context, remoteHosts(hosts, folder), folder, flags);
+      await run(context, remoteHosts(hosts, folder), folder, { ...program.opts(), ...flags });
     });
 }
 
@@ -94,13 +102,26 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
   const packages = await packagesOf(flags.package ?? [], folder);
-  // Different versions are normal when an upgrade continues, or leaves out some nodes.
-  const fleet = new Fleet(hosts, clock, (api) => reportOf(api, flags.upgrade && 'cluster/versions'));
+  const fleet = new Fleet(hosts, clock, async (api) => {
+    const count = (await api.get<ListedNode[]>('/nodes')).filter(
+      ({ Spec }) => Spec.Role === 'manager',
+    ).length;
+    return reportOf(api, [
+      // Different versions are normal when an upgrade continues, or leaves out some nodes.
+      ...(flags.upgrade ? ['cluster/versions'] : []),
+      // Setup or its user has chosen this number of managers.
+      ...(count === 1 || count === managers ? ['cluster/managers'] : []),
+    ]);
+  });
   const questions = new Questions();
   const shared = {
     fleet,
     ...packages,
+    questions,
     isDryRun: !!flags.dryRun,
+    isConfirmed: !!flags.yes,
+    contextName: flags.context,
+    grantsGroup: flags.dockerGroup,
     replacesConnection: !!flags.replaceConnection,
   };
   const backUp = async (manager: ApiClient) => {
@@ -112,13 +133,7 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   };
   try {
     await fleet.connect(questions, !!flags.sudoPasswordStdin);
-    if (flags.upgrade)
-      await upgrade(shared, {
-        questions,
-        backUp,
-        isConfirmed: !!flags.yes,
-        ignoresDoctor: !!flags.ignoreDoctor,
-      });
+    if (flags.upgrade) await upgrade(shared, { backUp, ignoresDoctor: !!flags.ignoreDoctor });
     else await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts });
   } finally {
     for (const host of hosts) host.close();

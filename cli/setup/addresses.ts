@@ -3,8 +3,7 @@ import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import { contains, hostOf, parseAddress, parseSubnet } from '../../proto/syntax/ip-address.ts';
-import { type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
-import { clusterPort } from './host-scripts.ts';
+import { clusterPort, type Facts, type HostFacts, isHealthy, isMember, nodeOf, versionOf } from './facts.ts';
 
 /** A test connection between two hosts, which are given by their names. */
 export interface Probe {
@@ -66,6 +65,24 @@ export function probesOf({ hosts, cluster }: Facts): Probe[] {
       );
     return [...others, ...(isMember(from) ? [] : managers)].map((target) => ({ from: from.name, ...target }));
   });
+}
+
+/** Returns the connections that show which workers can become managers, if the cluster has too few managers. */
+export function promotionProbes({ hosts, cluster }: Facts, wanted: number): Probe[] {
+  const managers = cluster?.nodes.filter(({ Spec }) => Spec.Role === 'manager') ?? [];
+  if (managers.length === 0 || managers.length >= wanted) return [];
+  return hosts.flatMap((to) => {
+    const node = nodeOf(to, cluster);
+    if (node?.Spec.Role !== 'worker' || !isHealthy(node) || versionOf(node) !== versionOf(managers[0]!))
+      return [];
+    const target = { to: to.name, address: to.swarm!.NodeAddr, port: clusterPort, isManager: false };
+    return hosts.filter((from) => from !== to).map(({ name }) => ({ from: name, ...target }));
+  });
+}
+
+export function promotableOf(probes: readonly Probe[], answered: readonly Probe[]): string[] {
+  const failing = probes.filter((probe) => !answered.includes(probe)).map(({ to }) => to);
+  return [...new Set(probes.map(({ to }) => to))].filter((name) => !failing.includes(name));
 }
 
 export class Reach {

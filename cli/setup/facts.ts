@@ -1,10 +1,13 @@
 /** What `shoal setup` knows about hosts and their cluster. In: the output of the script for facts. Pure. */
 
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
+import { resticVersionOf } from '../../proto/backup/restic-version.ts';
 import { entryInterfaceLabel } from '../../proto/networks/entry-address.ts';
 import type { DroppingChain } from '../../proto/objects/host-checks.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { type FaultyKernel, faultOfModules, type KernelFault } from '../../proto/volumes/drbd-kernel.ts';
+
+export const clusterPort = 2377;
 
 export type Firewall =
   | { readonly kind: 'ufw' | 'firewalld'; readonly rules: readonly string[] }
@@ -31,6 +34,7 @@ export interface HostFacts {
   readonly kernelFault?: FaultyKernel | undefined;
   /** Undefined without an engine, or if its installation was interrupted. */
   readonly dockerVersion: string | undefined;
+  readonly resticVersion?: string | undefined;
   readonly shoal: { readonly version: string; readonly isComplete: boolean } | undefined;
   /** The host's IPv4 addresses with their prefix lengths. */
   readonly networks: readonly string[];
@@ -42,6 +46,7 @@ export interface HostFacts {
 }
 
 export interface ClusterFacts {
+  readonly id: string;
   /** The name of the manager that was asked. */
   readonly manager: string;
   readonly nodes: readonly ListedNode[];
@@ -101,6 +106,7 @@ export function parseFacts(
     },
     dockerVersion:
       packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
+    resticVersion: resticVersionOf(one('restic')),
     shoal: packageOf('shoal'),
     networks: [
       ...rows('link').flatMap(([, link = '', , address = '', ...rest]) =>

@@ -4,15 +4,22 @@ import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { openPortCommand } from '../diagnosis/firewall-remedies.ts';
 import { candidatesOf, isIn, isOuter, ownAddresses } from './addresses.ts';
-import { type Facts, type HostFacts, nodeOf } from './facts.ts';
+import { clusterPort, type Facts, type HostFacts, nodeOf } from './facts.ts';
 import { defaultDataPathPort } from './host-faults.ts';
-import { clusterPort } from './host-scripts.ts';
 
 interface Opening {
   readonly protocol: 'tcp' | 'udp';
   readonly ports: readonly number[];
   /** Addresses of one family. Undefined stands for everyone. */
   readonly sources?: readonly string[];
+}
+
+function nodeOpenings(sources: readonly string[], cluster: Facts['cluster']): Opening[] {
+  const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...tunnelPorts].sort((a, b) => a - b);
+  return [
+    { protocol: 'tcp', ports: [clusterPort], sources },
+    { protocol: 'udp', ports: udpPorts, sources },
+  ];
 }
 
 /** The addresses can't be tested while the firewall is closed, so it is opened for each address that another node may send from. */
@@ -35,14 +42,10 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly
       (hasOuter(other) ? hidden.includes(other) : hasOuter(host)) &&
       !ownAddresses(other).some((one) => isIn(host.networks, one)),
   );
-  const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...tunnelPorts].sort((a, b) => a - b);
   const families = [false, true].map((wanted) => [...addresses].filter((one) => isIpv6(one) === wanted));
-  const openings: Opening[] = families
+  const openings = families
     .filter((sources) => sources.length > 0)
-    .flatMap((sources) => [
-      { protocol: 'tcp', ports: [clusterPort], sources },
-      { protocol: 'udp', ports: udpPorts, sources },
-    ]);
+    .flatMap((sources) => nodeOpenings(sources, cluster));
   if (hasUnknownSource)
     openings.push({ protocol: 'tcp', ports: [clusterPort] }, { protocol: 'udp', ports: tunnelPorts });
   return [...openings, { protocol: 'tcp', ports: [httpPort, httpsPort] }];
@@ -65,10 +68,13 @@ export function firewallCommands(host: HostFacts, facts: Facts, hidden: readonly
   const missing = openings
     .flatMap(firewall.kind === 'ufw' ? ufwRules : firewalldRules)
     .filter((rule) => !firewall.rules.includes(rule));
-  if (firewall.kind === 'ufw' || missing.length === 0) return missing;
-  // A reload would drop the rules that are not permanent.
-  const flags = missing.map((rule) => ` \\\n      --add-rich-rule '${rule}'`).join('');
-  return [`for when in '' --permanent; do firewall-cmd $when${flags}; done`];
+  return firewall.kind === 'ufw' ? missing : firewalldCommands('add', missing);
+}
+
+/** A reload would drop the rules that are not permanent. */
+function firewalldCommands(verb: 'add' | 'remove', rules: readonly string[]): string[] {
+  const flags = rules.map((rule) => ` \\\n      --${verb}-rich-rule '${rule}'`).join('');
+  return flags ? [`for when in '' --permanent; do firewall-cmd $when${flags}; done`] : [];
 }
 
 function ufwRules({ protocol, ports, sources }: Opening): string[] {
@@ -86,4 +92,21 @@ function firewalldRules({ protocol, ports, sources }: Opening): string[] {
   return origins.flatMap((from) =>
     ports.map((port) => `rule${from} port port="${port}" protocol="${protocol}" accept`),
   );
+}
+
+/** Returns the commands that remove setup's rules for addresses that no node has. Only the facts of all nodes tell which those are. */
+export function staleRuleCommands({ firewall }: HostFacts, { hosts, cluster }: Facts): string[] {
+  if (!firewall || firewall.kind === 'other') return [];
+  if (!cluster?.nodes.every((node) => hosts.some((host) => nodeOf(host, cluster) === node))) return [];
+  const known = hosts.flatMap(candidatesOf);
+  const rulesOf = firewall.kind === 'ufw' ? ufwRules : firewalldRules;
+  const stale = firewall.rules.filter((rule) => {
+    const source = /(?:from |address=")([\da-f.:]+)/.exec(rule)?.[1];
+    return (
+      source && !known.includes(source) && nodeOpenings([source], cluster).flatMap(rulesOf).includes(rule)
+    );
+  });
+  return firewall.kind === 'ufw'
+    ? stale.map((rule) => rule.replace('ufw', 'ufw delete'))
+    : firewalldCommands('remove', stale);
 }

@@ -5,7 +5,9 @@ import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
+import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { throwAll } from '../client/command-context.ts';
@@ -14,15 +16,16 @@ import { needsAttention } from '../diagnosis/findings.ts';
 import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
 import { type ClusterFacts, type Facts, type HostFacts, isHealthy, parseFacts, versionOf } from './facts.ts';
-import { defaultDataPathPort } from './host-faults.ts';
+import { defaultDataPathPort, type Installation, installationFault, type Release } from './host-faults.ts';
 import {
-  awaitIdleScript,
-  factsScript,
-  isBusyScript,
-  listenScript,
-  probeScript,
-  uploadScript,
-} from './host-scripts.ts';
+  detached,
+  factsCommand,
+  installCommand,
+  listenCommand,
+  probeCommand,
+  shell,
+  uploadCommand,
+} from './programs/programs.ts';
 import type { Questions } from './questions.ts';
 import type { RemoteHost } from './remote-host.ts';
 
@@ -30,6 +33,9 @@ const answerTimeoutMs = 30_000;
 const settleMs = 20_000;
 const readyTimeoutMs = 120_000;
 const pollMs = 300;
+const loginLimitMs = 31_000;
+const progressMs = 10_000;
+const uploadPieceBytes = 256 * 1024;
 const passwordAttempts = 3;
 const doctorAttempts = 3;
 const doctorPauseMs = 3_000;
@@ -49,6 +55,10 @@ export class Fleet {
     this.#clock = clock;
   }
 
+  get urls(): string[] {
+    return this.#hosts.map(({ url }) => url);
+  }
+
   host(name: string): RemoteHost {
     return this.#hosts.find((host) => host.name === name)!;
   }
@@ -60,16 +70,20 @@ export class Fleet {
     for (const host of this.#hosts) {
       print(`${host.name}: connecting`);
       try {
-        const access = await host.connect();
+        const access = await host.connect(this.#clock);
         if (access === 'none') throw new Error('it has no sudo: log in as root');
-        if (access !== 'password') continue;
-        let refusal = password ? await host.tryPassword(password) : 'no password was given';
+        let refusal = access === 'sudo' ? await host.trySudo() : undefined;
+        if (refusal?.includes('have a tty'))
+          throw new Error(
+            `${refusal}\nSetup runs sudo without a terminal: remove "Defaults requiretty" with visudo, or log in as root.`,
+          );
+        if (refusal !== undefined && password) refusal = await host.trySudo(password);
         for (let asked = 0; refusal !== undefined && mayAsk && asked < passwordAttempts; asked++) {
           password = await questions.secret(
             `${asked > 0 ? 'sudo refused that. ' : ''}Password for sudo on ${host.name}: `,
           );
           mayAsk = password !== '';
-          if (password) refusal = await host.tryPassword(password);
+          if (password) refusal = await host.trySudo(password);
         }
         if (refusal === undefined) continue;
         throw new Error(
@@ -77,11 +91,10 @@ export class Fleet {
             ? `sudo refused the password or the user: ${refusal}`
             : readsPassword
               ? 'sudo needs a password, and the first line of standard input is empty'
-              : 'sudo needs a password: enter it in a terminal, or pass it with --sudo-password-stdin',
+              : `sudo needs a password: enter it in a terminal, or pass it with --sudo-password-stdin\n${refusal}`,
         );
       } catch (error) {
-        const advice = host.url.includes('@') ? '' : '\nTo log in as another user, write USER@HOST.';
-        this.#failed.set(host, `${messageOf(error)}${advice}`);
+        this.#failed.set(host, messageOf(error));
       }
     }
   }
@@ -109,12 +122,13 @@ export class Fleet {
   }
 
   async #factsOf(host: RemoteHost): Promise<HostFacts> {
-    if ((await host.attempt(isBusyScript)).status === 0) {
-      print(`${host.name}: waiting for a step of an earlier run`);
-      await host.run(awaitIdleScript);
-    }
     const known = { name: host.name, sshAddress: await host.address() };
-    const facts = parseFacts(await host.run(factsScript), known, this.#clock.now());
+    const facts = parseFacts(await host.run(factsCommand()), known, this.#clock.now());
+    if (facts.has.includes('running-step')) {
+      print(`${host.name}: waiting for a step of an earlier run`);
+      await this.#showProgress(host, host.run(detached(shell('wait', 'true'))));
+      return this.#factsOf(host);
+    }
     if (!facts.shoal?.isComplete) return facts;
     const ask = () =>
       host.api.getWithin<Info>(answerTimeoutMs, '/info', {}).then(
@@ -133,6 +147,7 @@ export class Fleet {
     const isSettled = (node: ListedNode) =>
       isHealthy(node) || !hosts.some(({ swarm }) => swarm?.NodeID === node.ID);
     return {
+      id: cluster.ID,
       manager,
       nodes: await this.#poll(
         settleMs,
@@ -146,17 +161,24 @@ export class Fleet {
   }
 
   /** Returns the test connections that succeed. Each host answers with its name, because private addresses are not unique. */
-  async probe(facts: Facts): Promise<Probe[]> {
+  async probe(facts: Facts, wanted = probesOf(facts)): Promise<Probe[]> {
     const targetOf = ({ to }: Probe) => facts.hosts.filter(({ name }) => name === to);
-    const probes = probesOf(facts).filter((probe) => canProbe(facts, targetOf(probe)));
+    const probes = wanted.filter((probe) => canProbe(facts, targetOf(probe)));
     const listeners = new Set(probes.filter(({ isManager }) => !isManager).map(({ to }) => to));
-    const ends = await Promise.all([...listeners].map((name) => this.host(name).hold(listenScript(name))));
+    const failureOn = (name: string) => (cause: unknown) => {
+      throw new ShoalError('unavailable', `${name}: testing the connections failed: ${messageOf(cause)}`, {
+        cause,
+      });
+    };
+    const ends = await Promise.all(
+      [...listeners].map((name) => this.host(name).hold(listenCommand(name)).catch(failureOn(name))),
+    );
     const answered = await Promise.all(
       facts.hosts.map(async ({ name }) => {
         const own = probes.filter(({ from }) => from === name);
         if (own.length === 0) return [];
-        const script = probeScript(own.map((one) => (one.isManager ? one : { ...one, answer: one.to })));
-        const lines = (await this.host(name).attempt(script)).stdout.split('\n');
+        const command = probeCommand(own.map((one) => (one.isManager ? one : { ...one, answer: one.to })));
+        const lines = (await this.host(name).run(command).catch(failureOn(name))).split('\n');
         return own.filter((_, index) => lines.includes(`answered ${index}`));
       }),
     );
@@ -168,11 +190,25 @@ export class Fleet {
   async step<T>(name: string, doing: string, work: (host: RemoteHost) => Promise<T>): Promise<T> {
     print(`${name}: ${doing}`);
     try {
-      return await work(this.host(name));
+      return await this.#showProgress(this.host(name), work(this.host(name)));
     } catch (cause) {
       const message = `${name}: ${doing} failed: ${messageOf(cause)}\nCorrect that, and run the same command again to continue.`;
       throw new ShoalError('unavailable', message, { cause });
     }
+  }
+
+  async #showProgress<T>(host: RemoteHost, work: Promise<T>): Promise<T> {
+    const ended = Promise.allSettled([work]);
+    for (let ms = progressMs; !(await within(this.#clock, progressMs, ended)); ms += progressMs)
+      if (host.activity) print(`${host.name}: [${formatDurationMs(ms)}] ${host.activity}`);
+    return work;
+  }
+
+  /** Installs packages, and checks that the host then has them and that its daemons run. */
+  async install(host: RemoteHost, installation: Installation, release: Release): Promise<void> {
+    await host.run(installCommand(installation));
+    const fault = installationFault(await this.#factsOf(host), installation, release);
+    if (fault) throw new ShoalError('failed-precondition', fault);
   }
 
   /** Sends each host the package for its architecture. */
@@ -182,11 +218,13 @@ export class Fleet {
   ): Promise<void> {
     for (const architecture of new Set(hosts.map((host) => host.architecture))) {
       const bytes = await readFile(await packageFor(architecture));
-      const script = uploadScript(createHash('sha256').update(bytes).digest('hex'));
+      const command = uploadCommand(createHash('sha256').update(bytes).digest('hex'));
       await together(
         hosts
           .filter((host) => host.architecture === architecture)
-          .map(({ name }) => this.step(name, 'sending the package', (host) => host.run(script, bytes))),
+          .map(({ name }) =>
+            this.step(name, 'sending the package', (host) => host.run(command, piecesOf(bytes, host))),
+          ),
       );
     }
   }
@@ -207,7 +245,10 @@ export class Fleet {
     const reason = await this.#poll(
       readyTimeoutMs,
       () => lack().catch(messageOf),
-      (one) => one === undefined,
+      (one) => {
+        host.activity = one === undefined ? '' : `waiting, because ${one}`;
+        return one === undefined;
+      },
     );
     if (reason !== undefined) throw new ShoalError('timeout', reason);
   }
@@ -229,6 +270,12 @@ export class Fleet {
     }
   }
 
+  /** Waits until `ufw limit` has forgotten this machine's logins. */
+  awaitLoginLimit(name: string): Promise<void> {
+    print(`${name}: waiting ${formatDurationMs(loginLimitMs)}, because its ufw limits logins`);
+    return delay(this.#clock, loginLimitMs);
+  }
+
   /** Returns the first result that is done, or the last result when the time is up. */
   async #poll<T>(timeoutMs: number, ask: () => Promise<T>, isDone: (result: T) => boolean): Promise<T> {
     const endMs = this.#clock.monotonicMs() + timeoutMs;
@@ -237,6 +284,13 @@ export class Fleet {
       if (isDone(result) || this.#clock.monotonicMs() > endMs) return result;
       await delay(this.#clock, pollMs);
     }
+  }
+}
+
+function* piecesOf(bytes: Uint8Array, host: RemoteHost): Iterable<Uint8Array> {
+  for (let at = 0; at < bytes.length; at += uploadPieceBytes) {
+    host.activity = `sent ${binarySize(at)} of ${binarySize(bytes.length)}`;
+    yield bytes.subarray(at, at + uploadPieceBytes);
   }
 }
 

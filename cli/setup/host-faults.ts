@@ -5,8 +5,7 @@ import { wireguardPorts } from '../../proto/options/ports.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
-import { type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
-import { clusterPort, type Installation } from './host-scripts.ts';
+import { clusterPort, type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
 
 /** The release to install. */
 export interface Release {
@@ -15,9 +14,20 @@ export interface Release {
   readonly architectures: readonly string[];
 }
 
+export interface Installation {
+  readonly packages: readonly string[];
+  /** Packages that are installed only if the host's sources have them. */
+  readonly extras: readonly string[];
+  /** Whether the uploaded package is installed. */
+  readonly hasShoal: boolean;
+}
+
+/** Only replicated volumes need this package, so a host whose sources lack it is set up without it. */
+export const optionalPackages = ['drbd-utils'];
 export const defaultDataPathPort = 4789;
 const oldestReleases: Readonly<Record<string, string>> = { debian: '12', ubuntu: '22.04' };
 const maxClockDifferenceMs = 30_000;
+const silentDaemon = 'shoald does not answer: see "systemctl status shoald"';
 const mebibyte = 1024 * 1024;
 
 /** Returns undefined if nothing is missing. */
@@ -50,6 +60,23 @@ function dockerExtras({ system, release }: HostFacts): string[] {
 
 export function installationText({ packages, hasShoal }: Installation, { version }: Release): string {
   return [...packages, ...(hasShoal ? [`Shoal ${version}`] : [])].join(', ') || 'the unfinished packages';
+}
+
+/** Says what is wrong with a host on which `installation` has ended without an error. */
+export function installationFault(
+  host: HostFacts,
+  installation: Installation,
+  release: Release,
+): string | undefined {
+  const { packages = [], hasShoal = false } = installationOf(host, release, installation.hasShoal) ?? {};
+  const missing = {
+    packages: packages.filter((name) => !optionalPackages.includes(name)),
+    extras: [],
+    hasShoal,
+  };
+  if (missing.packages.length > 0 || hasShoal)
+    return `apt-get reported no error, but the host still lacks ${installationText(missing, release)}: see /var/log/shoal-setup.log there`;
+  return engineFaults(host).find(Boolean) || (host.swarm ? undefined : silentDaemon);
 }
 
 /** Returns one line for each fault, which begins with the host's name. */
@@ -118,7 +145,7 @@ function shoalFaults(host: HostFacts, { cluster }: Facts, isUpgrade: boolean): F
   const { shoal, swarm } = host;
   if (!shoal && host.has.includes('shoald'))
     return ['its Shoal is not from the Debian package, so setup can’t manage it (docs/upgrade.md)'];
-  if (shoal?.isComplete && !swarm) return ['shoald does not answer: see "systemctl status shoald"'];
+  if (shoal?.isComplete && !swarm) return [silentDaemon];
   if (!isMember(host)) {
     const udp = [cluster?.dataPathPort ?? defaultDataPathPort, ...wireguardPorts].map(
       (port) => `${port}/udp`,
@@ -153,23 +180,32 @@ function clashes(host: HostFacts, { hosts, cluster }: Facts): Faults {
       ? host.swarm?.NodeID && other.swarm?.NodeID === host.swarm.NodeID
       : other.machineId === host.machineId && other.hostname === host.hostname,
   );
-  if (twice) return [`it is the same machine as ${twice.name}, or a copy of it with the same host name`];
+  const rename = 'rename it with "hostnamectl set-hostname NAME"';
+  const renew = 'run "rm -f /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup" and reboot';
+  if (twice) {
+    const remedy = isMember(host) ? 'see docs/operations.md#renamed-and-cloned-hosts' : `${rename}, ${renew}`;
+    return [
+      `it is the same machine as ${twice.name}: name it only once. If it is a copy of that machine, ${remedy}`,
+    ];
+  }
   const others = earlier.filter((other) => !isMember(host) || !isMember(other));
   const clone = others.find(({ machineId }) => machineId !== '' && machineId === host.machineId);
   const namesake = others.find(({ hostname }) => hostname === host.hostname);
   const unnamed = cluster?.nodes.filter(({ ID }) => !hosts.some(({ swarm }) => swarm?.NodeID === ID));
   const node = isMember(host) ? undefined : unnamed?.find((one) => nodeName(one) === host.hostname);
-  const rename = 'rename it with "hostnamectl set-hostname NAME"';
+  const demote = node?.Spec.Role === 'manager' ? `shoal node demote ${node.ID} && ` : '';
+  const synchronize = host.has.includes('time-service')
+    ? 'timedatectl set-ntp true'
+    : 'apt-get install systemd-timesyncd';
   const best = hosts.toSorted((a, b) => Math.abs(a.clockAheadMs) - Math.abs(b.clockAheadMs))[0]!;
   const differenceMs = Math.round(Math.abs(host.clockAheadMs - best.clockAheadMs) / 1000) * 1000;
   return [
-    clone &&
-      `it has the machine ID of ${clone.name}: on the copy, run "rm -f /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup" and reboot`,
+    clone && `it has the machine ID of ${clone.name}: on the copy, ${renew}`,
     namesake && `it has the host name of ${namesake.name}, ${host.hostname}: ${rename}`,
     node &&
-      `the cluster already has a node ${host.hostname}: ${rename}, or remove a former node with "shoal node rm ${node.ID}"`,
+      `the cluster already has a node ${host.hostname}: ${rename}, or remove a former node with "${demote}shoal node rm ${node.ID}"`,
     differenceMs > maxClockDifferenceMs &&
-      `its clock differs from that of ${best.name} by ${formatDurationMs(differenceMs)}: run "timedatectl set-ntp true"`,
+      `its clock differs from that of ${best.name} by ${formatDurationMs(differenceMs)}: run "${synchronize}" on it`,
   ];
 }
 

@@ -1,5 +1,6 @@
 /** Decides what `shoal setup` does. In: the hosts' facts, the test connections that succeeded, and the flags. Out: steps or faults. Pure. */
 
+import { resticFault } from '../../proto/backup/restic-version.ts';
 import { firstEncryptingVersion } from '../../proto/networks/cluster-encryption.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { tunnelPorts } from '../../proto/options/ports.ts';
@@ -17,12 +18,20 @@ import {
   isOuter,
   ownAddresses,
   type Probe,
+  probesOf,
   Reach,
 } from './addresses.ts';
-import { type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
-import { firewallCommands } from './firewall.ts';
-import { clusterFaults, hostFaults, installationOf, installationText, type Release } from './host-faults.ts';
-import { clusterPort, type Installation } from './host-scripts.ts';
+import { clusterPort, type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
+import { firewallCommands, staleRuleCommands } from './firewall.ts';
+import {
+  clusterFaults,
+  defaultDataPathPort,
+  hostFaults,
+  type Installation,
+  installationOf,
+  installationText,
+  type Release,
+} from './host-faults.ts';
 
 export interface Wishes {
   readonly release: Release;
@@ -44,13 +53,22 @@ export interface Plan {
   readonly installations: readonly ({ readonly host: string } & Installation)[];
   /** Managers come first. Without a cluster, the first host creates it. Undefined until closed ports are opened. */
   readonly joins: readonly Join[] | undefined;
+  /** The workers that become managers after the joins. Without --managers, the user has to agree. */
+  readonly promotions: readonly string[];
   /** Whether a new cluster is encrypted. */
   readonly encrypts: boolean;
 }
 
+export const usualManagers = 3;
 const ports = `${clusterPort}/tcp and ${tunnelPorts.join(',')}/udp`;
 
-export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wishes): Plan {
+/** `promotable` are the cluster's workers that all other hosts reach. */
+export function planSetup(
+  facts: Facts,
+  answered: readonly Probe[],
+  wishes: Wishes,
+  promotable: readonly string[] = [],
+): Plan {
   const { hosts } = facts;
   const reach = new Reach(facts, answered);
   const hidden = hosts.filter(
@@ -75,7 +93,12 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
         : 'add --open-ports, or run these commands there';
     return [`${how}:`, ...commands].join('\n    ');
   };
+  const confined = hosts.filter((host) => canProbe(facts) && isConfined(host, facts, answered));
   const faults = [
+    ...confined.map(
+      ({ name }) =>
+        `${name}: its ufw denies outgoing connections: run "ufw default allow outgoing" there, or allow ${ports} and ${facts.cluster?.dataPathPort ?? defaultDataPathPort}/udp with "ufw allow out", besides the ports of DNS, apt and registries`,
+    ),
     ...hostFaults(facts, wishes.release, false),
     ...clusterFaults(facts),
     ...versionFaults(facts, wishes.release),
@@ -85,15 +108,20 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
   ];
   const isKnown =
     canProbe(facts) &&
-    closed.length === 0 &&
+    closed.length + confined.length === 0 &&
     hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
-  const layout = isKnown ? planJoins(facts, reach, wishes) : undefined;
+  const layout = isKnown ? planJoins(facts, reach, wishes, promotable) : undefined;
   const isGrowing = !hosts.every(isMember);
   return {
     faults: [...faults, ...(layout?.faults ?? [])],
     notes: [
       ...(layout?.notes ?? []),
-      ...hosts.flatMap((host) => [...hostNotes(host, wishes.release), ...kernelNotes(host)]),
+      ...hosts.flatMap((host) => [
+        ...hostNotes(host, wishes.release),
+        ...kernelNotes(host),
+        ...resticNotes(host),
+        ...staleRuleNotes(host, facts),
+      ]),
       ...walled
         .filter((one) => isGrowing && !opened.includes(one) && !closed.includes(one))
         .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${advice(one)}`),
@@ -104,8 +132,16 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
       return installation ? { host: host.name, ...installation } : [];
     }),
     joins: layout?.joins,
+    promotions: layout?.promotions ?? [],
     encrypts: layout?.encrypts ?? false,
   };
+}
+
+function isConfined({ name, has, firewall }: HostFacts, facts: Facts, answered: readonly Probe[]): boolean {
+  if (!has.includes('outgoing-policy') || firewall?.kind !== 'ufw') return false;
+  const isOwn = ({ from }: Probe) => from === name;
+  const hasRule = firewall.rules.some((rule) => rule.includes(' out ') && rule.includes(String(clusterPort)));
+  return !hasRule && probesOf(facts).some(isOwn) && !answered.some(isOwn);
 }
 
 function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[] {
@@ -143,6 +179,20 @@ function hostNotes(host: HostFacts, { version }: Release): string[] {
   ].flatMap((note) => (note ? `${name}: ${note}` : []));
 }
 
+function resticNotes({ name, system, release, resticVersion }: HostFacts): string[] {
+  const fault = resticFault(
+    resticVersion ?? (system === 'ubuntu' && release === '22.04' ? '0.12.1' : undefined),
+  );
+  return fault ? [`${name}: ${fault}`] : [];
+}
+
+/** The rules are not removed, because the user may have written the same ones for a future node. */
+function staleRuleNotes(host: HostFacts, facts: Facts): string[] {
+  const commands = staleRuleCommands(host, facts);
+  const note = `${host.name}: its firewall has rules for addresses that no node has. To remove them, run there:`;
+  return commands.length > 0 ? [[note, ...commands].join('\n    ')] : [];
+}
+
 /** This is no fault, because a cluster works without replicated volumes. */
 function kernelNotes({ name, kernelFault }: HostFacts): string[] {
   if (!kernelFault) return [];
@@ -152,7 +202,7 @@ function kernelNotes({ name, kernelFault }: HostFacts): string[] {
   ];
 }
 
-function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
+function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: readonly string[]) {
   const { hosts, cluster } = facts;
   const addresses = chooseAddresses(facts, reach);
   const added = [...addresses.keys()];
@@ -161,14 +211,20 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
   const present = cluster?.nodes.filter(({ Spec }) => Spec.Role === 'manager').length ?? 0;
   const possible = present + open.length;
   // Two managers survive no more failures than one does.
-  const managers = wishes.managers ?? Math.max(present, possible >= 3 ? 3 : 1);
+  const managers = wishes.managers ?? Math.max(present, possible >= usualManagers ? usualManagers : 1);
   const joins = [...open, ...hidden].map(
     (host, index): Join => ({
       host: host.name,
-      role: present + index < managers ? 'manager' : 'worker',
+      role: present + index < Math.min(managers, possible) ? 'manager' : 'worker',
       address: addresses.get(host),
     }),
   );
+  const workers = [
+    ...promotable,
+    ...joins.filter(({ role, address }) => role === 'worker' && address).map(({ host }) => host),
+  ];
+  const missing = (wishes.managers ?? usualManagers) - Math.min(managers, possible);
+  const promotions = missing > 0 && missing <= workers.length ? workers.slice(0, missing) : [];
   const isExposed = hidden.length > 0 || open.some((host) => isOuter(host, addresses.get(host)!));
   const encrypts = !cluster && isExposed;
   const faults = [
@@ -189,11 +245,11 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
           `${name}: it can’t encrypt, because it has neither WireGuard in its kernel nor /dev/net/tun`,
       ),
   ];
-  if (possible > 0 && (managers > possible || managers < present))
+  if (possible > 0 && (managers > possible + promotable.length || managers < present))
     faults.push(
-      managers < present || added.length === 0
-        ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup changes no roles: use "shoal node promote" or "shoal node demote"`
-        : `--managers ${managers}: at most ${possible} can be managers, because all other hosts must reach a manager`,
+      managers < present
+        ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup demotes none: use "shoal node demote"`
+        : `--managers ${managers}: at most ${possible + promotable.length} can be managers, because the command must name each new manager, and all other hosts must reach it`,
     );
   if (encrypts && compareVersions(wishes.release.version, firstEncryptingVersion) < 0)
     faults.push(
@@ -211,13 +267,14 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
       cluster?.isEncrypted === false &&
       'traffic between the nodes leaves private networks unencrypted: "shoal swarm update --encrypt" changes that',
     managers === 1 &&
-      added.length > 0 &&
-      'the cluster can’t be changed while its only manager is down. With three hosts, "shoal node promote" adds two more',
+      promotions.length === 0 &&
+      (added.length > 0 || (cluster?.nodes.length ?? 0) >= usualManagers) &&
+      'the cluster can’t be changed while its only manager is down. If you name three hosts that all others reach, setup offers to make them managers',
     added.length > 0 &&
       unnamed.length > 0 &&
       `the command does not name ${shortList(unnamed.map(nodeName))}, so no firewall was checked there`,
   ].flatMap((note) => note || []);
-  return { joins, encrypts, faults, notes };
+  return { joins, promotions, encrypts, faults, notes };
 }
 
 /** A host that others can't connect to works only behind NAT, in an encrypted cluster, and with peers that it can connect to. */
@@ -255,5 +312,6 @@ export function planLines(plan: Plan, { cluster }: Facts, release: Release): str
     ...plan.openings.map(({ host, commands }) => [`${host}: open ports`, ...commands].join('\n      ')),
     ...plan.installations.map((one) => `${one.host}: install ${installationText(one, release)}`),
     ...(joins ?? ['choose addresses and managers once the ports are open, and join the hosts']),
+    ...plan.promotions.map((host) => `${host}: become a manager`),
   ];
 }

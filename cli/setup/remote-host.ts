@@ -1,20 +1,19 @@
-/** Runs scripts and API requests on one host, through the system's ssh and one shared connection. */
+/**
+ * Runs commands and API requests on one host, through the system's ssh and one shared connection. The user's login shell may be any shell, and
+ * its start-up files may print anything. So that shell only starts /bin/sh, which reads the command from its input and marks the command's output.
+ */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { lookup } from 'node:dns/promises';
-import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { type Clock, within } from '../../proto/runtime/runtime.ts';
 import { ApiClient } from '../client/api-client.ts';
-import { relayCommand, type SshHost } from '../client/ssh-connection.ts';
+import { relayCommand, SshError, type SshHost, sshOptions } from '../client/ssh-connection.ts';
 import { printNote } from '../output/output.ts';
-import { quoted } from './host-scripts.ts';
-
-export interface Outcome {
-  readonly status: number | null;
-  readonly stdout: string;
-  readonly stderr: string;
-}
+import type { HostCommand } from './programs/programs.ts';
 
 /** Host keys and logins are left to the user's ssh configuration. */
 const connectionOptions = [
@@ -25,7 +24,19 @@ const connectionOptions = [
   'ServerAliveCountMax=6',
 ];
 const sessionOptions = ['ControlMaster=no', 'BatchMode=yes', 'ConnectTimeout=15'];
-const commonOptions = ['RemoteCommand=none', 'ClearAllForwardings=yes'];
+/** The status with which ssh reports its own failures. */
+const sshFailure = 255;
+/** A login can take 25 s if systemd-logind does not answer. */
+const silentLoginSeconds = 45;
+const shownLines = 15;
+
+const beginMark = 'shoal-setup-begin';
+const endMark = 'shoal-setup-end ';
+const activityMark = 'shoal-setup-activity ';
+const environment =
+  'export LC_ALL=C PATH="$PATH:/usr/bin:/bin:/usr/sbin:/sbin"; unset SHOAL_HOST SHOAL_CONTEXT; umask 022';
+/** `read` takes no more than one line, so the rest of the input is left for the command. */
+const readCommand = 'read -r line && eval "$(printf %b "$line")"';
 
 export class RemoteHost {
   /** The host as messages name it. */
@@ -34,84 +45,121 @@ export class RemoteHost {
   readonly url: string;
   /** The host's daemon, which is called as root. */
   readonly api: ApiClient;
+  /** What the current step does or waits for, if that is known. */
+  activity = '';
   readonly #ssh: SshHost;
   readonly #socket: string;
   #connection: ChildProcessWithoutNullStreams | undefined;
-  #sudo: { readonly password?: string } | undefined;
+  #sudo: { readonly password: string | undefined } | undefined;
 
   constructor(url: string, ssh: SshHost, socket: string) {
     this.name = url.replace(/^ssh:\/\/(.*@)?/, '');
     this.url = url;
     this.#ssh = ssh;
     this.#socket = socket;
-    this.api = new ApiClient({ ...ssh, startRelay: () => this.#start(`exec shoal ${relayCommand}`) });
+    this.api = new ApiClient({ ...ssh, startRelay: () => this.#start('api', `exec shoal ${relayCommand}`) });
   }
 
   /** Logs in, and says how the user becomes root. ssh may ask questions on the terminal meanwhile. */
-  async connect(): Promise<'root' | 'sudo' | 'password' | 'none'> {
+  async connect(clock: Clock): Promise<'root' | 'sudo' | 'none'> {
     // The connection lasts until its input closes, so it also ends when this process is killed.
-    const script = `if [ "$(id -u)" = 0 ]; then echo ready root
-      elif ! command -v sudo >/dev/null; then echo ready none
-      elif sudo -k -n true 2>/dev/null; then echo ready sudo
-      else echo ready password; fi
-      exec cat >/dev/null`;
-    this.#connection = this.#spawn(connectionOptions, `sh -c ${quoted(script)}`);
+    const script = `${environment}; ${marked('{ id -u; command -v sudo || true; }')}; exec cat >/dev/null`;
+    const child = this.#spawn(connectionOptions, `/bin/sh -c '${script}'`);
+    this.#connection = child;
     // ssh may ask there for a touch of a hardware key, or show an address at which to log in.
     if (process.stderr.isTTY)
-      this.#connection.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
-    const access = (await untilReady(this.#connection)) as 'root' | 'sudo' | 'password' | 'none';
-    if (access === 'sudo') this.#sudo = {};
-    return access;
+      child.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
+    const answer = outputOf(child).catch((error) => {
+      const said = new SshError(messageOf(error), this.#ssh).message;
+      const isUserRefused = child.pid && (child.exitCode !== sshFailure || said.includes('(publickey'));
+      throw new Error(`${said}${isUserRefused ? '\nTo log in as another user, write USER@HOST.' : ''}`);
+    });
+    // ssh creates the socket when the user has answered its questions.
+    for (let seconds = 0; seconds < silentLoginSeconds; seconds += existsSync(this.#socket) ? 1 : 0) {
+      const [userId, sudo] = (await within(clock, 1_000, answer))?.split('\n') ?? [];
+      if (userId !== undefined) return userId === '0' ? 'root' : sudo ? 'sudo' : 'none';
+    }
+    throw new Error(
+      `the login worked, but its shell ran no command within ${silentLoginSeconds} s. If a start-up file such as ~/.bashrc waits for input or starts another shell, let it do so only in interactive shells`,
+    );
   }
 
-  /** Returns sudo's complaint, or undefined if it accepts the password. */
-  async tryPassword(password: string): Promise<string | undefined> {
+  /** Returns sudo's complaint, or undefined if it runs commands with this password, or without one. */
+  trySudo(password?: string): Promise<string | undefined> {
     this.#sudo = { password };
-    const { status, stderr } = await this.attempt('true');
-    return status === 0 ? undefined : stderr.trim().split('\n')[0];
+    const child = this.#asRoot('check', marked('true'));
+    child.stdin.end();
+    return outputOf(child).then(() => undefined, messageOf);
   }
 
   /** The address that ssh connects to. Undefined if only a jump host can resolve the name. */
   async address(): Promise<string | undefined> {
-    const { stdout } = await outcomeOf(this.#spawn([], 'true', ['-G']));
-    const name = /^hostname (.+)$/m.exec(stdout)?.[1];
+    const name = /^hostname (.+)$/m.exec(await readText(this.#spawn([], 'true', ['-G']).stdout))?.[1];
     const found = name ? await lookup(name, { all: true }).catch(() => []) : [];
     return (found.find(({ family }) => family === 4) ?? found[0])?.address;
   }
 
-  /** Runs a script as root. The script appears in sudo's log, so it must not contain secrets. */
-  attempt(script: string, input?: Uint8Array): Promise<Outcome> {
-    return outcomeOf(this.#start(script), input);
+  /** Runs a command as root, and returns its output and its errors. Throws with both unless the host reports success. */
+  async run(command: HostCommand, input: Iterable<Uint8Array> = []): Promise<string> {
+    const child = this.#startMarked(command);
+    // Ending the input would send what is held back for sudo.
+    child.stdin.write('', () => Readable.from(input, { highWaterMark: 1 }).pipe(child.stdin));
+    try {
+      return await outputOf(child, (line) => {
+        if (line.startsWith(activityMark)) this.activity = line.slice(activityMark.length).trim();
+      });
+    } finally {
+      this.activity = '';
+      // A program that a start-up file left in the background would keep the session open.
+      child.kill();
+    }
   }
 
-  /** Like `attempt`, but returns the output, and throws if the script fails. */
-  async run(script: string, input?: Uint8Array): Promise<string> {
-    const { status, stdout, stderr } = await this.attempt(script, input);
-    if (status === 0) return stdout;
-    throw new ShoalError('unavailable', stderr.trim() || `a command ended with status ${status}`);
-  }
-
-  /** Starts a script that prints "ready" and runs until its input closes. Returns the function that ends it. */
-  async hold(script: string): Promise<() => Promise<unknown>> {
-    const child = this.#start(script);
-    const closed = new Promise((resolve) => child.once('close', resolve));
-    await untilReady(child);
-    return () => {
-      child.stdin.end();
-      return closed;
-    };
+  /** Starts a command that prints "ready" and runs until its input closes. Returns the function that ends it. */
+  hold(command: HostCommand): Promise<() => Promise<unknown>> {
+    const child = this.#startMarked(command);
+    return new Promise((resolve, reject) => {
+      const end = () => {
+        child.stdin.end();
+        return ended.finally(() => child.kill());
+      };
+      const ended = outputOf(child, (line) => line === 'ready' && resolve(end)).catch(reject);
+    });
   }
 
   close(): void {
     this.#connection?.kill();
   }
 
-  #start(script: string): ChildProcessWithoutNullStreams {
+  #startMarked({ name, words }: HostCommand): ChildProcessWithoutNullStreams {
+    return this.#start(name, marked(words.map((word) => `'${word.replaceAll("'", `'\\''`)}'`).join(' ')));
+  }
+
+  #start(name: string, script: string): ChildProcessWithoutNullStreams {
+    const hasPassword = this.#sudo?.password !== undefined;
+    const child = this.#asRoot(name, `${hasPassword ? `echo; echo ${beginMark}; ` : ''}${readCommand}`);
+    // sudo-rs discards the input that arrives together with the password, so that input waits until the shell runs.
+    if (hasPassword) {
+      child.stdin.cork();
+      let seen = '';
+      child.stdout.on('data', function look(chunk) {
+        seen += chunk;
+        if (!seen.includes(beginMark)) return;
+        child.stdout.off('data', look);
+        child.stdin.uncork();
+      });
+    }
+    child.stdin.write(`${environment}; ${script.replaceAll('\\', '\\\\').replaceAll('\n', '\\n')}\n`);
+    return child;
+  }
+
+  /** Shells agree on the meaning of single quotes only if `script` has no quote, backslash, exclamation mark or line break. */
+  #asRoot(name: string, script: string): ChildProcessWithoutNullStreams {
     const password = this.#sudo?.password;
     // With -k, sudo always reads the password, so that the script never gets it as input.
-    const sudo = !this.#sudo ? '' : password === undefined ? 'sudo -n ' : "sudo -k -S -p '' ";
-    const environment = 'export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"; unset SHOAL_HOST';
-    const child = this.#spawn(sessionOptions, `${sudo}sh -c ${quoted(`${environment}\n${script}`)}`);
+    const flags = password === undefined ? '-k -n' : '-k -S -p ""';
+    const sudo = this.#sudo ? `/bin/sh -c '${environment}; exec sudo ${flags} "$@"' sh ` : '';
+    const child = this.#spawn(sessionOptions, `${sudo}/bin/sh -c '${script}' shoal-setup ${name}`);
     if (password !== undefined) child.stdin.write(`${password}\n`);
     return child;
   }
@@ -119,7 +167,7 @@ export class RemoteHost {
   #spawn(options: readonly string[], command: string, flags: readonly string[] = []) {
     const { destination, port } = this.#ssh;
     const child = spawn('ssh', [
-      ...[...options, ...commonOptions].flatMap((option) => ['-o', option]),
+      ...[...options, ...sshOptions].flatMap((option) => ['-o', option]),
       ...(port ? ['-p', port] : []),
       ...[...flags, '-S', this.#socket, '-T', '--', destination, command],
     ]);
@@ -129,27 +177,38 @@ export class RemoteHost {
   }
 }
 
-async function outcomeOf(child: ChildProcessWithoutNullStreams, input?: Uint8Array): Promise<Outcome> {
-  child.stdin.end(input);
-  const [stdout, stderr, [status]] = await Promise.all([
-    readText(child.stdout),
-    readText(child.stderr),
-    once(child, 'close'),
-  ]);
-  return { status, stdout, stderr };
+/** The status comes with the output, because ssh reports that of the login shell, which may succeed without running anything. */
+function marked(command: string): string {
+  return `echo; echo ${beginMark}; ${command} 2>&1; status=$?; echo; echo ${endMark}$status`;
 }
 
-/** Returns the rest of the line that begins with "ready". Other lines may come from the user's startup files. */
-function untilReady(child: ChildProcessWithoutNullStreams): Promise<string> {
-  let errors = '';
+/** Returns the output between the marks. If they don't arrive, the error has what ssh and the host said instead. */
+function outputOf(child: ChildProcessWithoutNullStreams, onLine?: (line: string) => void): Promise<string> {
+  let said = '';
+  let output: string | undefined;
   child.stderr.on('data', (chunk) => {
-    errors += chunk;
+    said += chunk;
   });
   return new Promise((resolve, reject) => {
-    const lines = createInterface({ input: child.stdout });
-    const fail = (reason: string) => reject(new ShoalError('unavailable', reason));
-    lines.on('line', (line) => /^ready\b/.test(line) && resolve(line.slice('ready '.length)));
-    child.once('error', (error) => fail(`ssh can't be started: ${error.message}`));
-    child.once('close', (status) => fail(errors.trim() || `ssh ended with status ${status}`));
+    const fail = (text: string, otherwise: string) => {
+      const lines = text.split(/[\r\n]+/).filter((line) => line.trim() !== '');
+      reject(new ShoalError('unavailable', lines.slice(-shownLines).join('\n') || otherwise));
+    };
+    createInterface({ input: child.stdout }).on('line', (line) => {
+      if (line === beginMark) output = '';
+      else if (output === undefined) said += `${line}\n`;
+      else if (line === `${endMark}0`) resolve(output.trim());
+      else if (line.startsWith(endMark))
+        fail(output, `a command ended with status ${line.slice(endMark.length)}`);
+      else {
+        onLine?.(line);
+        if (!line.startsWith(activityMark)) output += `${line}\n`;
+      }
+    });
+    child.once('error', (error) => fail('', `ssh can't be started: ${error.message}`));
+    child.once('close', (status) => {
+      const cause = status === 0 ? 'the login shell ended without running the command' : '';
+      fail(`${said}\n${cause}`, `ssh ended with status ${status}`);
+    });
   });
 }

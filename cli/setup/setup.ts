@@ -1,71 +1,134 @@
 /** Sets up a cluster over ssh. In: hosts, and the release to install. Out: a cluster that has all of them, and a saved connection. */
-import type { Info } from '../../proto/api/docker.ts';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
+import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
-import { ignoring, ShoalError } from '../../proto/runtime/errors.ts';
+import { ignoring, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
-import { chooseHost, savedHost, saveHost } from '../client/saved-connection.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
-import { type Facts, type HostFacts, isMember } from './facts.ts';
+import { promotableOf, promotionProbes } from './addresses.ts';
+import { type ContextPlan, planContext, saveConnection } from './connection.ts';
+import { clusterPort, type Facts, type HostFacts, isMember, versionOf } from './facts.ts';
 import { type Fleet, printPlan, together } from './fleet.ts';
 import { installationText, type Release } from './host-faults.ts';
-import { clusterPort, detached, grantScript, installScript, quoted } from './host-scripts.ts';
-import { type Join, type Plan, planLines, planSetup, type Wishes } from './plan.ts';
+import { type Join, type Plan, planLines, planSetup, usualManagers, type Wishes } from './plan.ts';
+import { detached, grantCommand, shell } from './programs/programs.ts';
+import type { Questions } from './questions.ts';
 
 export interface Run {
   readonly fleet: Fleet;
   readonly release: Release;
   /** Returns the path of the package, which may first have to be made. */
   readonly packageFor: (architecture: string) => Promise<string>;
+  readonly questions: Questions;
   readonly isDryRun: boolean;
+  /** Whether the user has answered all questions with --yes. */
+  readonly isConfirmed: boolean;
+  readonly contextName: string | undefined;
   readonly replacesConnection: boolean;
+  readonly grantsGroup: boolean;
 }
 
 export async function setUp(run: Run, wishes: Wishes): Promise<void> {
-  const { fleet, release } = run;
-  let facts = await fleet.survey();
-  let plan = planSetup(facts, await fleet.probe(facts), wishes);
-  fleet.refuse(plan.faults);
-  const steps = planLines(plan, facts, release);
-  printPlan(steps, plan.notes);
-  if (!managersOf(facts, plan).some(({ mayUseSocket }) => mayUseSocket))
+  const { fleet, questions } = run;
+  const shown = await survey(run, wishes);
+  const { facts, plan } = shown;
+  const context = planContext(fleet.urls, facts.cluster?.id, run.contextName);
+  fleet.refuse([...plan.faults, ...context.faults]);
+  const cluster = facts.cluster ? 'cluster' : 'the new cluster';
+  printPlan(shown.steps, shown.notes, `Plan for ${cluster} ${context.name}:`);
+  if (shown.steps.length === 0) print(`Nothing is missing on the hosts of cluster ${context.name}.`);
+  if (context.isReused)
+    print(`Note: context ${context.name} is of a former cluster on these hosts, and will be replaced`);
+  const stays = context.savedOther && `shoal still connects to cluster ${context.savedOther}.`;
+  if (run.isDryRun) return print(run.replacesConnection ? '' : (stays ?? ''));
+  if (!facts.cluster && context.others.length > 0 && questions.hasTerminal && !run.isConfirmed) {
     print(
-      'Note: so that shoal can connect without sudo, your user on one manager may be added to the group docker',
+      `This machine already knows cluster ${shortList(context.others)}. To add hosts to a cluster, also name one of its managers.`,
     );
-  if (steps.length === 0) print('Nothing is missing on the hosts.');
-  if (run.isDryRun) return;
+    if (!(await agrees('Create another cluster?')))
+      throw new ShoalError('failed-precondition', 'nothing was changed');
+  }
+  const managers = await carryOut(run, wishes, shown).catch((cause) => {
+    throw stays ? new ShoalError('failed-precondition', `${messageOf(cause)}\n${stays}`, { cause }) : cause;
+  });
+  await finish(run, context, managers, shown.steps.length > 0);
+}
 
+type Survey = Awaited<ReturnType<typeof survey>>;
+
+async function survey(run: Run, wishes: Wishes) {
+  const { fleet } = run;
+  const facts = await fleet.survey();
+  const answered = await fleet.probe(facts);
+  const toWorkers = promotionProbes(facts, wishes.managers ?? usualManagers);
+  const promotable = promotableOf(toWorkers, await fleet.probe(facts, toWorkers));
+  let plan = planSetup(facts, answered, wishes, promotable);
+  const notes = [...plan.notes];
+  if (plan.promotions.length > 0 && wishes.managers === undefined && !run.isConfirmed) {
+    const offer = `with ${shortList(plan.promotions)} as managers, the cluster would survive the loss of a host`;
+    notes.push(
+      run.questions.hasTerminal
+        ? `${offer}. Setup asks before it promotes a node`
+        : `${offer}. To promote, add --managers ${usualManagers}`,
+    );
+    if (!run.questions.hasTerminal) plan = { ...plan, promotions: [] };
+  }
+  const steps = [...planLines(plan, facts, run.release), ...grantLines(run, managersOf(facts, plan))];
+  return { facts, plan, steps, notes };
+}
+
+/** Returns the named hosts that are managers afterwards. */
+async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFacts[]> {
+  const { fleet } = run;
+  let { facts, plan } = shown;
   await together(
     plan.openings.map(({ host, commands }) =>
-      fleet.step(host, 'opening ports', (remote) => remote.run(detached(commands.join('\n')))),
+      fleet.step(host, 'opening ports', (remote) =>
+        remote.run(detached(shell('open-ports', ['set -e', ...commands].join('\n')))),
+      ),
     ),
   );
   // Closed ports may have hidden the best addresses.
   if (plan.openings.length > 0 && !facts.hosts.every(isMember)) {
-    facts = await fleet.survey();
-    const shown = plan;
-    plan = planSetup(facts, await fleet.probe(facts), { ...wishes, opensPorts: false });
+    const rest = await survey(run, { ...wishes, opensPorts: false });
+    ({ facts, plan } = rest);
     fleet.refuse(plan.faults, 'only ports were opened');
     printPlan(
-      planLines(plan, facts, release).filter((line) => !steps.includes(line)),
-      plan.notes.filter((note) => !shown.notes.includes(note)),
+      rest.steps.filter((line) => !shown.steps.includes(line)),
+      rest.notes.filter((note) => !shown.notes.includes(note)),
       'The rest of the plan:',
     );
   }
+  const mustAsk = plan.promotions.length > 0 && wishes.managers === undefined && !run.isConfirmed;
+  if (mustAsk && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
+    plan = { ...plan, promotions: [] };
   await install(run, facts, plan);
   const joins = plan.joins ?? [];
   const manager = facts.cluster?.manager ?? (await createCluster(run, joins[0]!, plan.encrypts));
   await joinAll(run, manager, facts.cluster ? joins : joins.slice(1));
-  await finish(run, managersOf(facts, plan), steps.length > 0);
+  for (const host of plan.promotions) await promote(run, manager, host);
+  return managersOf(facts, plan);
 }
 
 /** Until closed ports are opened, every host may become a manager. */
-function managersOf({ hosts }: Facts, { joins }: Plan): HostFacts[] {
+function managersOf({ hosts }: Facts, { joins, promotions }: Plan): HostFacts[] {
   return hosts.filter(
     ({ name, swarm }) =>
       swarm?.ControlAvailable ||
-      !joins ||
-      joins.some(({ host, role }) => host === name && role === 'manager'),
+      promotions.includes(name) ||
+      (joins?.some(({ host, role }) => host === name && role === 'manager') ?? true),
   );
+}
+
+export function grantLines({ grantsGroup }: Run, managers: readonly HostFacts[]): string[] {
+  return managers
+    .filter(({ mayUseSocket }) => grantsGroup && !mayUseSocket)
+    .map(
+      ({ name, user }) =>
+        `${name}: as a manager, add ${user} to the group docker, which amounts to root without a password (--no-docker-group declines)`,
+    );
 }
 
 async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { installations }: Plan) {
@@ -75,9 +138,10 @@ async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { 
     installations.map(async (installation) => {
       const host = hosts.find(({ name }) => name === installation.host)!;
       await fleet.step(host.name, `installing ${installationText(installation, release)}`, async (remote) => {
-        await remote.run(installScript(installation));
+        await fleet.install(remote, installation, release);
         // A daemon finds WireGuard only when it starts. Members are left alone, because a restart may lock a manager.
-        if (!installation.hasShoal && !isMember(host)) await remote.run('systemctl restart shoald');
+        if (!installation.hasShoal && !isMember(host))
+          await remote.run(shell('restart', 'systemctl restart shoald'));
       });
       print(`${host.name}: installed`);
     }),
@@ -87,8 +151,12 @@ async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { 
 async function createCluster({ fleet, release }: Run, { host, address }: Join, encrypts: boolean) {
   await fleet.step(host, 'creating the cluster', async (remote) => {
     // The command's output has a join token, which must stay out of the log.
-    const flags = `--advertise-addr ${quoted(joinHostPort(address!, clusterPort))}${encrypts ? ' --encrypt' : ''}`;
-    await remote.run(detached(`shoal swarm init ${flags} >/dev/null`));
+    const flags = [
+      '--advertise-addr',
+      joinHostPort(address!, clusterPort),
+      ...(encrypts ? ['--encrypt'] : []),
+    ];
+    await remote.run(detached(shell('init', 'shoal swarm init "$@" >/dev/null', ...flags)));
     await fleet.untilReady(remote, remote, release.version);
   });
   return host;
@@ -116,30 +184,55 @@ async function joinAll({ fleet, release }: Run, managerName: string, joins: read
   await together(joins.filter(({ role }) => role === 'worker').map(join));
 }
 
-/** Saves the connection to one of `managers`, and checks the cluster. */
-export async function finish(run: Run, managers: readonly HostFacts[], hasChanged: boolean): Promise<void> {
-  const { fleet, replacesConnection: replace } = run;
-  const saved = savedHost();
-  const { name, user, mayUseSocket } =
-    managers.find((one) => fleet.host(one.name).url === saved) ??
-    managers.find((one) => one.mayUseSocket) ??
-    managers[0]!;
-  const { url } = fleet.host(name);
-  if (!mayUseSocket && (replace || (saved ?? url) === url)) {
-    const doing = `adding ${user} to the group docker, so that shoal can connect without sudo`;
-    await fleet.step(name, doing, (remote) => remote.run(grantScript(user)));
-  }
-  const result = await saveHost(url, { replace });
-  const chosen = chooseHost(undefined).text;
-  const isWell = await fleet.doctor(name, hasChanged);
-  print(
-    result.kind === 'other'
-      ? `The saved connection stays ${result.host}. For this cluster, set SHOAL_HOST=${url}, or run this command with --replace-connection.`
-      : chosen === url
-        ? `shoal now connects to ${url}. On other machines, set SHOAL_HOST=${url}.`
-        : `The connection to ${url} is saved, but SHOAL_HOST or a local daemon comes first, so shoal still connects to ${chosen}.`,
-  );
-  if (!isWell)
-    throw new ShoalError('failed-precondition', 'all steps are done, but doctor found the problems above');
-  print('The cluster is ready.');
+async function promote({ fleet }: Run, managerName: string, host: string): Promise<void> {
+  const manager = fleet.host(managerName);
+  await fleet.step(host, 'becoming a manager', async (remote) => {
+    const path = `/nodes/${(await remote.api.get<Info>('/info')).Swarm.NodeID}`;
+    const version = await retryOnConflict(async () => {
+      const node = await manager.api.get<ListedNode>(path);
+      await manager.api.post(
+        `${path}/update`,
+        { ...node.Spec, Role: 'manager' },
+        { version: String(node.Version.Index) },
+      );
+      return versionOf(node)!;
+    });
+    await fleet.untilReady(remote, manager, version);
+  });
+}
+
+/** Makes the named `managers` usable from this machine, saves the context, and checks the cluster. */
+export async function finish(
+  run: Run,
+  context: ContextPlan,
+  managers: readonly HostFacts[],
+  hasChanged: boolean,
+): Promise<void> {
+  const { fleet } = run;
+  const usable = managers.filter(({ mayUseSocket }) => mayUseSocket || run.grantsGroup);
+  for (const { name, user } of usable.filter(({ mayUseSocket }) => !mayUseSocket))
+    await fleet.step(name, `adding ${user} to the group docker`, (remote) => remote.run(grantCommand(user)));
+  const { api, name: first } = fleet.host(managers[0]!.name);
+  const limitsLogins = ({ firewall }: HostFacts) =>
+    firewall?.kind === 'ufw' && firewall.rules.some((rule) => rule.split(' ')[1] === 'limit');
+  const cluster = {
+    id: (await api.get<Cluster>('/swarm')).ID,
+    managers: (await api.get<ListedNode[]>('/nodes')).filter(({ Spec }) => Spec.Role === 'manager'),
+    urls: fleet.urls,
+    usable: usable.map((host) => ({
+      url: fleet.host(host.name).url,
+      pause: limitsLogins(host) ? () => fleet.awaitLoginLimit(host.name) : undefined,
+    })),
+  };
+  const { faults, warning } = await saveConnection(context, cluster, run.replacesConnection, print);
+  const problems = [
+    ...((await fleet.doctor(first, hasChanged)) ? [] : ['doctor found the problems above']),
+    ...faults.map((fault) => `a manager can’t be used from this machine: ${fault}`),
+  ];
+  if (problems.length > 0)
+    throw new ShoalError(
+      'failed-precondition',
+      `all steps are done, but ${[...problems, warning ?? []].flat().join('\nAlso, ')}`,
+    );
+  print(warning ? `The cluster is ready, but ${warning}` : 'The cluster is ready.');
 }

@@ -4,25 +4,23 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
+import { planContext } from './connection.ts';
 import type { HostFacts } from './facts.ts';
 import { printPlan } from './fleet.ts';
 import { installationOf } from './host-faults.ts';
-import { installScript } from './host-scripts.ts';
 import type { Questions } from './questions.ts';
 import type { RemoteHost } from './remote-host.ts';
-import { finish, type Run } from './setup.ts';
+import { finish, grantLines, type Run } from './setup.ts';
 import { planUpgrade } from './upgrade-plan.ts';
 
 export interface UpgradeOptions {
-  readonly questions: Questions;
-  readonly isConfirmed: boolean;
   readonly ignoresDoctor: boolean;
   readonly backUp: (manager: ApiClient) => Promise<void>;
 }
 
 export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> {
   const { fleet, release } = run;
-  const unlockKey = askOnce(options.questions);
+  const unlockKey = askOnce(run.questions);
   let facts = await fleet.survey();
   let plan = planUpgrade(facts, release);
   fleet.refuse(plan.faults);
@@ -45,10 +43,14 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
     fleet.refuse(plan.faults, 'the upgrade has stopped');
   }
   const { hosts, isFinal } = plan;
+  const context = planContext(fleet.urls, facts.cluster!.id, run.contextName);
+  fleet.refuse(context.faults, 'the upgrade has stopped');
+  const managers = facts.hosts.filter(({ swarm }) => swarm?.ControlAvailable);
   const steps = hosts.map(
     ({ name, shoal }) => `${name}: upgrade from ${shoal?.version} to ${release.version}`,
   );
-  printPlan(hosts.length > 0 ? ['run doctor, and make a backup', ...steps] : [], plan.notes);
+  if (hosts.length > 0) steps.unshift('run doctor, and make a backup');
+  printPlan([...steps, ...grantLines(run, managers)], plan.notes, `Plan for cluster ${context.name}:`);
   if (hosts.length === 0) print(`These hosts already run Shoal ${release.version}.`);
   if (run.isDryRun) return;
 
@@ -66,18 +68,14 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
   }
   for (const left = [...hosts]; left.length > 0; ) {
     const host = await takeNext(left, manager);
-    if (isFinal && left.length === 0) await confirmLast(host, options);
+    if (isFinal && left.length === 0) await confirmLast(host, context.name, run);
     await fleet.step(host.name, `upgrading to ${release.version}`, async (remote) => {
       await restart(run, remote, host, unlockKey);
       await fleet.untilReady(remote, manager, release.version);
     });
     print(`${host.name}: upgraded`);
   }
-  await finish(
-    run,
-    facts.hosts.filter(({ swarm }) => swarm?.ControlAvailable),
-    hosts.length > 0,
-  );
+  await finish(run, context, managers, hosts.length > 0);
 }
 
 /** The leader may have changed since the plan was made. */
@@ -94,7 +92,7 @@ async function restart(
   outdated: HostFacts | undefined,
   unlockKey: () => Promise<string>,
 ) {
-  if (outdated) await remote.run(installScript(installationOf(outdated, run.release, true)!));
+  if (outdated) await run.fleet.install(remote, installationOf(outdated, run.release, true)!, run.release);
   const { Swarm } = await remote.api.get<Info>('/info');
   if (Swarm.LocalNodeState === 'locked')
     await remote.api.post('/swarm/unlock', { UnlockKey: await unlockKey() });
@@ -120,12 +118,16 @@ async function checkUnlockKey({ api }: RemoteHost, key: string): Promise<void> {
   );
 }
 
-async function confirmLast({ name }: HostFacts, { questions, isConfirmed }: UpgradeOptions): Promise<void> {
+async function confirmLast(
+  { name }: HostFacts,
+  cluster: string,
+  { questions, isConfirmed }: Run,
+): Promise<void> {
   if (isConfirmed) return;
   print(
     `${name} is the last manager with the old release. If its upgrade raises the feature version, only the backup leads back.`,
   );
-  if (questions.hasTerminal && (await agrees('Upgrade it?'))) return;
+  if (questions.hasTerminal && (await agrees(`Upgrade the last manager of cluster ${cluster}?`))) return;
   throw new ShoalError(
     'failed-precondition',
     `${name} was not upgraded, and the cluster works as it is. To finish, run the same command with --yes`,

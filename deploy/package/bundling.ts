@@ -6,8 +6,13 @@ import { build, type Metafile, type Plugin } from 'esbuild';
 /** The programs that users start, and the folder in which cli/bundled-program.ts looks for their bundles. */
 export const mainPrograms = ['dist/cli/shoal-program.js', 'dist/cli/shoald-program.js'];
 export const bundleFolder = 'dist/cli/bundle';
-/** The shell programs that modules read from their own folder in `dist`. */
-export const shellPrograms = ['agent/volumes/mirrors/drbd.sh'];
+/** The shell and Perl programs that modules read from their own folder in `dist`. */
+export const shellPrograms = [
+  'agent/volumes/mirrors/drbd.sh',
+  ...['detached.sh', 'facts.sh', 'grant.sh', 'install.sh', 'listen.pl', 'probe.pl', 'upload.sh'].map(
+    (file) => `cli/setup/programs/${file}`,
+  ),
+];
 
 export interface BundleOptions {
   /** The folder whose `dist` has the compiled modules. The bundles are written to `target` in the same layout. */

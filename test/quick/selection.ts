@@ -64,6 +64,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
   'cli/diagnosis': ['advice', 'older-manager'],
   'cli/image': ['commands', 'push-listener'],
+  'cli/setup': ['connection', 'remote-host'],
   'conformance/docker-api': ['operations', 'recorded'],
   'conformance/raft': ['scenarios-command'],
   manager: ['caller-authorization', 'gossip-relay', 'metrics', 'overload', 'versions'],

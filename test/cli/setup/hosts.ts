@@ -74,7 +74,7 @@ export function clusterOf(members: readonly HostFacts[], down: readonly string[]
       : undefined,
   }));
   const settings = { isEncrypted: false, hasAutolock: false, dataPathPort: 4789 };
-  return { manager: leader.name, nodes: nodes as unknown as ListedNode[], ...settings };
+  return { id: 'cluster1', manager: leader.name, nodes: nodes as unknown as ListedNode[], ...settings };
 }
 
 export function factsOf(hosts: readonly HostFacts[], cluster?: ClusterFacts): Facts {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { type Probe, probesOf } from '../../../cli/setup/addresses.ts';
+import { type Probe, probesOf, promotableOf, promotionProbes } from '../../../cli/setup/addresses.ts';
 import { type Facts, type HostFacts, parseFacts } from '../../../cli/setup/facts.ts';
 import { firewallCommands } from '../../../cli/setup/firewall.ts';
+import { installationFault, installationOf } from '../../../cli/setup/host-faults.ts';
 import { planLines, planSetup, type Wishes } from '../../../cli/setup/plan.ts';
 import { bare, basics, clusterOf, factsOf, member, release, tools } from './hosts.ts';
 
@@ -10,12 +11,14 @@ const everywhere: Network = () => true;
 const internet: Network = ({ address }) => address.startsWith('203.');
 
 function planOf(facts: Facts, network = everywhere, wishes: Partial<Wishes> = {}) {
-  return planSetup(facts, probesOf(facts).filter(network), {
-    release,
-    managers: undefined,
-    opensPorts: false,
-    ...wishes,
-  });
+  const all = { release, managers: undefined, opensPorts: false, ...wishes };
+  const toWorkers = promotionProbes(facts, all.managers ?? 3);
+  return planSetup(
+    facts,
+    probesOf(facts).filter(network),
+    all,
+    promotableOf(toWorkers, toWorkers.filter(network)),
+  );
 }
 
 const servers = (count: number) => Array.from({ length: count }, (_, index) => bare(index + 1));
@@ -128,8 +131,22 @@ describe('the plan of shoal setup', () => {
     [second({ usedPorts: ['2377/tcp', '4789/udp'] }), /^h2: another program uses 2377\/tcp, 4789\/udp/],
     [second({ hostname: 'h1' }), /^h2: it has the host name of h1/],
     [second({ machineId: 'machine1' }), /^h2: it has the machine ID of h1/],
-    [second({ machineId: 'machine1', hostname: 'h1' }), /^h2: it is the same machine as h1/],
-    [second({ clockAheadMs: -45_000 }), /^h2: its clock differs from that of h1 by 45s/],
+    [
+      second({ machineId: 'machine1', hostname: 'h1' }),
+      /^h2: it is the same machine as h1: .*hostnamectl .*systemd-machine-id-setup/,
+    ],
+    [
+      second({ clockAheadMs: -45_000 }),
+      /^h2: its clock differs from that of h1 by 45s: run "apt-get install systemd-timesyncd"/,
+    ],
+    [
+      second({ clockAheadMs: 45_000, has: [...basics, 'time-service'] }),
+      /45s: run "timedatectl set-ntp true"/,
+    ],
+    [
+      factsOf([m1, m2, bare(3)], clusterOf([m1, m2, m3], ['h3'])),
+      /"shoal node demote id3 && shoal node rm id3"/,
+    ],
     [
       second({ firewall: ufw }),
       /^h2: its firewall blocks .*--open-ports.*\n +ufw allow from 10.0.0.1 /,
@@ -154,6 +171,11 @@ describe('the plan of shoal setup', () => {
       ({ to }) => to !== 'h1',
     ],
     [factsOf([rented(1), { ...rented(2), has: ['systemd', 'perl'] }]), /^h2: it can’t encrypt/, internet],
+    [
+      second({ firewall: ufw, has: [...basics, 'outgoing-policy'] }),
+      /^h2: its ufw denies outgoing/,
+      ({ from }) => from !== 'h2',
+    ],
     [factsOf(servers(2)), /^--managers 3: /, everywhere, { managers: 3 }],
     [withCluster([m1, m2, m3]), /^--managers 1: /, everywhere, { managers: 1 }],
     [factsOf([m1, m2], clusterOf([m1])), /^h2: it belongs to another cluster than h1/],
@@ -161,7 +183,7 @@ describe('the plan of shoal setup', () => {
     [factsOf([member(1, 'manager', '0.4.0', 'locked'), bare(2)]), /^h1: it is locked/],
     [
       factsOf([m1, bare(4)], clusterOf([m1, w4])),
-      /^h4: the cluster already has a node h4.*shoal node rm id4/,
+      /^h4: the cluster already has a node h4.*"shoal node rm id4/,
     ],
     [withCluster([member(1, 'manager', '0.3.0')], bare(2)), /^h1: this manager runs Shoal 0.3.0.*--upgrade/],
   ];
@@ -171,6 +193,71 @@ describe('the plan of shoal setup', () => {
       assert.notDeepEqual(faults, []);
       for (const one of faults) assert.match(one, fault);
     });
+
+  const [w2, w3] = [member(2, 'worker'), member(3, 'worker')];
+  const promotions: [string, Facts, string, Network?, Partial<Wishes>?][] = [
+    ['a third host that is added later', withCluster([m1, w2], bare(3)), 'h2 h3'],
+    ['three hosts with one manager', withCluster([m1, w2, w3]), 'h2 h3'],
+    ['two managers and a worker', withCluster([m1, m2, w4]), 'h4'],
+    ['--managers 3', withCluster([m1, w2], bare(3)), 'h2', everywhere, { managers: 3 }],
+    ['--managers 1', withCluster([m1, w2], bare(3)), '', everywhere, { managers: 1 }],
+    ['two hosts', withCluster([m1], bare(2)), ''],
+    ['three managers', withCluster([m1, m2, m3, w4]), ''],
+    [
+      'a worker that one host does not reach',
+      withCluster([m1, w2, w3, w4]),
+      'h3 h4',
+      ({ from, to }) => from !== 'h3' || to !== 'h2',
+    ],
+    ['a worker that is down', factsOf([m1, w2, w3], clusterOf([m1, w2, w3], ['h2'])), ''],
+    ['a worker that is not named', factsOf([m1, bare(3)], clusterOf([m1, w2])), ''],
+  ];
+  for (const [title, facts, expected, network, wishes] of promotions)
+    it(`promotes ${expected || 'nobody'} for ${title}`, () => {
+      const plan = planOf(facts, network, wishes);
+      assert.deepEqual([plan.faults, plan.promotions.join(' ')], [[], expected]);
+    });
+
+  it('accepts an installation only if the host then has the packages, and its daemons run', () => {
+    const faultOf = (after: HostFacts) =>
+      installationFault(after, installationOf(bare(1), release, true)!, release);
+    assert.match(faultOf(bare(1))!, /still lacks docker.io, .*Shoal 0.4.0/);
+    assert.match(faultOf(member(1, 'manager', '0.3.0'))!, /still lacks Shoal 0.4.0/);
+    const without = (thing: string) => ({ ...m1, has: tools.filter((one) => one !== thing) });
+    assert.match(faultOf(without('docker-socket'))!, /Docker is installed, but not running/);
+    assert.match(faultOf({ ...m1, swarm: undefined })!, /shoald does not answer/);
+    assert.equal(faultOf(without('drbdadm')), undefined);
+  });
+
+  it('says that a host has or will get a restic that is too old', () => {
+    const notesOf = (changes: Partial<HostFacts>) => planOf(factsOf([bare(1, changes)])).notes.join();
+    const jammy = { system: 'ubuntu', release: '22.04' };
+    const { resticVersion } = parseFacts('restic restic 0.9.6 compiled with go1.12', m1, 0);
+    assert.match(notesOf(jammy), /h1: restic 0.12.1 is too old/);
+    assert.match(notesOf({ resticVersion }), /h1: restic 0.9.6 is too old/);
+    assert.doesNotMatch(notesOf({ ...jammy, resticVersion: '0.14.0' }), /restic/);
+  });
+
+  it('shows how to remove its rules for the address of a removed node, and no other rules', () => {
+    const closed = { ...m1, firewall: ufw };
+    const added = firewallCommands(closed, withCluster([closed, m2, m3]));
+    const rules = [
+      ...added,
+      'ufw allow from 10.0.0.9 to any port 22 proto tcp',
+      'ufw allow from 10.1.0.0/16 to any port 2377 proto tcp',
+    ];
+    const walled = { ...m1, firewall: { kind: 'ufw', rules } } as const;
+    assert.deepEqual(
+      planOf(withCluster([walled, m2]))
+        .notes[0]!.split(/\n */)
+        .slice(1),
+      [
+        'ufw delete allow from 10.0.0.3 to any port 2377 proto tcp',
+        'ufw delete allow from 10.0.0.3 to any port 4789,51840,51841,51842 proto udp',
+      ],
+    );
+    assert.deepEqual(planOf(factsOf([walled, m2], clusterOf([walled, m2, m3]))).notes, []);
+  });
 
   it('reports the faults of all hosts together', () => {
     const hosts = [bare(1, { release: '11' }), bare(2, { freeBytes: 0 }), bare(3, { firewall: ufw })];

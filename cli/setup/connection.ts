@@ -1,0 +1,198 @@
+/** Keeps a cluster's context and the saved connection on the user's machine current. In: the managers that a run of `shoal setup` names. */
+import type { Info, ListedNode } from '../../proto/api/docker.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { clientFor } from '../client/cluster-client.ts';
+import {
+  type ClusterContext,
+  currentContext,
+  findContext,
+  listContexts,
+  nameRefusal,
+  removeContext,
+  saveContext,
+  useContext,
+} from '../client/contexts.ts';
+import { chooseHost, savedHost } from '../client/saved-connection.ts';
+
+const namedWaitMs = 30_000;
+/** A host that the command leaves out may be gone. */
+const unnamedWaitMs = 10_000;
+
+type Print = (line: string) => void;
+
+export interface ContextPlan {
+  readonly name: string;
+  readonly faults: readonly string[];
+  /** Whether the name is taken over from a former cluster, all of whose managers are among the hosts. */
+  readonly isReused: boolean;
+  /** The other clusters that this machine is known to reach, and the one of them that is the saved connection. */
+  readonly others: readonly string[];
+  readonly savedOther: string | undefined;
+}
+
+/** `urls` are those of all named hosts. `clusterId` is undefined for a cluster that does not exist yet. */
+export function planContext(
+  urls: readonly string[],
+  clusterId: string | undefined,
+  wished?: string,
+): ContextPlan {
+  const current = currentContext();
+  const contexts = listContexts().sort(
+    (a, b) => Number(b.name === current?.name) - Number(a.name === current?.name),
+  );
+  // A context with a user's certificate has fewer rights than ssh, and must stay as it is.
+  const own = contexts.find((one) => one.clusterId === clusterId && !one.certPath);
+  const isFormer = ({ name, managers }: ClusterContext) =>
+    name === (wished ?? name) && managers.every((url) => urls.includes(url));
+  const former = own ? undefined : contexts.find(isFormer);
+  const name = wished ?? (own ?? former)?.name ?? freeName();
+  const others = contexts
+    .filter((one) => one.clusterId !== clusterId && one !== former)
+    .map((one) => one.name);
+  const saved = savedHost();
+  const savedOther = current
+    ? others.find((one) => one === current.name)
+    : clusterId || urls.includes(saved ?? '')
+      ? undefined
+      : saved;
+  const refusal = former ? undefined : nameRefusal(name, clusterId);
+  const advice =
+    !clusterId && findContext(name) ? '. To add hosts to that cluster, also name one of its managers' : '';
+  return {
+    name,
+    faults: refusal ? [`--context: ${refusal}${advice}`] : [],
+    isReused: former !== undefined,
+    others: [...new Set([...others, savedOther ?? []].flat())],
+    savedOther,
+  };
+}
+
+function freeName(number = 1): string {
+  const name = number === 1 ? 'shoal' : `shoal-${number}`;
+  return nameRefusal(name, undefined) ? freeName(number + 1) : name;
+}
+
+export interface FinishedCluster {
+  readonly id: string;
+  readonly managers: readonly ListedNode[];
+  /** The URLs of all named hosts. */
+  readonly urls: readonly string[];
+  /** The named managers whose users may open the socket. `pause` is called once before a failed login is repeated. */
+  readonly usable: readonly { readonly url: string; readonly pause?: (() => Promise<void>) | undefined }[];
+}
+
+/** Logs in as later commands will, and returns the ID of the node that answers. */
+async function nodeAt(url: string, waitMs: number): Promise<string> {
+  const client = clientFor(url);
+  await client.ping(waitMs);
+  return (await client.get<Info>('/info')).Swarm.NodeID;
+}
+
+/** Returns one URL for each manager. The `earlier` ones keep their order, and stay only if they may lead to a manager that is not named. */
+async function tryManagers(
+  { managers, urls, usable }: FinishedCluster,
+  earlier: readonly string[],
+  print: Print,
+) {
+  const found = new Map<string, string>();
+  const faults: string[] = [];
+  const silent: string[] = [];
+  const lacking = () => managers.filter(({ ID }) => !found.has(ID));
+  for (const { url, pause } of usable) {
+    print(`Trying ${url} as later commands will.`);
+    const ask = () => nodeAt(url, namedWaitMs);
+    const id = await (pause ? ask().catch(() => pause().then(ask)) : ask()).catch(
+      (error) => void faults.push(messageOf(error)),
+    );
+    if (lacking().some(({ ID }) => ID === id)) found.set(id!, url);
+    else if (id !== undefined) faults.push(`${url} leads to another daemon than the one that setup has used`);
+  }
+  for (const url of earlier) {
+    if (urls.includes(url) || lacking().length === 0) continue;
+    print(`Trying ${url}, which was saved earlier.`);
+    const id = await nodeAt(url, unnamedWaitMs).catch(() => void silent.push(url));
+    if (lacking().some(({ ID }) => ID === id)) found.set(id!, url);
+  }
+  const working = [...found.values()];
+  const ordered = [...new Set([...earlier.filter((url) => working.includes(url)), ...working])];
+  const failed = usable
+    .map(({ url }) => url)
+    .filter((url) => earlier.includes(url) && !working.includes(url));
+  return {
+    working: ordered,
+    silent: lacking().length > 0 ? [...failed, ...silent] : [],
+    lacking: lacking(),
+    faults,
+  };
+}
+
+/** Returns the faults of the managers that can't be used, and a sentence if later commands won't reach this cluster. */
+export async function saveConnection(
+  plan: ContextPlan,
+  cluster: FinishedCluster,
+  replaces: boolean,
+  print: Print,
+) {
+  const { name, isReused, savedOther } = plan;
+  const saved = savedHost();
+  const listed = isReused ? [] : (findContext(name)?.managers ?? []);
+  // A connection that 0.4.0 or the user has saved does not say which cluster it leads to.
+  const unknown = saved && !savedOther && !currentContext() ? [saved] : [];
+  const earlier = [...new Set([...listed, ...unknown.filter((url) => url.startsWith('ssh://'))])];
+  const { working, silent, lacking, faults } = await tryManagers(cluster, earlier, print);
+  const managers = [...working, ...silent.filter((url) => listed.includes(url))];
+  if (managers.length === 0) {
+    const stays = saved ? `, and the saved connection stays ${savedOther ?? saved}` : '';
+    return {
+      faults,
+      warning: `no manager can be used from this machine${stays}. Run "sudo shoal" on a manager.`,
+    };
+  }
+  const isKnown = (url: string) => [...cluster.urls, ...listed, ...working].includes(url);
+  const stranger = unknown.find((url) => !isKnown(url));
+  const strangerId = stranger && (await nodeAt(stranger, unnamedWaitMs).catch(() => undefined));
+  const other = savedOther
+    ? `cluster ${savedOther}`
+    : cluster.managers.some(({ ID }) => ID === strangerId)
+      ? undefined
+      : stranger;
+
+  if (isReused) await removeContext(name);
+  await saveContext({ name, clusterId: cluster.id, managers });
+  await forgetElsewhere(cluster);
+  const isChosen = replaces || !(savedOther ?? stranger);
+  if (isChosen && currentContext()?.name !== name) await useContext(name);
+  print(`Context ${name} has the managers ${managers.join(', ')}.`);
+  if (lacking.length > 0)
+    print(
+      `Note: no login to ${shortList(lacking.map(nodeName))} is known to work, so shoal may not be able to fail over there. To add a manager, name it in this command.`,
+    );
+  const flag = `put "--context ${name}" after "shoal"`;
+  if (other && !replaces)
+    return {
+      faults,
+      warning: `shoal still connects to ${other}. For this cluster, run "shoal context use ${name}", or ${flag}.`,
+    };
+  const { text, origin } = chooseHost(undefined);
+  const first = process.env.SHOAL_CONTEXT || (origin ? name : text);
+  if (![name, ...managers].includes(first))
+    return {
+      faults,
+      warning: `shoal still connects to ${first}, because SHOAL_HOST, SHOAL_CONTEXT and a local daemon come first. For this cluster, ${flag}.`,
+    };
+  print(
+    `shoal now connects to cluster ${name}. On other machines, run "shoal context create ${name} ${managers.join(' ')}".`,
+  );
+  return { faults };
+}
+
+/** The docker CLI does not check a cluster's ID, so a reinstalled manager must leave the contexts of its former cluster. */
+async function forgetElsewhere({ id, urls }: FinishedCluster): Promise<void> {
+  for (const context of listContexts()) {
+    const managers = context.managers.filter((url) => !urls.includes(url));
+    if (context.clusterId !== id && managers.length > 0 && managers.length < context.managers.length)
+      await saveContext({ ...context, managers });
+  }
+}
