@@ -150,19 +150,16 @@ export async function saveConnection(
       warning: `no manager can be used from this machine${stays}. Run "sudo shoal" on a manager.`,
     };
   }
-  const isKnown = (url: string) => [...cluster.urls, ...listed, ...working].includes(url);
-  const stranger = unknown.find((url) => !isKnown(url));
+  const stranger = unknown.find((url) => ![...cluster.urls, ...listed, ...working].includes(url));
   const strangerId = stranger && (await nodeAt(stranger, unnamedWaitMs).catch(() => undefined));
-  const other = savedOther
-    ? `cluster ${savedOther}`
-    : cluster.managers.some(({ ID }) => ID === strangerId)
-      ? undefined
-      : stranger;
+  const isSameCluster = cluster.managers.some(({ ID }) => ID === strangerId);
+  const other = savedOther ? `cluster ${savedOther}` : !isSameCluster && stranger;
 
   if (isReused) await removeContext(name);
   await saveContext({ name, clusterId: cluster.id, managers });
   await forgetElsewhere(cluster);
-  const isChosen = replaces || !(savedOther ?? stranger);
+  // A saved tcp:// host stays even in this cluster, because its user may have fewer rights on purpose.
+  const isChosen = replaces || !(other || stranger?.startsWith('tcp://'));
   if (isChosen && currentContext()?.name !== name) await useContext(name);
   print(`Context ${name} has the managers ${managers.join(', ')}.`);
   if (lacking.length > 0)

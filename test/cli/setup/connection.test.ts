@@ -113,6 +113,10 @@ describe('the context that shoal setup saves', function () {
     assert.deepEqual([currentContext(), findContext('staging')?.managers], [undefined, ['ssh://s1']]);
     assert.deepEqual((await finish(prod, 'p1', { name: 'prod' })).managers, urlsOf('p2 p1'));
     assert.equal(currentContext()?.name, 'prod');
+    symlinkSync('s1', join(hosts.folder, 'alias'));
+    await saveHost('ssh://alias', { replace: true });
+    assert.equal((await finish(staging, 's1')).warning, undefined);
+    assert.equal(currentContext()?.name, 'staging');
   });
 
   it('reports a manager that later commands can’t use, and repeats a login that ufw may have refused', async () => {
