@@ -16,7 +16,7 @@ import { type Clock, delay, within, withTimeout } from '../../proto/runtime/runt
 import { realClock } from '../runtime.ts';
 import { ConnectionError, type Host, isService, nameOf, readCertificate, reasonOf } from './hosts.ts';
 import { livenessTimeoutMs, watchForDeath, watchForSilence } from './silent-daemons.ts';
-import { SshAgent } from './ssh-connection.ts';
+import { SshAgent, SshError } from './ssh-connection.ts';
 
 /** The version of the API that the client speaks. */
 export const clientApiVersion = '1.47';
@@ -333,7 +333,11 @@ export class ApiClient {
 
   /** On a connection of its own, ssh checks the host itself, and a ping would need another login. */
   async #checkLiveness(): Promise<void> {
-    if (!this.#ssh || (await this.#ssh.isShared())) await this.#ping(livenessTimeoutMs);
+    if (this.#ssh && !(await this.#ssh.isShared())) return;
+    await this.#ping(livenessTimeoutMs).catch((error) => {
+      // A host that refuses a further session is alive.
+      if (!(error.cause instanceof SshError)) throw error;
+    });
   }
 
   #request(options: RequestOptions, onResponse: (response: IncomingMessage) => void) {

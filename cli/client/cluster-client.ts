@@ -272,7 +272,7 @@ export class ClusterClient extends ApiClient {
       ? `this command acts on one node, so it tries only ${this.#url}, which can't show that it belongs to cluster ${context.name}`
       : `no manager of cluster ${context.name} can be used`;
     const lines = [...faults.values()].map((fault) => `\n  ${fault}`).join('');
-    throw new ShoalError('unavailable', `${heading}:${lines}${this.#target.origin}`, { cause: faults });
+    throw new ShoalError('unavailable', `${heading}:${lines}${this.#target.origin}`);
   }
 
   async #take(

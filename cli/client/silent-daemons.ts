@@ -8,9 +8,9 @@ import { realClock } from '../runtime.ts';
 const requestTimeoutMs = 2_000;
 /** The timeout for a ping. It must be longer than the daemon's own wait for its engine during a ping. */
 const pingTimeoutMs = 3_000;
-/** A remote daemon counts as dead if its connection is silent between two checks, and a ping then fails. That takes at most 25 s. */
+/** A remote daemon counts as dead if its connection is silent between two checks, and a ping then fails. That takes at most 22 s. */
 const livenessCheckMs = 5_000;
-export const livenessTimeoutMs = 15_000;
+export const livenessTimeoutMs = 12_000;
 
 /**
  * Calls `onSilent` if neither `request` nor a ping gets a response for some seconds. The ping distinguishes an absent daemon from

@@ -3,7 +3,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { Agent } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { Duplex, PassThrough } from 'node:stream';
+import { Duplex } from 'node:stream';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { within } from '../../proto/runtime/runtime.ts';
@@ -28,8 +28,8 @@ export function parseSshHost(text: string): SshHost | undefined {
   return match ? { kind: 'ssh', destination: match[1]!.replace(/[[\]]/g, ''), port: match[2] } : undefined;
 }
 
-/** Overrides the settings of ~/.ssh/config that are meant for interactive logins. Each entry is a value for -o. */
-export const sshOptions = ['RemoteCommand=none', 'ClearAllForwardings=yes', 'RequestTTY=no'];
+/** Overrides the settings of ~/.ssh/config that are meant for interactive logins, or hide why a login failed. Each entry is a value for -o. */
+export const sshOptions = ['RemoteCommand=none', 'ClearAllForwardings=yes', 'RequestTTY=no', 'LogLevel=INFO'];
 
 /** With these, ssh ends about 20 s after its host has died. */
 const keepAliveOptions = ['ServerAliveInterval=5', 'ServerAliveCountMax=3'];
@@ -106,7 +106,7 @@ export class SshAgent extends Agent {
     if (this.#host.startRelay) return streamOf(this.#host.startRelay(), this.#host);
     const failure = this.#failure;
     if (failure && realClock.monotonicMs() - failure.atMs < retryAfterMs) {
-      const failed = new PassThrough();
+      const failed = new Duplex({ read() {}, write() {} });
       realClock.after(0, () => failed.destroy(failure.error));
       return failed;
     }

@@ -37,7 +37,7 @@ const pathOf = (name: string, verb: string) => `/users/${encodeURIComponent(name
 export function addUserCommands(program: Command, context: Context): void {
   const user = program.command('user').description('manage users and their permissions');
   certificateOptions(
-    user.command('create').description('create a user, and a file for "docker context import"'),
+    user.command('create').description('create a user, and a file for "shoal context import"'),
   )
     .addOption(roleOption().makeOptionMandatory())
     .option('--stack <name...>', 'limit the user to these stacks (default: all)')
@@ -104,7 +104,7 @@ async function issue(
     `Wrote ${output}: the key of user ${name} for tcp://${issued.Endpoint}, valid until ${issued.ExpiresAt.slice(0, 10)}.`,
   );
   print(
-    `Give the file only to that user, and delete your copy. To use the file:\n\n    docker context import shoal ${output}\n    docker --context shoal service ls`,
+    `Give the file only to that user, and delete your copy. To use the file:\n\n    shoal context import shoal ${output}\n    shoal --context shoal service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import shoal ${output}".`,
   );
   if (browser) {
     const password = newTokenSecret(realRandom);

@@ -124,10 +124,6 @@ effect(() => {
   document.documentElement.style.colorScheme = colorScheme.value;
   localStorage.setItem('colorScheme', colorScheme.value);
 });
-effect(() => {
-  const name = connection.value?.name;
-  document.title = name ? `${name} – Shoal` : 'Shoal';
-});
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || document.activeElement?.matches('input, textarea, select')) return;
   event.preventDefault();

@@ -1,4 +1,5 @@
 /** Small elements that all views use. */
+import { connection } from '../data/api.ts';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { now } from '../data/clock.ts';
@@ -18,7 +19,7 @@ export function Heading({
 }: Parent & { title: string; health?: Health | undefined }) {
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {
-    document.title = `${title} · Shoal`;
+    document.title = [title, connection.peek()?.name, 'Shoal'].filter(Boolean).join(' · ');
     if (!document.activeElement?.closest('main')) heading.current?.focus();
   }, [title]);
   return (
