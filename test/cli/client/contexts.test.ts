@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { connect, createServer } from 'node:net';
+import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { defaultSocket } from '../../../cli/client/hosts.ts';
@@ -287,19 +287,23 @@ describe('cli: contexts', function () {
 
   it('does not repeat a deploy whose manager dies before it answers, and continues a wait elsewhere', async () => {
     let lastRequest = /^PUT /m;
+    const clients: Socket[] = [];
     const proxy = createServer((client) => {
+      clients.push(client);
       const daemon = connect(m1.socket).on('error', () => client.destroy());
       let isLast = false;
       client.on('data', (chunk) => (isLast ||= lastRequest.test(String(chunk)))).on('error', () => {});
       client.pipe(daemon).on('data', (chunk) => {
         if (!isLast) return void client.write(chunk);
         proxy.close();
-        client.destroy();
+        for (const one of clients) one.destroy();
       });
     });
     const listen = () => once(proxy.listen(join(home, 'proxy')), 'listening');
     const deploy = (image: string, flags: string) => {
-      writeFiles(home, { 'stack.yml': shop(image) });
+      writeFiles(home, {
+        'stack.yml': { services: { web: { image, deploy: { update_config: { monitor: '10ms' } } } } },
+      });
       return `stack deploy ${flags} --resolve-image never -c stack.yml once`;
     };
     const history = async () =>
@@ -352,11 +356,9 @@ describe('cli: contexts', function () {
   });
 
   it('uses a manager without a quorum if there is no other, and recovers the cluster through -H', async () => {
+    const id = await m2.out('info', '--format', '{{.Swarm.NodeID}}');
     await m3.end('SIGKILL');
-    assert.match(
-      (await shoal('info')).stdout,
-      new RegExp(`NodeID: ${await m2.out('info', '--format', '{{.Swarm.NodeID}}')}`),
-    );
+    assert.equal(await out('info --format {{.Swarm.NodeID}}'), id);
     await out(`-H ${urlOf(m2)} swarm init --force-new-cluster`);
     assert.match(await out('stack ls'), /once/);
   });

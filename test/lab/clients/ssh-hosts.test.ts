@@ -154,7 +154,10 @@ describe('the client over a real ssh', function () {
     process.kill(frozen.pid!, 'SIGSTOP');
     for (const one of [server, shared]) one.cutPower();
     const startMs = Date.now();
-    const ended = streams.map(async (stream) => ({ error: await text(stream).then(() => 'no error', String), afterMs: Date.now() - startMs }));
+    const ended = streams.map(async (stream) => ({
+      error: await text(stream).then(() => 'no error', String),
+      afterMs: Date.now() - startMs,
+    }));
     for (const one of [server, shared]) {
       const { status, stderr } = await shoal('--context prod node ls', one);
       assert.equal(status, 0, stderr);

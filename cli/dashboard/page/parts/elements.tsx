@@ -1,7 +1,8 @@
 /** Small elements that all views use. */
-import { connection } from '../data/api.ts';
+
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { connection } from '../data/api.ts';
 import { now } from '../data/clock.ts';
 import type { Health } from '../data/health.ts';
 import { localTime, relativeTime, withLocalTimes } from '../data/text.ts';
