@@ -10,9 +10,9 @@ import {
   contextOfCluster,
   currentContext,
   findContext,
-  lastManager,
+  lastSwitch,
   listContexts,
-  rememberManager,
+  rememberSwitch,
   requireContext,
 } from './contexts.ts';
 import { ConnectionError, type Host, parseHost } from './hosts.ts';
@@ -122,13 +122,19 @@ export class ClusterClient extends ApiClient {
       url,
       client: clientFor(url, context?.certPath, context ? '' : origin),
     }));
-    const last = context && lastManager(context.name);
+    const last = context && lastSwitch(context.name)?.url;
     this.#url = this.#managers.find(({ url }) => url === last)?.url ?? hosts[0]!;
   }
 
   /** The manager in use, as a value for -H. */
   get url(): string {
     return this.#url;
+  }
+
+  /** Whether this command, or an earlier one, has recently had to take another manager. */
+  hasSwitchedWithin(periodMs: number): boolean {
+    const last = this.#target.context && lastSwitch(this.#target.context.name);
+    return last !== undefined && realClock.now() - last.atMs < periodMs;
   }
 
   /** Makes all further requests fail unless they go to `cluster`, which is a context's name or a cluster's ID. */
@@ -285,7 +291,7 @@ export class ClusterClient extends ApiClient {
       for (const [other, fault] of faults) if (other !== manager) this.#print(`Warning: ${fault}`);
       this.#print(`Using ${manager.url}, another manager of cluster ${name}.`);
       this.#url = manager.url;
-      await rememberManager(name, manager.url);
+      await rememberSwitch(name, manager.url, realClock.now());
     }
     return { ...manager, isVerified, checkedAtMs: realClock.monotonicMs() };
   }

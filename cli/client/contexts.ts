@@ -139,14 +139,14 @@ export function currentContext(): ClusterContext | undefined {
   return context?.managers.includes(host) ? context : undefined;
 }
 
-/** The manager that was last chosen for a context. */
-export function lastManager(name: string): string | undefined {
-  return unlessUnreadable(() => readFileSync(lastManagerFile(name), 'utf8'));
+/** The manager that the client last switched to, and when. */
+export function lastSwitch(name: string): { readonly url: string; readonly atMs: number } | undefined {
+  return readJson(lastManagerFile(name));
 }
 
 /** This only saves time, so a read-only home directory is no error. */
-export async function rememberManager(name: string, url: string): Promise<void> {
-  await write(lastManagerFile(name), url).catch(() => {});
+export async function rememberSwitch(name: string, url: string, atMs: number): Promise<void> {
+  await write(lastManagerFile(name), JSON.stringify({ url, atMs })).catch(() => {});
 }
 
 async function write(path: string, content: string | Uint8Array): Promise<void> {

@@ -6,6 +6,7 @@ import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { ListedImage } from '../../proto/api/images.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
@@ -21,6 +22,8 @@ import { print, printExact, printNote } from '../output/output.ts';
 
 const fixWaitMs = 20_000;
 const fixPollMs = 1_000;
+/** By then, the cluster has marked a dead manager as down. */
+const justLostMs = 30_000;
 
 interface Report {
   readonly findings: readonly Finding[];
@@ -37,7 +40,8 @@ export function addDoctor(program: Command, context: Context): void {
     .option('--format <format>', 'output format: json')
     .action(async ({ fix, format }: { fix?: boolean; format?: string }) => {
       if (format !== undefined) parseChoice(format, '--format', ['json'] as const);
-      const first = await reportOf(context.client());
+      const client = context.client();
+      const first = await reportOf(client, [], () => client.hasSwitchedWithin(justLostMs));
       const { findings, scope, note } = fix ? await repair(context, first) : first;
       if (findings.some(needsAttention)) process.exitCode = 1;
       if (format) printExact(JSON.stringify(findings, undefined, 2));
@@ -50,10 +54,14 @@ export function addDoctor(program: Command, context: Context): void {
 }
 
 /** `ignoredIds` name the problems that the caller expects. */
-export async function reportOf(client: ApiClient, ignoredIds: readonly string[] = []): Promise<Report> {
+export async function reportOf(
+  client: ApiClient,
+  ignoredIds: readonly string[] = [],
+  hasLostManager = () => false,
+): Promise<Report> {
   const info = client.get<Info>('/info').catch(() => undefined);
   try {
-    return await clusterReportOf(client, info, ignoredIds);
+    return await clusterReportOf(client, info, ignoredIds, hasLostManager);
   } catch (error) {
     // A manager whose address has changed receives nothing from the leader, so it can check only its own address.
     const findings = ownAddressFindings([], (await info)?.Swarm);
@@ -66,11 +74,20 @@ async function clusterReportOf(
   client: ApiClient,
   asked: Promise<Info | undefined>,
   ignoredIds: readonly string[],
+  hasLostManager: () => boolean,
 ): Promise<Report> {
-  const [nodes, services, checks, images, info] = await Promise.all([
-    client.get<ListedNode[]>('/nodes'),
+  const nodes = await client.get<ListedNode[]>('/nodes');
+  // The checks would wait 15 s for a dead manager that is not yet marked as down. They are still needed if only a port is closed.
+  const dying =
+    hasLostManager() &&
+    nodes.find(
+      ({ ManagerStatus, Status }) => ManagerStatus?.Reachability === 'unreachable' && Status.State !== 'down',
+    );
+  const [services, checks, images, info] = await Promise.all([
     client.get<Service[]>('/services'),
-    client.get<HostChecks>('/swarm/checks').catch(messageOf),
+    dying
+      ? `${nodeName(dying)} has just stopped answering. Try again in 30 s`
+      : client.get<HostChecks>('/swarm/checks').catch(messageOf),
     client.get<ListedImage[]>('/swarm/images', { copies: 'true' }),
     asked,
   ]);

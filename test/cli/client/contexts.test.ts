@@ -266,25 +266,6 @@ describe('cli: contexts', function () {
     }
   });
 
-  it('passes over a manager that does not answer, and does not try it again next time', async () => {
-    const silent = createServer((connection) => connection.resume());
-    let attempts = 0;
-    await once(silent.on('connection', () => attempts++).listen(join(home, 'silent')), 'listening');
-    try {
-      await out(`context create prod unix://${home}/later ${urlOf(m2)}`);
-      execFileSync('mv', [join(home, 'silent'), join(home, 'later')]);
-      assert.match(
-        (await succeeds('node ls')).stderr,
-        /later: no answer within 4 s\nUsing .*of cluster prod/,
-      );
-      attempts = 0;
-      assert.equal((await succeeds('node ls')).stderr, '');
-      assert.equal(attempts, 0);
-    } finally {
-      silent.close();
-    }
-  });
-
   it('does not repeat a deploy whose manager dies before it answers, and continues a wait elsewhere', async () => {
     let lastRequest = /^PUT /m;
     const clients: Socket[] = [];
@@ -318,9 +299,22 @@ describe('cli: contexts', function () {
     assert.equal(await history(), 2);
   });
 
-  it('works while the first manager is dead, but sends commands for one node nowhere else', async () => {
+  it('passes over a silent manager once, and doctor does not wait for its host', async () => {
+    process.kill(m1.pid!, 'SIGSTOP');
+    const first = await succeeds('service scale -d shop_web=1');
+    await waitFor('the leader to miss m1', 60_000, async () =>
+      /Unreachable/.test((await m2.shoal('node', 'ls')).stdout),
+    );
+    const second = await shoal('doctor');
     await m1.end('SIGKILL');
-    assert.match((await succeeds('service scale -d shop_web=1')).stderr, new RegExp(`Using ${urlOf(m2)}`));
+    assert.match(first.stderr, new RegExp(`no answer within 4 s\nUsing ${urlOf(m2)}`));
+    assert.equal(second.stderr, '');
+    assert.match(second.stdout, /m1 can’t be reached/);
+    assert.doesNotMatch(second.stdout, /its host could not be checked/);
+  });
+
+  it('sends commands for one node nowhere else while the first manager is dead', async () => {
+    assert.match((await succeeds('node ls')).stderr, /Using /);
     for (const line of ['swarm leave --force', 'swarm init --force-new-cluster', 'node demote self'])
       assert.match(await failure(line), new RegExp(`acts on one node, so it tries only ${urlOf(m1)}`));
     assert.equal(
