@@ -44,8 +44,8 @@ export class Terminal {
     this.#child.stdin.write(keys);
   }
 
-  async until(pattern: RegExp): Promise<void> {
-    await waitFor(`${pattern} on the terminal`, 20_000, () => {
+  async until(pattern: RegExp, boundMs = 20_000): Promise<void> {
+    await waitFor(`${pattern} on the terminal`, boundMs, () => {
       if (pattern.test(this.#shown)) return true;
       throw new Error(JSON.stringify(this.#shown));
     });

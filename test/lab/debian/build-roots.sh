@@ -1,18 +1,25 @@
 #!/usr/bin/env bash
-# Builds the file systems of the lab's Debian 13 hosts, unless they exist, and prints the folder that has them.
-#   build-roots.sh FOLDER
+# Builds the file systems of the lab's Debian hosts, unless they exist, and prints the folder that has them.
+#   build-roots.sh FOLDER trixie|bookworm
 # `bare` is a new server without Docker. `repository` is an apt repository with the packages that a user adds, and `full` has them installed.
 # The folder's name is a hash of this script, so a change of the script builds new roots.
 set -euo pipefail
-folder=$(realpath -m "${1:?usage: build-roots.sh FOLDER}")
+suite=${2:?usage: build-roots.sh FOLDER trixie|bookworm}
+folder=$(realpath -m "$1/$suite")
 roots=$folder/$(sha256sum <"$0" | cut -c1-12)
 bare_packages=(systemd-sysv dbus openssh-server sudo ufw iproute2 procps)
 added_packages=(
-  docker.io docker-cli docker-compose docker-buildx firewalld
+  docker.io firewalld
   nftables iptables conntrack kmod ca-certificates curl wireguard-tools haproxy keepalived restic rsync drbd-utils e2fsprogs
   # For a kernel without WireGuard.
   wireguard-go
 )
+# These are only in the repository. A host installs them if one of its traits needs them.
+trait_packages=(fish zsh tcsh)
+if [[ $suite == trixie ]]; then
+  added_packages+=(docker-cli docker-compose docker-buildx)
+  trait_packages+=(sudo-rs)
+fi
 new=$roots.new
 
 find_mirror() {
@@ -25,11 +32,11 @@ build_bare() {
   mirror=$(find_mirror)
   [[ $mirror ]] || { echo "the sources of apt have no Debian mirror"; exit 1; }
   apt-config dump Acquire::http Acquire::https >"$new/apt.conf"
-  download="APT_CONFIG=\$MMDEBSTRAP_APT_CONFIG apt-get install --yes --download-only -o Dir::Cache::archives='$new/repository' ${added_packages[*]}"
+  download="APT_CONFIG=\$MMDEBSTRAP_APT_CONFIG apt-get install --yes --download-only -o Dir::Cache::archives='$new/repository' ${added_packages[*]} ${trait_packages[*]}"
   # In a mount namespace of its own, so that an interrupted build leaves no mounts behind.
   unshare --mount mmdebstrap --variant=apt --include="${bare_packages[*]}" --aptopt="$new/apt.conf" --dpkgopt=force-unsafe-io \
     --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/doc/*' \
-    --customize-hook="$download" trixie "$new/bare" "$mirror"
+    --customize-hook="$download" "$suite" "$new/bare" "$mirror"
   rm -f "$new/apt.conf" "$new"/bare/etc/apt/{apt.conf.d/99mmdebstrap,sources.list}
 }
 

@@ -1,5 +1,5 @@
 /**
- * Three Debian 13 hosts with systemd and ufw follow docs/install.md and docs/getting-started.md, deploy the examples, and run nginx, an
+ * Three Debian 13 hosts with systemd and ufw and a workstation follow the README, docs/install.md and docs/getting-started.md, deploy the examples, and run nginx, an
  * application and PostgreSQL from a private registry. The tests build on each other. ../setup/setup.test.ts has the tutorial's first two steps.
  */
 import assert from 'node:assert/strict';
@@ -9,14 +9,16 @@ import { realImage } from '../images/real-images.ts';
 import { type Registry, registryAddress, startRegistry } from '../images/registry.ts';
 import { repositoryRoot, waitFor } from '../lab.ts';
 import { type Pebble, startPebble } from '../routes/pebble.ts';
-import { type DebianHost, DebianLab, debianLabMissing } from './debian-lab.ts';
+import { SetupLab } from '../setup/setup-lab.ts';
+import { type DebianHost, debianLabMissing } from './debian-lab.ts';
 import { buildDebianPackage } from './debian-package.ts';
 import { firewallScript, readmeCommands } from './documented-commands.ts';
 import { Reader, useLabImages } from './reader.ts';
 import { rebootTests } from './reboots.ts';
 
 const minuteMs = 60_000;
-const lab = new DebianLab('shoal-debian', ['full', 'full', 'full']);
+const lab = new SetupLab('shoal-debian', [[], [], []], { buildsImages: true });
+const { workstation } = lab;
 const [h1, h2, h3] = lab.hosts as [DebianHost, DebianHost, DebianHost];
 /** This subnet contains the hosts but not the switch, which acts as the client. */
 const nodesSubnet = '10.0.0.8/29';
@@ -40,10 +42,11 @@ async function get(host: DebianHost, port: number, ...flags: string[]): Promise<
 
 async function fillRegistry(registry: Registry, archives: Readonly<Record<string, string>>): Promise<void> {
   const certificates = `/etc/docker/certs.d/${registryAddress}`;
-  await onAllHosts(`mkdir -p ${certificates}; echo '${registry.caCertificate}' >${certificates}/ca.crt`);
+  const trust = `mkdir -p ${certificates}; echo '${registry.caCertificate}' >${certificates}/ca.crt`;
+  await Promise.all([onAllHosts(trust), workstation.host.shell(trust)]);
   const { name, password } = registry.users[0]!;
   const login = `echo ${password} | docker login --username ${name} --password-stdin ${registryAddress}`;
-  await Promise.all([h1.shell(login), h2.shell(login)]);
+  await Promise.all([h1.shell(login), h2.shell(login), workstation.shell(login)]);
   for (const [image, archive] of Object.entries(archives)) {
     const pushed = `${registryAddress}/${image}`;
     await h2.shell(`docker load -i ${lab.share(archive)}
@@ -140,7 +143,8 @@ function tutorialTests(): void {
     await lab.setName('shop.example.com', ...lab.hosts.map(({ address }) => address));
     await onAllHosts('mkdir /srv/backups');
     // The lab has no Alpine image, so its PostgreSQL image supplies the programs that apk would install.
-    await h1.shell(`docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
+    await workstation.shell(`mkdir -p deploy/examples; cp -r $(npm root --global)/shoal/deploy/examples/shop deploy/examples
+      docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
       docker commit base alpine:3.22`);
   });
 
@@ -179,19 +183,19 @@ function tutorialTests(): void {
   // These hosts have no DRBD. ../power/tutorial.test.ts follows the rest of this step.
   it('a database with one copy waits while its host is off, as what-if says, and loses no recorded visit', async () => {
     const [whatIf] = reader.blocks(tutorial, "6. Lose the database's machine");
-    const [first, lost] = reader.hosts as [DebianHost, DebianHost];
+    const lost = reader.hosts[1]!;
     await assert.rejects(whatIf!(), new RegExp(`shop_db stays down without ${lost.name}`));
     await lost.powerOff();
     await waitForNode(lost.name, 'Down');
     await waitForWebWithout(lost);
-    const visit = 'curl --connect-to ::127.0.0.1: https://shop.example.com';
+    const visit = 'curl --connect-to ::10.77.0.11: https://shop.example.com';
     assert.match(
-      await first.shell('shoal service why shop_db'),
+      await workstation.shell('shoal service why shop_db'),
       new RegExp(`volume shop_db .*${lost.name}.* down`),
     );
-    await reader.request(first, `${visit} # The database is unavailable`);
+    await reader.request(workstation, `${visit} # The database is unavailable`);
     await lost.powerOn();
-    await reader.request(first, `${visit} # Visit 4`);
+    await reader.request(workstation, `${visit} # Visit 4`);
     reader.hosts = lab.hosts;
   });
 }
@@ -243,7 +247,8 @@ describe('lab: Debian 13 with systemd', function () {
     ]);
     reader = new Reader(lab, pebble);
     for (const file of ['compose.yml', 'nginx.conf', 'entrypoint.sh']) {
-      await h2.shell(`cp ${lab.share(join(repositoryRoot, 'test/lab/debian/stack', file))} .`);
+      const copy = `cp ${lab.share(join(repositoryRoot, 'test/lab/debian/stack', file))} .`;
+      await Promise.all([h2.shell(copy), workstation.shell(copy)]);
     }
   });
   after(async () => {
@@ -258,13 +263,15 @@ describe('lab: Debian 13 with systemd', function () {
       );
       await onAllHosts(firewallScript('ufw', nodesSubnet).replace('ufw enable', 'ufw --force enable'));
       await reader.follow('install.md', 'A cluster by hand');
+      await workstation.shell(`shoal context create shoal ssh://${lab.destinations.join(' ssh://')}
+        shoal context use shoal`);
       for (const line of readmeCommands(/^shoal /)) {
         const command = line
           .replace('nginx:alpine', `${registryAddress}/nginx:1`)
           .replace(/service create|stack deploy/, '$& --with-registry-auth');
-        await h2.shell(`${stackSettings(1)}\n${command}`);
+        await workstation.shell(`${stackSettings(1)}\n${command}`);
       }
-      assert.match(await h2.shell(readmeCommands(/^docker /).join('\n')), /web +replicated +7\/7/);
+      assert.match(await workstation.shell(readmeCommands(/^docker /).join('\n')), /web +replicated +7\/7/);
       for (const host of lab.hosts) assert.match(await get(host, 8080), /^\w+\n$/);
       await h2.shell('shoal service rm web');
       await waitForStack();

@@ -1,9 +1,10 @@
 /**
- * Lab hosts that boot Debian 13 in systemd-nspawn, with its systemd, Docker Engine, ufw and firewalld, on a LAN in 10.0.0.0/16.
+ * Lab hosts that boot Debian 12 or 13 in systemd-nspawn, with its systemd, Docker Engine, ufw and firewalld, on a LAN in 10.0.0.0/16.
  * They use this machine's kernel. The switch and its resolver are those of lab.sh.
  */
 import { execFile, spawn } from 'node:child_process';
 import { appendFileSync, closeSync, copyFileSync, existsSync, mkdirSync, openSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
@@ -21,15 +22,18 @@ export function debianLabMissing(): string | undefined {
   return labMissing() ?? (missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined);
 }
 
+/** Debian 13 and 12. */
+export type Suite = 'trixie' | 'bookworm';
+
 /** A `bare` host is a new server. A `full` host also has Docker, firewalld and the programs that Shoal needs. */
-export type Root = 'bare' | 'full';
+export type Root = `${Suite}/${'bare' | 'full'}`;
 
 /** One host. h1 has the address 10.0.0.11, h2 has 10.0.0.12, and so on. */
 export class DebianHost {
   readonly name: string;
   readonly address: string;
   readonly #lab: DebianLab;
-  readonly #root: Root;
+  #root: Root;
 
   constructor(lab: DebianLab, number: number, root: Root, name = `h${number}`) {
     this.#lab = lab;
@@ -85,7 +89,8 @@ export class DebianHost {
 
   async powerOn(): Promise<void> {
     const log = openSync(join(this.#lab.dataDir, `${this.name}.log`), 'a');
-    const root = join(await buildRoots(), this.#root);
+    const [suite, contents] = this.#root.split('/') as [Suite, string];
+    const root = join(await buildRoots(suite), contents);
     const host = [join(folder, 'run-host.sh'), this.name, `${this.address}/16`, root];
     const [program, ...words] = [...this.#lab.enterSwitch, ...host];
     spawn(program!, words, { stdio: ['ignore', log, log], detached: true }).unref();
@@ -102,15 +107,22 @@ export class DebianHost {
     );
   }
 
+  /** Replaces the host with a new one that has the same name and address. */
+  async reinstall(root: Root): Promise<void> {
+    await this.powerOff();
+    await rm(join(this.#lab.dataDir, this.name), { recursive: true });
+    this.#root = root;
+    await this.powerOn();
+  }
+
   get #pidFile(): string {
     return join(this.#lab.dataDir, this.name, 'nspawn.pid');
   }
 }
 
 /** Returns the folder with the hosts' roots and their apt repository. The first call on a machine builds them, which takes two minutes. */
-export async function buildRoots(): Promise<string> {
-  const cache = join(repositoryRoot, 'node_modules/.cache/shoal-debian-13');
-  return (await run(join(folder, 'build-roots.sh'), [cache])).stdout.trim();
+export async function buildRoots(suite: Suite): Promise<string> {
+  return (await run(join(folder, 'build-roots.sh'), ['/var/cache/shoal-lab/debian', suite])).stdout.trim();
 }
 
 export class DebianLab {

@@ -10,7 +10,7 @@ const minuteMs = 60_000;
 describe('lab: doctor and the firewalls of Debian 13', function () {
   this.timeout(8 * minuteMs);
   this.bail(true);
-  const lab = new DebianLab('shoal-debian-doctor', ['full', 'full']);
+  const lab = new DebianLab('shoal-debian-doctor', ['trixie/full', 'trixie/full']);
   const [h1, h2] = lab.hosts as [DebianHost, DebianHost];
 
   before(async function () {

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
 
 function sectionOf(page: string, heading: string): string {
-  const sections = readFileSync(join(repositoryRoot, page), 'utf8').split(/^##+ /m);
+  // A page's title begins with a capital, and the comment at the top of a block doesn't.
+  const sections = readFileSync(join(repositoryRoot, page), 'utf8').split(/^##+ |^# (?=[A-Z])/m);
   return sections.find((section) => section.startsWith(`${heading}\n`)) ?? '';
 }
 
@@ -17,7 +18,7 @@ export function blocksIn(page: string, heading: string): { where: string; script
 }
 
 /** The lines of the indented code blocks below `heading` that match `pattern`, without comments. */
-function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
+export function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
   const commands = sectionOf(page, heading)
     .split('\n')
     .filter((line) => /^ {4}\S/.test(line))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs one Debian 13 host in systemd-nspawn, and boots it again when it reboots.
+# Runs one Debian host in systemd-nspawn, and boots it again when it reboots.
 #   lab.sh exec sw run-host.sh NAME ADDRESS/LENGTH ROOT
 # It runs in the namespaces of a lab's switch, so `lab.sh down` ends the host and nothing is created in the machine's own network.
 # ROOT is only read: the host's changes go to $LAB_DATA/debian/NAME.
@@ -10,7 +10,7 @@ number=${address%/*} number=${number##*.}
 # Each host has a mount namespace of its own.
 [[ ${4:-} == unshared ]] || exec unshare --mount --propagation private "$0" "$@" unshared
 
-mkdir -p "$data"/{changes,work,root,docker,containerd} "$LAB_DATA/debian/shared"
+mkdir -p "$data"/{changes,work,root,docker,containerd} "$LAB_DATA"/debian/{shared,nfs}
 mount -t overlay -o "lowerdir=$root,upperdir=$data/changes,workdir=$data/work" overlay "$data/root"
 etc=$data/root/etc
 echo "$name" >"$etc/hostname"
@@ -31,6 +31,7 @@ cgroup=/sys/fs/cgroup/$LAB_NAME/debian-$name
 mkdir -p "$cgroup/supervisor"
 echo $$ >"$cgroup/supervisor/cgroup.procs"
 
+# All hosts can write to /srv/nfs, which stands in for a network file system.
 # Each boot gets a new network namespace, so that no link or firewall rule outlasts a reboot.
 boot() {
   ip netns add "$name"
@@ -45,7 +46,8 @@ boot() {
     exec systemd-nspawn --boot --quiet --directory "$data/root" --machine "$name" \
       --register=no --keep-unit --console=passive --link-journal=no --resolv-conf=off --timezone=off \
       --network-namespace-path "/run/netns/$name" --capability CAP_NET_ADMIN --system-call-filter '@keyring bpf' \
-      --bind "$data/docker:/var/lib/docker" --bind "$data/containerd:/var/lib/containerd" --bind-ro "$LAB_DATA/debian/shared:/mnt"
+      --bind "$data/docker:/var/lib/docker" --bind "$data/containerd:/var/lib/containerd" \
+      --bind-ro "$LAB_DATA/debian/shared:/mnt" --bind "$LAB_DATA/debian/nfs:/srv/nfs"
   ) &
   echo $! >"$data/nspawn.pid"
   status=0

@@ -1,13 +1,16 @@
 /** For each point, an installation on three new servers is killed there, and run again. */
 import { debianLabMissing } from '../debian/debian-lab.ts';
-import { newServers } from './checks.ts';
 import { recordCommandLines } from './command-log.ts';
 import { assertNextRunCompletes, killPoints, runAndKill } from './kills.ts';
 import { SetupLab } from './setup-lab.ts';
 
 describe('lab: shoal setup is killed once', function () {
   this.timeout(10 * 60_000);
-  const lab = new SetupLab('shoal-setup-each-kill', newServers);
+  const lab = new SetupLab('shoal-setup-each-kill', [
+    ['no-docker'],
+    ['no-docker', 'ufw'],
+    ['no-docker', 'sudo-password'],
+  ]);
 
   beforeEach(async function () {
     if (debianLabMissing()) return this.skip();

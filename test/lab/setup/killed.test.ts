@@ -7,11 +7,7 @@ import { SetupLab } from './setup-lab.ts';
 describe('lab: shoal setup is killed again and again', function () {
   this.timeout(10 * 60_000);
   this.bail(true);
-  const lab = new SetupLab('shoal-setup-killed', [
-    { root: 'bare' },
-    { root: 'full', hasUfw: true },
-    { root: 'full', needsSudo: true },
-  ]);
+  const lab = new SetupLab('shoal-setup-killed', [['no-docker'], ['ufw'], ['sudo-password']]);
   let output = '';
 
   before(async function () {

@@ -5,11 +5,7 @@ import { waitFor } from '../lab.ts';
 import { assertClusterIsComplete, setupCommand } from './checks.ts';
 import { SetupLab } from './setup-lab.ts';
 
-const lab = new SetupLab('shoal-setup-nat', [
-  { root: 'full' },
-  { root: 'full', hasUfw: true },
-  { root: 'full' },
-]);
+const lab = new SetupLab('shoal-setup-nat', [[], ['ufw'], []]);
 const { workstation, hosts } = lab;
 const payload = 'HIDDEN-FROM-THE-WIRE';
 
@@ -71,7 +67,7 @@ describe('lab: shoal setup behind 1:1 NAT', function () {
     build: .
     ports: ['8080:80']
     deploy: { placement: { constraints: [node.hostname==h2] } }`;
-    await hosts[0]!.shell(`mkdir app; cd app; cp ${lab.share('/bin/busybox')} .; echo ${payload} >index.html
+    await hosts[0]!.shell(`mkdir app; cd app; cp /mnt/busybox .; echo ${payload} >index.html
       printf '%s\\n' 'FROM scratch' 'COPY . /' 'CMD ["/busybox", "httpd", "-f", "-h", "/"]' >Dockerfile
       echo "${compose}" >compose.yml; shoal compose up --build -d`);
     const capture = `${lab.dataDir}/capture.pcap`;

@@ -1,22 +1,31 @@
 /** Serves an apt repository and an npm registry on a lab's switch, from copies on this machine. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { buildRoots, type DebianLab } from '../debian/debian-lab.ts';
+import { buildRoots, type DebianLab, type Suite } from '../debian/debian-lab.ts';
 import { repositoryRoot } from '../lab.ts';
 
 const server = '10.0.0.1:3142';
-export const aptSource = `deb [trusted=yes] http://${server}/debian ./`;
 export const npmRegistry = `http://${server}/npm/`;
+
+/** Adds the packages of `suite` to the server, and returns their line for sources.list. */
+export async function aptSource(lab: DebianLab, suite: Suite): Promise<string> {
+  const [packages, link] = [join(await buildRoots(suite), 'repository'), join(folderOf(lab), suite)];
+  if (!existsSync(link)) symlinkSync(packages, link);
+  return `deb [trusted=yes] http://${server}/${suite} ./`;
+}
+
+function folderOf(lab: DebianLab): string {
+  return join(lab.dataDir, 'repositories');
+}
 
 /** The registry has one package: the Node that goes into Shoal's Debian package. */
 export async function serveRepositories(lab: DebianLab): Promise<void> {
-  const folder = join(lab.dataDir, 'repositories');
+  const folder = folderOf(lab);
   const npm = join(folder, 'npm');
   mkdirSync(npm, { recursive: true });
-  symlinkSync(join(await buildRoots(), 'repository'), join(folder, 'debian'));
 
   const name = `node-linux-${process.arch}`;
   const manifest = JSON.parse(readFileSync(join(repositoryRoot, 'deploy/node/package.json'), 'utf8'));

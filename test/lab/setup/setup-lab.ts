@@ -1,36 +1,29 @@
-/** Debian 13 hosts with sshd, and a user's own machine from which `shoal setup` reaches them. */
+/** Debian hosts with sshd and traits, and a user's own machine from which `shoal setup` reaches them. */
 import { execFile } from 'node:child_process';
 import { mkdirSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { writeContents } from '../../../deploy/package/contents.ts';
 import { Terminal } from '../clients/terminal.ts';
-import { DebianHost, DebianLab, type Root } from '../debian/debian-lab.ts';
+import { DebianHost, DebianLab } from '../debian/debian-lab.ts';
 import { firstStep } from '../debian/documented-commands.ts';
 import { repositoryRoot } from '../lab.ts';
+import { unpackUutils } from '../power/uutils.ts';
 import { aptSource, npmRegistry, serveRepositories } from './repositories.ts';
+import { rootOf, Server, suiteOf } from './server.ts';
+import type { HostTraits } from './trait-choice.ts';
+import { sudoPassword } from './trait-table.ts';
 
 const run = promisify(execFile);
 
-export interface SetupHost {
-  readonly root: Root;
-  /** ufw is on, and only port 22 is open. */
-  readonly hasUfw?: true;
-  /** Only the user `admin` can log in, and sudo asks for `sudoPassword`. */
-  readonly needsSudo?: true;
-}
-
-/** The password has characters that shells treat specially. The workstation has it in the file ~/sudo-password. */
-export const sudoPassword = 'swordfish $HOME "quoted" \\n é';
-
-/** An unprivileged user on a machine that has Node with npm, ssh and Shoal's npm package, but none of Debian's tools and no Docker. */
+/** An unprivileged user on a machine that has Node with npm, ssh and Shoal's npm package, but none of Debian's tools. */
 export class SetupWorkstation {
   readonly host: DebianHost;
   readonly #lab: DebianLab;
 
-  constructor(lab: DebianLab) {
+  constructor(lab: DebianLab, hasDocker: boolean) {
     this.#lab = lab;
-    this.host = new DebianHost(lab, 89, 'bare', 'laptop');
+    this.host = new DebianHost(lab, 89, hasDocker ? 'trixie/full' : 'trixie/bare', 'laptop');
   }
 
   /** Runs a shell script and returns its trimmed output. Rejects with all output when a command fails. */
@@ -54,7 +47,7 @@ export class SetupWorkstation {
     mkdirSync(join(sharedDir, 'node'));
     await run('cp', ['-rL', ...programs, join(sharedDir, 'node')]);
     await this.host.powerOn();
-    await this.host.shell(`useradd --create-home user
+    await this.host.shell(`useradd --create-home user; ! getent group docker || usermod -aG docker user
       rm -f /usr/bin/{dpkg*,apt*,ar,xz*,zstd*,sudo,python3*,perl*}
       cp /mnt/node/node /usr/local/bin; ln -s /mnt/node/npm/bin/npm-cli.js /usr/local/bin/npm
       chown -R user /usr/local`);
@@ -64,50 +57,76 @@ export class SetupWorkstation {
       mkdir dist; ln -s /mnt dist/packages
       ${firstStep('1. Install the client')}`);
   }
+
+  /** Makes this machine its own jump host, and returns that host's line for known_hosts. */
+  startBastion(): Promise<string> {
+    return this.host.shell(`cp -p ~user/.ssh/{id_ed25519.pub,authorized_keys}; usermod --password '*' user
+      ssh-keygen -A >&2; systemctl start ssh; echo "127.0.0.1 $(cat /etc/ssh/ssh_host_ed25519_key.pub)"`);
+  }
 }
 
 export class SetupLab extends DebianLab {
-  readonly workstation = new SetupWorkstation(this);
-  /** For each host, the USER@ADDRESS that `shoal setup` takes. */
-  readonly destinations: readonly string[];
-  readonly #settings: readonly SetupHost[];
+  readonly workstation: SetupWorkstation;
+  readonly #traits: HostTraits[];
+  /** Each host's line in the user's known_hosts. */
+  readonly #hostKeys = new Map<string, string>();
 
-  constructor(name: string, hosts: readonly SetupHost[]) {
-    super(
-      name,
-      hosts.map(({ root }) => root),
-    );
-    this.#settings = hosts;
-    this.destinations = hosts.map((host, index) => `${userOf(host)}@${this.hosts[index]!.address}`);
+  constructor(name: string, hosts: readonly HostTraits[], { buildsImages = false } = {}) {
+    super(name, hosts.map(rootOf));
+    this.workstation = new SetupWorkstation(this, buildsImages);
+    this.#traits = [...hosts];
+  }
+
+  /** For each host, the word that `shoal setup` takes. */
+  get destinations(): string[] {
+    return this.hosts.map((host) => this.serverOf(host).destination);
+  }
+
+  serverOf(host: DebianHost): Server {
+    return new Server(host, this.#traits[this.hosts.indexOf(host)]!);
   }
 
   override async up(): Promise<void> {
     await super.up();
+    this.share('/bin/busybox');
     await Promise.all([serveRepositories(this), this.workstation.install()]);
-    const userKey = await this.workstation.shell('cat .ssh/id_ed25519.pub');
-    const knownHosts = await Promise.all(
-      this.hosts.map(async (host, index) => {
-        const hostKey = await host.shell(serverScript(this.#settings[index]!, userKey));
-        return `${host.address} ${hostKey}`;
+    await this.#prepare(this.hosts);
+  }
+
+  /** Replaces hosts with new servers at the same addresses. The user accepts their new keys. */
+  async reinstall(hosts: readonly DebianHost[], traits: readonly HostTraits[]): Promise<void> {
+    for (const [index, host] of hosts.entries()) this.#traits[this.hosts.indexOf(host)] = traits[index]!;
+    await Promise.all(hosts.map((host, index) => host.reinstall(rootOf(traits[index]!))));
+    await this.#prepare(hosts);
+  }
+
+  async #prepare(hosts: readonly DebianHost[]): Promise<void> {
+    const { workstation } = this;
+    const names = this.#traits.flat();
+    if (names.includes('uutils')) await this.#shareUutils();
+    if (names.includes('jump-host')) this.#hostKeys.set('bastion', await workstation.startBastion());
+    const userKey = await workstation.shell('cat .ssh/id_ed25519.pub');
+    await Promise.all(
+      hosts.map(async (host) => {
+        const source = await aptSource(this, suiteOf(this.#traits[this.hosts.indexOf(host)]!));
+        this.#hostKeys.set(host.name, await host.shell(this.serverOf(host).script(userKey, source)));
       }),
     );
-    await this.workstation.shell(`echo '${knownHosts.join('\n')}' >.ssh/known_hosts`);
+    const config = [
+      'Host bastion',
+      'HostName 127.0.0.1',
+      ...this.hosts.map((one) => this.serverOf(one).sshConfig),
+    ];
+    await workstation.shell(`echo '${[...this.#hostKeys.values()].join('\n')}' >.ssh/known_hosts
+      echo '${config.join('\n')}' >.ssh/config
+      ${hosts.map((host) => this.serverOf(host).clientScript).join('\n')}`);
   }
-}
 
-function userOf({ needsSudo }: SetupHost): string {
-  return needsSudo ? 'admin' : 'root';
-}
-
-/** Returns a script that prepares a server as its provider would, and prints its host key. */
-function serverScript(host: SetupHost, userKey: string): string {
-  const user = userOf(host);
-  const addAdmin = `useradd --create-home --groups sudo --shell /bin/bash admin; echo 'admin:${sudoPassword}' | chpasswd`;
-  return `echo '${aptSource}' >/etc/apt/sources.list
-    ${host.needsSudo ? addAdmin : ''}
-    ${host.hasUfw ? '{ ufw allow 22/tcp; ufw --force enable; } >&2' : ''}
-    install -d -o ${user} -m 700 ~${user}/.ssh; echo '${userKey}' >~${user}/.ssh/authorized_keys
-    ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
-    systemctl --quiet enable --now ssh
-    cat /etc/ssh/ssh_host_ed25519_key.pub`;
+  async #shareUutils(): Promise<void> {
+    await unpackUutils();
+    const files = ['deploy/engine/uutils/.', 'test/lab/setup/install-uutils.sh'];
+    const folder = join(this.sharedDir, 'uutils');
+    mkdirSync(folder, { recursive: true });
+    await run('cp', ['-au', ...files, folder], { cwd: repositoryRoot });
+  }
 }

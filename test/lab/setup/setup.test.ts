@@ -1,14 +1,29 @@
-/** `shoal setup` turns three new Debian 13 servers into a cluster, and adds a fourth. The tests build on each other. */
+/**
+ * `shoal setup` turns three Debian 13 servers with sudo users into a cluster. One of them then dies, and a fourth replaces it. The tests build on each
+ * other.
+ */
 import assert from 'node:assert/strict';
 import { type DebianHost, debianLabMissing } from '../debian/debian-lab.ts';
 import { firstStep } from '../debian/documented-commands.ts';
-import { waitFor } from '../lab.ts';
-import { assertClusterIsComplete, assertNoSecretIsShown, newServers, setupCommand } from './checks.ts';
+import {
+  assertClusterIsComplete,
+  assertNoSecretIsShown,
+  loadImage,
+  publishedPage,
+  setupCommand,
+} from './checks.ts';
 import { recordCommandLines } from './command-log.ts';
-import { SetupLab, sudoPassword } from './setup-lab.ts';
+import { deadManagerTests } from './dead-manager.ts';
+import { SetupLab } from './setup-lab.ts';
+import { sudoPassword } from './trait-table.ts';
 
 const minuteMs = 60_000;
-const lab = new SetupLab('shoal-setup', [...newServers, { root: 'full' }]);
+const lab = new SetupLab('shoal-setup', [
+  ['no-docker', 'sudo', 'fish', 'banner', 'control-master'],
+  ['no-docker', 'sudo-rs', 'greeting', 'remote-command', 'ufw', 'noexec-tmp'],
+  ['sudo-password', 'tcsh', 'strict-umask', 'hardened-sshd', 'local-forward', 'apt-locked'],
+  ['docker-in-use', 'zsh', 'login-warning', 'missing-locale'],
+]);
 const { workstation } = lab;
 const [h1, h2, h3, h4] = lab.hosts as [DebianHost, DebianHost, DebianHost, DebianHost];
 const servers = [h1, h2, h3];
@@ -20,7 +35,7 @@ function describeMachines(hosts: readonly DebianHost[]): Promise<string[]> {
   const files = "-type f ! -name .sudo_as_admin_successful -printf '%p %T@\\n' | sort";
   const script = `find /etc /root /home /opt /usr/local /tmp /var/tmp /var/lib/{apt,dpkg} ${files}
     systemctl show -p InvocationID docker shoald; ufw status`;
-  const saved = workstation.shell(`[ ! -e .shoal ] || find .shoal ${files}`);
+  const saved = workstation.shell('grep -rs . .shoal .docker | sort || true');
   return Promise.all([saved, ...hosts.map((host) => host.shell(script))]);
 }
 
@@ -34,7 +49,7 @@ describe('lab: shoal setup', function () {
     await lab.up();
     await recordCommandLines(lab);
     assert.equal(await workstation.shell('command -v dpkg-deb docker ar xz || true'), '');
-    for (const host of servers) assert.equal(await host.shell('command -v docker curl || true'), '');
+    for (const host of [h1, h2]) assert.equal(await host.shell('command -v docker curl || true'), '');
   });
   after(async () => {
     if (!debianLabMissing()) await lab.down();
@@ -46,31 +61,43 @@ describe('lab: shoal setup', function () {
   });
 
   it('reports the faults of all hosts together, and changes nothing', async () => {
-    await h1.shell('systemd-run --unit other --socket-property ListenStream=2377 true');
-    await h4.shell(`hostname h1; docker swarm init --advertise-addr ${h4.address}`);
+    await Promise.all([
+      h1.shell('usermod -aG sudo admin; mv /etc/sudoers.d/admin .'),
+      h3.shell(
+        'systemctl stop docker docker.socket; systemd-run --unit other --socket-property ListenStream=2377 true',
+      ),
+      h4.shell(`hostname h3; docker swarm init --advertise-addr ${h4.address}`),
+    ]);
     const before = await describeMachines(lab.hosts);
+    const [first, ...others] = lab.destinations;
     const output = await workstation.shell(
-      `echo wrong | shoal setup --sudo-password-stdin ${lab.destinations.join(' ')} root@10.0.0.1 2>&1 || echo status $?`,
+      `${setupCommand(...others, first!, 'root@10.0.0.1')} || echo status $?`,
     );
+    const after = await describeMachines(lab.hosts);
+    await Promise.all([
+      h1.shell('mv admin /etc/sudoers.d'),
+      h3.shell('systemctl stop other.socket; systemctl enable --now docker'),
+      h4.shell('hostname h4; docker swarm leave --force'),
+    ]);
     for (const fault of [
-      /10.0.0.11: another program uses 2377\/tcp/,
+      /10.0.0.11: sudo refused the password/,
       /10.0.0.12: its firewall blocks the other hosts: add --open-ports, .*\n +ufw allow /,
-      /10.0.0.13: sudo refused the password/,
+      /10.0.0.13: another program uses 2377\/tcp/,
+      /10.0.0.13: Docker is installed, but not running/,
       /10.0.0.14: its Docker is in a Swarm/,
-      /10.0.0.14: it has the host name of 10.0.0.11/,
+      /10.0.0.14: it has the host name of 10.0.0.13/,
       /10.0.0.1: .*Connection refused/,
       /nothing was changed.*status 1$/s,
     ])
       assert.match(output, fault);
-    assert.deepEqual(await describeMachines(lab.hosts), before);
-    await h1.shell('systemctl stop other.socket');
-    await h4.shell('hostname h4; docker swarm leave --force');
+    assert.deepEqual(after, before);
   });
 
   it('prints its plan and changes nothing with --dry-run', async () => {
     const before = await describeMachines(servers);
     const output = await workstation.shell(setupCommand('--dry-run', '--open-ports', ...destinations));
-    for (const { address } of servers) assert.match(output, new RegExp(`${address}: install docker.io`));
+    for (const { address } of [h1, h2]) assert.match(output, new RegExp(`${address}: install docker.io`));
+    assert.equal(output.match(/add admin to the group docker, which amounts to root/g)?.length, 3, output);
     assert.deepEqual(await describeMachines(servers), before);
   });
 
@@ -82,6 +109,7 @@ describe('lab: shoal setup', function () {
     await terminal.until(/Password for sudo/);
     terminal.type(`${sudoPassword}\r`);
     assert.equal(await terminal.ended, 0, terminal.shown);
+    assert.match(terminal.shown, /10.0.0.13: .*waiting for another package manager/);
     await assertClusterIsComplete(lab, servers);
     await assertNoSecretIsShown(lab, terminal.shown);
   });
@@ -93,20 +121,12 @@ describe('lab: shoal setup', function () {
     assert.deepEqual([await h1.shell(connect), await workstation.shell(connect)], ['open', 'closed']);
   });
 
-  it('leaves a cluster that runs a service, on hosts that have the programs for the rest of the tutorial', async () => {
-    const image = `install -D ${lab.share('/bin/busybox')} /srv/image/bin/busybox; mkdir /srv/image/www
-      hostname >/srv/image/www/index.html; tar -C /srv/image -c . | docker import - busybox:lab`;
-    await Promise.all(servers.map((host) => host.shell(image)));
+  it('leaves a cluster that runs a service, and hosts that can build images', async () => {
+    await loadImage(servers);
     await workstation.shell(`shoal service create --name web --constraint node.hostname==h2 --publish 8080:80 \
-      --stop-grace-period 0s busybox:lab busybox httpd -f -h /www`);
-    for (const { address } of servers) {
-      const request = () =>
-        lab.onSwitch('curl', '-sSf', '--noproxy', '*', '-m', '5', `http://${address}:8080/`);
-      assert.equal((await waitFor(`the published port on ${address}`, minuteMs, request)).stdout, 'h2\n');
-    }
-    await h1.shell(
-      'docker compose version; docker buildx version; openssl version; ls /usr/share/doc/shoal/deploy/examples/shop',
-    );
+      --stop-grace-period 0s busybox:lab sh -c 'httpd -h /www; while sleep 1; do echo tick; done'`);
+    for (const host of servers) assert.equal(await publishedPage(lab, host), 'h2');
+    await h1.shell('docker compose version; docker buildx version');
   });
 
   it('changes nothing in a second run, which takes under 15 s', async () => {
@@ -125,17 +145,5 @@ describe('lab: shoal setup', function () {
     assert.deepEqual(await describeAll(), before);
   });
 
-  it('adds a host that already has Docker as a worker, and restarts no daemon', async () => {
-    const daemons = () =>
-      Promise.all(
-        lab.hosts.map((host) =>
-          host.shell(`systemctl show -p InvocationID docker ${host === h4 ? '' : 'shoald'}`),
-        ),
-      );
-    const before = await daemons();
-    const output = await workstation.shell(setupCommand('--open-ports', ...lab.destinations));
-    await assertClusterIsComplete(lab, lab.hosts);
-    await assertNoSecretIsShown(lab, output);
-    assert.deepEqual(await daemons(), before);
-  });
+  describe('when the manager in use loses power', () => deadManagerTests(lab));
 });

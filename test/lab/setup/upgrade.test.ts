@@ -11,12 +11,7 @@ const requestsPerSecond = 10;
 
 describe('lab: shoal setup --upgrade', function () {
   this.timeout(900_000);
-  const lab = new SetupLab('shoal-lab-setup-upgrade', [
-    { root: 'full' },
-    { root: 'full' },
-    { root: 'full', needsSudo: true },
-    { root: 'full' },
-  ]);
+  const lab = new SetupLab('shoal-lab-setup-upgrade', [[], [], ['sudo-password'], []]);
   const { workstation, hosts } = lab;
   const [h1, h2, h3, h4] = hosts.map(({ address }) => address);
   let previous: string;
@@ -42,7 +37,7 @@ describe('lab: shoal setup --upgrade', function () {
     if (debianLabMissing()) return this.skip();
     const [built] = await Promise.all([buildPreviousPackage(), lab.up()]);
     previous = lab.share(built);
-    const image = `install -D ${lab.share('/bin/busybox')} image/bin/busybox; echo ok >image/index.html
+    const image = `install -D /mnt/busybox image/bin/busybox; echo ok >image/index.html
       tar -C image -c . | docker import - busybox:lab`;
     await Promise.all(hosts.map((host) => host.shell(image)));
     assert.match(await setup(`--package ${previous}`, 'sudo-password'), /status 0$/);
