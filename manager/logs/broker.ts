@@ -193,7 +193,8 @@ export class LogBroker {
         // A task is `starting` until its health check passes, and its log may explain the delay. Tasks in earlier states have no
         // log, and only a reader with `follow` waits for them.
         const hasLines = taskStateRank[task.Status.State] >= taskStateRank.starting;
-        if (subscription.follow || hasLines) this.#addSource(subscription, task);
+        if ((subscription.follow || hasLines) && !this.#isRemoved(task.NodeID))
+          this.#addSource(subscription, task);
       }
     }
   }
@@ -249,18 +250,15 @@ export class LogBroker {
     if (source === undefined || source.state === 'done') return;
     source.timer?.cancel();
     const name = this.#nameOf(nodeId);
+    const removal = this.#isRemoved(nodeId) ? 'was removed from the cluster' : undefined;
     if (subscription.follow) {
-      this.#sendNotice(
-        subscription,
-        nodeId,
-        source,
-        `node ${name} is not available; its logs will follow when it is available again`,
-      );
+      const reason = removal ?? 'is not available; its logs will follow when it is available again';
+      this.#sendNotice(subscription, nodeId, source, `node ${name} ${reason}`);
       return;
     }
     const seconds = nodeTimeoutMs / 1000;
     const reason = source.state === 'away' ? 'is not available' : `did not answer within ${seconds} s`;
-    subscription.problems.push(`node ${name} ${reason}`);
+    subscription.problems.push(`node ${name} ${removal ?? reason}`);
     if (source.state === 'asked') this.#cancelOnNode(subscription, nodeId);
     source.state = 'done';
     this.#endIfDone(subscription);
@@ -279,6 +277,11 @@ export class LogBroker {
       attrs: [{ key: noticeAttribute, value: 'node' }],
     };
     void subscription.sink.send({ messages: [notice] }).catch(() => undefined);
+  }
+
+  /** A service's history keeps the tasks of a removed node. Their lines never come back, so the service's log is complete without them. */
+  #isRemoved(nodeId: NodeId | undefined): boolean {
+    return nodeId !== undefined && this.#store.get('node', nodeId) === undefined;
   }
 
   #isUp(nodeId: NodeId): boolean {
@@ -363,7 +366,7 @@ export class LogBroker {
         if (event.kind !== 'task' || event.op === 'remove') continue;
         const { ID: id, ServiceID: serviceId, NodeID: nodeId } = event.object;
         if (!subscription.tasks.has(id) && !subscription.services.has(serviceId)) continue;
-        if (nodeId === undefined || subscription.sources.has(nodeId)) continue;
+        if (nodeId === undefined || subscription.sources.has(nodeId) || this.#isRemoved(nodeId)) continue;
         this.#addSource(subscription, event.object, true);
         this.#requestLines(subscription, nodeId);
       }

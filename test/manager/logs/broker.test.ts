@@ -4,7 +4,7 @@ import { type LogOptions, wireLogOptions } from '../../../manager/logs/message-c
 import type { SubscribeLogsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscriptionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscriptionMessage.ts';
 import type { Timestamp__Output as WireTimestamp } from '../../../proto/generated/google/protobuf/Timestamp.ts';
-import { asId, type NodeId } from '../../../proto/objects/ids.ts';
+import { asId, type NodeId, type TaskId } from '../../../proto/objects/ids.ts';
 import { millisecondsOf, wireTime } from '../../../proto/rpc/wire-values.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { settle } from '../../simulation/effects/clock.ts';
@@ -112,6 +112,23 @@ describe('logs/broker', () => {
     assert.match(read({ task_ids: ['b'] }).sink.ended?.error?.message ?? '', /node beta is not available/);
   });
 
+  it('leaves a removed node out of a service’s logs, and names the removal for a task of that node', async () => {
+    bed.commit({ op: 'remove', kind: 'node', id: node2 });
+    const one = listen(node1);
+    const { sink } = read({ service_ids: ['service1'] });
+    const subscription_id = one.sink.messages[0]?.id ?? '';
+    await broker.publisher(node1).publish({ subscription_id, messages: [line('one')], close: true });
+    assert.deepEqual([texts(sink), sink.ended], [['one'], { error: undefined }]);
+    assert.match(read({ task_ids: ['b'] }).sink.ended?.error?.message ?? '', /node node2 was removed from/);
+
+    const service = read({ service_ids: ['service1'] }, { follow: true });
+    const task = read({ task_ids: ['b'] }, { follow: true });
+    bed.commit({ op: 'merge', kind: 'task', id: asId<TaskId>('b'), fields: { DesiredState: 'shutdown' } });
+    await bed.clock.run(nodeTimeoutMs);
+    assert.deepEqual(texts(service.sink), []);
+    assert.deepEqual(texts(task.sink), ['warning: node node2 was removed from the cluster\n']);
+  });
+
   it('gives a node that is up some time to connect, for example after a change of leader', async () => {
     const { sink } = read({ task_ids: ['b'] });
     assert.equal(sink.ended === undefined, true);
@@ -183,6 +200,7 @@ describe('logs/broker', () => {
 
   it('with --follow, also requests logs from nodes on which the service’s tasks start later', async () => {
     const three = asId<NodeId>('node3');
+    bed.commit({ op: 'create', kind: 'node', object: makeNode(three) });
     listen(node1);
     listen(node2);
     const late = listen(three);
