@@ -165,6 +165,8 @@ export interface EngineNetworkRequest {
 export interface EngineExecs {
   /** Returns the same operations for a stream that is not a command. Absent if the engine has no real containers. */
   forStream?(stream: ContainerStream): EngineExecs;
+  /** Like `forStream`, for a stream that carries connections to a TCP port of the container. */
+  forPort?(port: number): EngineExecs;
   /** Creates a command without starting it, and resolves with its id. Throws 'already-exists' when the container is not running. */
   create(containerId: string, request: ExecCommand): Promise<string>;
   /**

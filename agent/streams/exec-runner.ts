@@ -106,6 +106,8 @@ class RunningCommand {
     switch (order.order) {
       case 'make':
         return this.#create(order.make ?? {});
+      case 'forward':
+        return this.#create({ task_id: order.forward?.task_id ?? '' }, order.forward?.port ?? 0);
       case 'start':
         return this.#start(order.start?.detach === true);
       case 'input':
@@ -120,13 +122,16 @@ class RunningCommand {
     }
   }
 
-  async #create(make: ExecMake): Promise<void> {
+  async #create(make: ExecMake, forwardedPort?: number): Promise<void> {
     const found = this.#options.tasks().find(({ task }) => task.id === make.task_id);
     const containerId = make.stream ? found?.createdId : found?.containerId;
     if (containerId === undefined)
       throw new ShoalError('conflict', `task ${make.task_id} has no running container on this node`);
-    if (make.stream) {
-      const execs = this.#execs.forStream?.(make.stream as ContainerStream);
+    if (make.stream || forwardedPort !== undefined) {
+      const execs =
+        forwardedPort === undefined
+          ? this.#execs.forStream?.(make.stream as ContainerStream)
+          : this.#execs.forPort?.(forwardedPort);
       if (!execs) throw new ShoalError('not-supported', 'a simulated engine has no real containers');
       this.#execs = execs;
     }

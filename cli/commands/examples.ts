@@ -107,6 +107,10 @@ export const examples: Record<string, readonly { comment: string; command: strin
       command: 'shoal service rollback --to 3 web',
     },
   ],
+  'service forward': [
+    { comment: 'Reach an unpublished database at 127.0.0.1:5432', command: 'shoal service forward db 5432' },
+    { comment: 'Use another local port', command: 'shoal service forward db 15432:5432' },
+  ],
   'service why': [{ comment: 'Find out why tasks are pending or failing', command: 'shoal service why web' }],
   'task exec': [
     {

@@ -25,6 +25,7 @@ import { manualPages } from './manual.ts';
 
 /** The programs and worker threads that are started by file path, in addition to the two main programs. */
 const startedByPath = [
+  'dist/agent/engine/docker/forward-program.js',
   'dist/agent/network/probe/probe-program.js',
   'dist/agent/volumes/transfer/digest-program.js',
   'dist/cli/shoal-names.js',

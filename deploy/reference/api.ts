@@ -36,7 +36,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /tasks/:id/why': 'Explains the state of a task.',
     'POST /tasks/:id/restart': 'Starts a replica that has exited again.',
     'POST /tasks/:id/exec':
-      "Creates a command in a task. Continue with Docker's `/exec/:id/…` on the same manager.",
+      "Creates a command in a task, or with `ForwardPort` an HTTP/2 tunnel to that port. Continue with Docker's `/exec/:id/…` on the same manager.",
     'GET /exec/:id/ws':
       'Starts that command on a WebSocket. Binary messages carry its output, and a text message is an error.',
   },

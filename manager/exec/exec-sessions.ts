@@ -165,7 +165,7 @@ export class ExecSessions implements TaskExec {
       for await (const report of reports) {
         if (entry === undefined) {
           entry = this.#acceptAgent(nodeId, report, sink);
-          await sink.send({ make: createRequest(entry) });
+          await sink.send(firstOrder(entry));
         } else if (await this.#handleReport(entry, report)) break;
       }
       if (entry !== undefined) this.#end(entry, connectionLost(entry));
@@ -257,8 +257,9 @@ export class ExecSessions implements TaskExec {
   }
 }
 
-function createRequest({ task, command }: Entry): NonNullable<ExecOrder['make']> {
-  return {
+function firstOrder({ task, command }: Entry): ExecOrder {
+  if (command.forwardedPort) return { forward: { task_id: task.id, port: command.forwardedPort } };
+  const make = {
     task_id: task.id,
     command: [...command.command],
     env: [...command.env],
@@ -272,6 +273,7 @@ function createRequest({ task, command }: Entry): NonNullable<ExecOrder['make']>
     privileged: command.privileged,
     ...(command.stream && { stream: command.stream }),
   };
+  return { make };
 }
 
 function agentError({ failure }: ExecReport): ShoalError {

@@ -4,6 +4,8 @@
 export interface ExecCommand {
   /** If set, no command runs, and `command` only names the purpose for the audit log. */
   readonly stream?: ContainerStream | undefined;
+  /** If set, no command runs either, and the session carries connections to this TCP port of the container. */
+  readonly forwardedPort?: number;
   readonly command: readonly string[];
   /** Environment variables as NAME=VALUE. */
   readonly env: readonly string[];

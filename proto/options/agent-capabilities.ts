@@ -31,6 +31,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `reboot`: reboots its host if systemd runs it, and as a leader ends the drain of a rebooted node
  * - `entry-address`: holds the cluster's entry addresses with keepalived
  * - `mirrors`: keeps copies of replicated volumes, if it also has the capability `drbd`
+ * - `port-forwarding`: carries the connections of `shoal service forward` into its tasks
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -54,6 +55,7 @@ export const agentCapabilities = [
   'reboot',
   'entry-address',
   'mirrors',
+  'port-forwarding',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

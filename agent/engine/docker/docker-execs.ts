@@ -5,6 +5,7 @@ import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
+import { forwardToPort } from './docker-forwards.ts';
 
 export class DockerExecs implements EngineExecs {
   readonly #api: EngineClient;
@@ -29,6 +30,10 @@ export class DockerExecs implements EngineExecs {
         return { isRunning: false, exitCode: exit?.StatusCode ?? 0 };
       },
     };
+  }
+
+  forPort(port: number): EngineExecs {
+    return { ...this.forStream('engine'), start: (id) => forwardToPort(this.#api, id, port) };
   }
 
   async create(containerId: string, request: ExecCommand): Promise<string> {

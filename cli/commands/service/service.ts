@@ -30,6 +30,7 @@ import { naturalOrder, shortImageName } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { removeAll } from '../removal.ts';
 import { addRebalance } from './drain-rebalance.ts';
+import { addForward } from './forward.ts';
 import { addHistory, rollBackTo } from './history.ts';
 import { addLogs } from './logs.ts';
 import { addRun } from './run.ts';
@@ -54,6 +55,7 @@ export function addServiceCommands(program: Command, context: Context): void {
   addRun(service, context);
   addRollback(service, context);
   addLogs(service, context);
+  addForward(service, context);
   addServiceWhy(service, context);
   addHistory(service, context, 'services');
   addRuns(service, context);

@@ -84,9 +84,11 @@ export class CallerScope implements RequestScope {
         const Name = `${store.get('service', task?.ServiceID)?.Spec.Name}.${task?.Slot ?? target.nodeName}`;
         // Only the program is recorded, because its arguments may contain passwords.
         const program = /^[\w./-]{0,100}/.exec(command.command[0] ?? '')![0];
+        const { forwardedPort } = command;
+        const purpose = forwardedPort ? `forwarded port: ${forwardedPort}` : `program: ${program}`;
         this.record({
           Result: 'done',
-          Changes: [{ Action: 'create', Kind: 'exec', Name, Difference: [`program: ${program}`] }],
+          Changes: [{ Action: 'create', Kind: 'exec', Name, Difference: [purpose] }],
         });
         return id;
       },

@@ -1,6 +1,7 @@
 /**
  * Runs commands in tasks on any node. POST /tasks/{id}/exec creates an exec session. Docker's own /exec/{id}/start, resize and
- * json then work with that session as they do with an engine's.
+ * json then work with that session as they do with an engine's. With `ForwardPort` in place of `Cmd`, the session carries
+ * connections to that port of the task.
  */
 
 import { on } from 'node:events';
@@ -13,6 +14,7 @@ import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-co
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
+import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
@@ -61,10 +63,12 @@ export function execHandlers(host: ApiHost): Router {
     (await managedCluster(host, request)).commands;
   const create: RequestHandler = async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const command = readCommand(jsonBody(request));
+    const command = readForward(jsonBody(request)) ?? readCommand(jsonBody(request));
     if (command.privileged) requirePrivileged(cluster);
     const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
-    const Id = await cluster.commands.create(runningTask(cluster, task), command);
+    const target = runningTask(cluster, task);
+    if (command.forwardedPort) requireForwarding(cluster, target);
+    const Id = await cluster.commands.create(target, command);
     response.status(201).json({ Id });
   };
   router.post('/tasks/:id/exec', create);
@@ -167,12 +171,30 @@ export function createStream(
   return cluster.commands.create(target, { ...readCommand({ Cmd: [purpose], Tty: tty }), stream });
 }
 
+function requireForwarding({ store }: ManagedCluster, target: ExecTask): void {
+  const { Labels } = store.get('node', target.nodeId)!.Description.Engine;
+  if (hasCapability(Labels, 'port-forwarding')) return;
+  const reason =
+    Labels[engineIdLabel] === undefined
+      ? 'it is a stock Docker Engine; move the task to a node with shoald'
+      : 'that needs Shoal 0.5.0 there; upgrade the node';
+  throw new ShoalError('not-supported', `can't forward a port on node ${target.nodeName}: ${reason}`);
+}
+
 /** A privileged command has more rights than the service's containers, so the cluster's settings must allow it. */
 function requirePrivileged({ store }: ManagedCluster): void {
   requireGrants(store.cluster()?.Spec, { 'shoal.privileged': 'true' });
 }
 
 const isText = (value: unknown): value is string => typeof value === 'string';
+
+function readForward(body: unknown): ExecCommand | undefined {
+  const { ForwardPort: port, Cmd } = (body ?? {}) as Record<string, unknown>;
+  if (port === undefined) return undefined;
+  if (typeof port === 'number' && Number.isInteger(port) && port > 0 && port < 65536 && Cmd === undefined)
+    return { ...readCommand({ Cmd: ['forward'] }), forwardedPort: port };
+  throw new ShoalError('invalid-argument', 'ForwardPort must be a number from 1 to 65535, and excludes Cmd');
+}
 
 function readCommand(body: unknown): ExecCommand {
   const fields = (typeof body === 'object' && body !== null ? body : {}) as Record<string, unknown>;
@@ -289,8 +311,8 @@ async function readBody(request: IncomingMessage, connection: Duplex, rest: Buff
 
 /** Starts a command. Its output waits in `output` until the caller has sent the response's headers. */
 export async function startAttached(commands: TaskExec, id: string, onEnd: (release: () => void) => void) {
-  const { tty, stream } = commands.inspect(id).command;
-  const isFramed = !tty && stream !== 'engine';
+  const { tty, stream, forwardedPort } = commands.inspect(id).command;
+  const isFramed = !tty && stream !== 'engine' && !forwardedPort;
   const output = new PassThrough();
   const write = async (bytes: Uint8Array): Promise<void> => {
     if (output.writable && !output.write(bytes)) await waitForDrain(output);

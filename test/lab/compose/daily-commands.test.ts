@@ -1,10 +1,11 @@
-/** Tests run, cp, stop, start and the other daily commands of a project, from a machine outside of the cluster. The tests build on each other. */
+/** Tests run, cp, stop, start, forward and the other daily commands of a project, from a machine outside of the cluster. The tests build on each other. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
-import { Workstation, workstationMissing } from '../clients/workstation.ts';
+import { homeOn, Workstation, workstationMissing } from '../clients/workstation.ts';
 import { clientOf, formCluster } from '../cluster.ts';
+import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, type Output, waitFor } from '../lab.ts';
 import { idle } from './projects.ts';
 
@@ -182,6 +183,7 @@ describe('lab: the daily commands of a Compose project', () => {
     for (const script of [
       'shoal service run other true',
       'shoal service stop other',
+      'shoal service forward other 8000',
       `${docker} top ${task}`,
       `${docker} kill ${task}`,
       `${docker} cp ${task}:/etc/passwd .`,
@@ -236,5 +238,66 @@ describe('lab: the daily commands of a Compose project', () => {
     assert.equal(await compose('exec -T app ls /cache'), 'old\n');
     await compose('up -d --no-resolve-image -V --yes app');
     assert.equal(await compose('exec -T app sh -c "ls /cache; cat /data/word"'), 'one\n');
+  });
+
+  it('`service forward` lets psql reach an unpublished database over ssh and tcp, also after its task was replaced', async () => {
+    await worker.engine('load', '-i', await realImage('postgres'));
+    // The database has no overlay network, and listens only on its loopback address.
+    await shell(`shoal service create -d --no-resolve-image --name shop_sql --constraint node.role==worker \
+      --label com.docker.stack.namespace=shop postgres:lab postgres -c listen_addresses=127.0.0.1 -c fsync=off`);
+    const isReady = () => manager.shoal('task', 'exec', 'shop_sql.1', 'pg_isready', '-h', '127.0.0.1');
+    const logins = () => readFileSync(join(homeOn(manager), 'sshd.log'), 'utf8').split('Accepted').length;
+    const psql = (port: number) => `psql -h 127.0.0.1 -p ${port} -U postgres -qAt`;
+    await waitFor('the database', 90_000, isReady);
+    const loginsBefore = logins();
+    const forwards = [
+      laptop.terminal('shop', 'shoal', '-H', hosts.ssh, 'service', 'forward', 'shop_sql', '5432'),
+      laptop.terminal('shop', 'shoal', '-H', hosts.tcp, 'service', 'forward', 'shop_sql', '15432:5432'),
+    ];
+    for (const forward of forwards)
+      await forward.until(/Forwarding 127.0.0.1:\d+ to port 5432 of shop_sql.1/);
+    for (const port of [5432, 15432]) {
+      const answers = await shell(`for n in $(seq 10); do ${psql(port)} -c 'select 6 * 7' & done; wait`);
+      assert.equal(answers, '42\n'.repeat(10));
+      await shell(`seq 200000 >rows
+        ${psql(port)} -c 'create temp table t (n int)' -c 'copy t from stdin' -c 'copy t to stdout' <rows | cmp - rows`);
+    }
+    assert.equal(logins() - loginsBefore, 1);
+    const unused = laptop.terminal(
+      'shop',
+      'shoal',
+      '-H',
+      hosts.tcp,
+      'service',
+      'forward',
+      'shop_sql',
+      '5433',
+    );
+    await unused.until(/Forwarding/);
+    await assert.rejects(shell(`${psql(5433)} -c 'select 1'`));
+    await unused.until(/nothing listens on port 5433 in task shop_sql.1/);
+    unused.type('\x03');
+
+    await manager.shoal('service', 'update', '-d', '--env-add', 'PGAPPNAME=second', 'shop_sql');
+    await waitFor('the next database', 90_000, async () => {
+      await manager.shoal('task', 'exec', 'shop_sql.1', 'sh', '-c', '[ "$PGAPPNAME" ]');
+      return isReady();
+    });
+    for (const port of [5432, 15432]) assert.equal(await shell(`${psql(port)} -c 'select 1'`), '1\n');
+    assert.match(
+      (await manager.shoal('audit', '--user', 'ci')).stdout,
+      /create exec shop_sql\.1\n +forwarded port: 5432/,
+    );
+
+    const programUsers = async () =>
+      (await worker.exec('ps', '-eo', 'uid,args')).stdout.match(/\d+(?= .*forward-program)/g)?.join() ?? '';
+    await waitFor(
+      'the end of the first programs',
+      30_000,
+      async () => (await programUsers()) === '65534,65534',
+    );
+    for (const forward of forwards) forward.type('\x03');
+    await Promise.all(forwards.map(({ ended }) => ended));
+    await waitFor('no program', 30_000, async () => (await programUsers()) === '');
   });
 });

@@ -1,0 +1,113 @@
+/** Carries any number of TCP connections to a port of one task, over one exec session. proto/rpc/port-forwarding.ts describes the protocol. */
+import type { ClientHttp2Session, Http2Stream } from 'node:http2';
+import { Duplex } from 'node:stream';
+import { connectErrorHeader, sessionOptions, windowBytes } from '../../proto/rpc/port-forwarding.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
+import type { ApiClient } from './api-client.ts';
+
+/** A manager or node that loses power closes no connection. The tunnel ends when nothing has arrived during this many pings. */
+const pingEveryMs = 3_000;
+const mostSilentPings = 5;
+
+export interface TunnelTarget {
+  readonly taskId: string;
+  /** The task's name, for use in messages. */
+  readonly taskName: string;
+  readonly port: number;
+}
+
+export class PortTunnel {
+  readonly target: TunnelTarget;
+  readonly #session: ClientHttp2Session;
+
+  private constructor(target: TunnelTarget, session: ClientHttp2Session) {
+    this.target = target;
+    this.#session = session;
+  }
+
+  static async open(client: ApiClient, clock: Clock, target: TunnelTarget): Promise<PortTunnel> {
+    // Loading node:http2 would slow down the start of every other command.
+    const http2 = await import('node:http2');
+    const { Id } = await client
+      .post<{ Id: string }>(`/tasks/${target.taskId}/exec`, { ForwardPort: target.port })
+      .catch(explainOlderManager);
+    const connection = await client.upgrade(`/exec/${Id}/start`, {});
+    const transport = transportOver(connection);
+    const session = http2.connect('http://task', { ...sessionOptions, createConnection: () => transport });
+    const lose = () =>
+      session.destroy(new ShoalError('unavailable', `the connection to task ${target.taskName} was lost`));
+    session.once('connect', () => session.setLocalWindowSize(windowBytes));
+    // The streams report the session's errors.
+    session.on('error', () => {}).once('close', () => connection.destroy());
+    // After an orderly end of the session, streams may still hold data for slow readers.
+    connection.on('error', lose).once('end', () => session.closed || lose());
+    whenSilent(session, connection, clock, lose);
+    return new PortTunnel(target, session);
+  }
+
+  /** Whether the tunnel accepts new connections. */
+  get isOpen(): boolean {
+    return !this.#session.closed && !this.#session.destroyed;
+  }
+
+  /** Resolves when the task has accepted a new connection. */
+  connect(): Promise<Http2Stream> {
+    const { taskName, port } = this.target;
+    return new Promise((resolve, reject) => {
+      const stream = this.#session.request({ ':method': 'CONNECT', ':authority': `localhost:${port}` });
+      const fail = (message: string) => reject(new ShoalError('unavailable', message));
+      stream.on('error', reject).once('close', () => fail(`task ${taskName} has ended`));
+      stream.once('response', ({ [connectErrorHeader]: code }) => {
+        if (code === undefined) return resolve(stream);
+        if (code === 'ECONNREFUSED') fail(`nothing listens on port ${port} in task ${taskName}`);
+        else fail(`can't connect to port ${port} in task ${taskName}: ${code}`);
+        stream.close();
+      });
+    });
+  }
+}
+
+/** A manager that doesn't know `ForwardPort` sees a request without a command. */
+function explainOlderManager(error: unknown): never {
+  if (!isShoalError(error, 'invalid-argument')) throw error;
+  throw new ShoalError(
+    'not-supported',
+    'forwarding a port needs Shoal 0.5.0 on the manager: upgrade the cluster with "shoal setup --upgrade"',
+  );
+}
+
+/**
+ * Node's HTTP/2 reads nothing while it waits for a write, so transfers in both directions could block each other for ever. Writes to this stream never
+ * wait, and HTTP/2's windows limit what is buffered.
+ */
+function transportOver(connection: Duplex): Duplex {
+  const transport = new Duplex({
+    read: () => {},
+    write: (chunk, _encoding, done) => {
+      connection.write(chunk);
+      done();
+    },
+  });
+  connection.on('data', (chunk) => transport.push(chunk));
+  return transport;
+}
+
+/** Any data counts as an answer, because a ping may be queued behind a large transfer. */
+function whenSilent(session: ClientHttp2Session, connection: Duplex, clock: Clock, action: () => void): void {
+  let silentPings = 0;
+  connection.on('data', () => {
+    silentPings = 0;
+  });
+  const ping = (): void => {
+    if (session.destroyed) return;
+    if (silentPings === mostSilentPings) {
+      action();
+      return;
+    }
+    silentPings += 1;
+    session.ping(() => {});
+    clock.after(pingEveryMs, ping);
+  };
+  ping();
+}
