@@ -68,7 +68,7 @@ const commandGroups: Readonly<Record<string, Groups>> = {
   service: {
     'Change services': 'create update scale rollback stop start rebalance rm',
     'Inspect services': 'ls ps logs why inspect history runs',
-    'Other commands': 'run help',
+    'Other commands': 'run forward help',
   },
   volume: {
     'Manage volumes': 'ls inspect update rm',
