@@ -51,6 +51,8 @@ export interface Plan {
   readonly notes: readonly string[];
   readonly openings: readonly { readonly host: string; readonly commands: readonly string[] }[];
   readonly installations: readonly ({ readonly host: string } & Installation)[];
+  /** The new hosts whose Docker does not start at boot, so that their nodes would not return from a reboot. */
+  readonly disabledEngines: readonly string[];
   /** Managers come first. Without a cluster, the first host creates it. Undefined until closed ports are opened. */
   readonly joins: readonly Join[] | undefined;
   /** The workers that become managers after the joins. Without --managers, the user has to agree. */
@@ -131,6 +133,9 @@ export function planSetup(
       const installation = installationOf(host, wishes.release, !isMember(host));
       return installation ? { host: host.name, ...installation } : [];
     }),
+    disabledEngines: hosts
+      .filter((host) => !isMember(host) && host.has.includes('disabled-docker'))
+      .map(({ name }) => name),
     joins: layout?.joins,
     promotions: layout?.promotions ?? [],
     encrypts: layout?.encrypts ?? false,
@@ -311,6 +316,7 @@ export function planLines(plan: Plan, { cluster }: Facts, release: Release): str
   return [
     ...plan.openings.map(({ host, commands }) => [`${host}: open ports`, ...commands].join('\n      ')),
     ...plan.installations.map((one) => `${one.host}: install ${installationText(one, release)}`),
+    ...plan.disabledEngines.map((host) => `${host}: let Docker start at boot`),
     ...(joins ?? ['choose addresses and managers once the ports are open, and join the hosts']),
     ...plan.promotions.map((host) => `${host}: become a manager`),
   ];

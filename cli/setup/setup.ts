@@ -105,6 +105,10 @@ async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFa
   if (mustAsk && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
     plan = { ...plan, promotions: [] };
   await install(run, facts, plan);
+  for (const host of plan.disabledEngines)
+    await fleet.step(host, 'enabling Docker', (remote) =>
+      remote.run(shell('enable', 'systemctl enable docker.service')),
+    );
   const joins = plan.joins ?? [];
   const manager = facts.cluster?.manager ?? (await createCluster(run, joins[0]!, plan.encrypts));
   await joinAll(run, manager, facts.cluster ? joins : joins.slice(1));

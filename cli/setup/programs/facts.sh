@@ -37,6 +37,7 @@ docker=$(readlink -f /var/run/docker.sock)
 [ -S "$docker" ] && grep -qE " 00010000 .* (/var/run/docker.sock|$docker)\$" /proc/net/unix && echo has docker-socket
 [ -e /var/lib/docker/swarm/docker-state.json ] && echo has swarm
 say docker dockerd --version
+[ "$(systemctl is-enabled docker.service)" = disabled ] && ! systemctl -q is-enabled docker.socket && echo has disabled-docker
 
 say kernel uname -r
 modules=/lib/modules/$(uname -r)/modules

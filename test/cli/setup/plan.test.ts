@@ -229,6 +229,13 @@ describe('the plan of shoal setup', () => {
     assert.equal(faultOf(without('drbdadm')), undefined);
   });
 
+  it('lets the Docker of a new host start at boot', () => {
+    const has = [...tools, 'disabled-docker'];
+    assert.deepEqual(planOf(withCluster([{ ...m1, has }], bare(2, { ...docker, has }))).disabledEngines, [
+      'h2',
+    ]);
+  });
+
   it('says that a host has or will get a restic that is too old', () => {
     const notesOf = (changes: Partial<HostFacts>) => planOf(factsOf([bare(1, changes)])).notes.join();
     const jammy = { system: 'ubuntu', release: '22.04' };
