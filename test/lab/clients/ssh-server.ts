@@ -26,17 +26,19 @@ export class SshServer {
     const { home } = server;
     chmodSync(home, 0o755);
     for (const key of ['host-key', 'key']) server.newKey(key);
-    // The user can't enter the directories in which Node and the repository may be.
+    // The user can't enter the directories in which Node, the repository and the home directory may be.
     writeFiles(home, {
       'bin/shoal': '#!/bin/sh\nexec /run/node /run/repository/dist/cli/shoal.js "$@"\n',
       'client/ssh': `#!/bin/sh\nexec /usr/bin/ssh -F ${home}/config "$@"\n`,
-      sshd_config: `HostKey ${home}/host-key\nAuthorizedKeysFile ${home}/key.pub\nStrictModes no\n`,
+      sshd_config: `HostKey ${home}/host-key\nAuthorizedKeysFile key.pub\nStrictModes no\n`,
       serve: `#!/bin/sh -e
         mount -t tmpfs -o mode=755 none /run
-        mkdir -m 755 /run/sshd /run/shoal /run/repository
+        mkdir -m 755 /run/sshd /run/shoal /run/home /run/repository /run/repository/dist /run/repository/node_modules
         touch /run/node /run/shoal/shoal.sock
         mount --bind ${process.execPath} /run/node
-        mount --bind ${repositoryRoot} /run/repository
+        cp ${repositoryRoot}/package.json /run/repository
+        for folder in dist node_modules; do mount --bind ${repositoryRoot}/$folder /run/repository/$folder; done
+        mount --bind ${home} /run/home
         mount --bind ${socket} /run/shoal/shoal.sock
         mount --bind ${home}/bin /usr/local/bin
         mount --bind ${home}/passwd /etc/passwd
@@ -67,7 +69,7 @@ export class SshServer {
 
   setUser({ shell = '/bin/sh', isInGroup = true } = {}): void {
     writeFiles(this.home, {
-      passwd: `root:*:0:0::/:/bin/sh\nadmin:*:64000:64000::${this.home}:${shell}\nsshd:*:65533:65534::/run/sshd:/bin/false\n`,
+      passwd: `root:*:0:0::/:/bin/sh\nadmin:*:64000:64000::/run/home:${shell}\nsshd:*:65533:65534::/run/sshd:/bin/false\n`,
       group: `docker:x:${socketGroup}:${isInGroup ? 'admin' : ''}\n`,
     });
   }
