@@ -129,7 +129,7 @@ export async function removeContext(name: string): Promise<void> {
 export async function useContext(name: string): Promise<void> {
   const host = requireContext(name).managers[0]!;
   await write(currentFile(), JSON.stringify({ name, host }));
-  await saveHost(host, { replace: true });
+  await saveHost(host);
 }
 
 /** A context is current only until someone writes another host into the saved connection. */

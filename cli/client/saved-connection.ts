@@ -1,4 +1,4 @@
-/** Chooses the daemon that the client talks to, and keeps the connection that `shoal setup` saves for later commands. */
+/** Keeps the connection that `shoal setup` and `shoal context use` save for later commands, and decides when it applies. */
 import { readFileSync, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -24,17 +24,9 @@ export function savedHost(): string | undefined {
   }
 }
 
-/** Never replaces another host unless `replace` is set. */
-export async function saveHost(
-  host: string,
-  options: { replace: boolean },
-): Promise<{ kind: 'saved' | 'unchanged' } | { kind: 'other'; host: string }> {
-  const saved = savedHost();
-  if (saved === host) return { kind: 'unchanged' };
-  if (saved !== undefined && !options.replace) return { kind: 'other', host: saved };
+export async function saveHost(host: string): Promise<void> {
   await mkdir(dirname(savedHostFile()), { recursive: true, mode: 0o700 });
   await replaceFile(savedHostFile(), `${host}\n`);
-  return { kind: 'saved' };
 }
 
 export interface ChosenHost {

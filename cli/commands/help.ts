@@ -34,6 +34,11 @@ const swarmFlags: Groups = {
 };
 
 const flagGroups: Readonly<Record<string, Groups>> = {
+  setup: {
+    'Common options': 'context dry-run open-ports managers package yes help',
+    Access: 'sudo-password-stdin no-docker-group replace-connection',
+    Upgrades: 'upgrade ignore-doctor backup-key-file',
+  },
   'service create': serviceFlags,
   'service update': serviceFlags,
   'swarm init': swarmFlags,

@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { defaultHost } from '../../../cli/client/hosts.ts';
-import { chooseHost, savedHost, saveHost } from '../../../cli/client/saved-connection.ts';
+import { chooseHost, saveHost } from '../../../cli/client/saved-connection.ts';
 import { runProgram, runShoal } from '../clusters/daemon.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
@@ -20,22 +20,11 @@ describe('the saved connection', function () {
     Object.assign(process.env, { HOME, SHOAL_HOST });
     rmSync(home, { recursive: true });
   });
-  const save = (host: string) => saveHost(host, { replace: true });
-
-  it('is replaced by another host only on request', async () => {
-    assert.equal(savedHost(), undefined);
-    assert.deepEqual(await saveHost('ssh://a', { replace: false }), { kind: 'saved' });
-    assert.deepEqual(await saveHost('ssh://a', { replace: false }), { kind: 'unchanged' });
-    assert.deepEqual(await saveHost('ssh://b', { replace: false }), { kind: 'other', host: 'ssh://a' });
-    assert.equal(savedHost(), 'ssh://a');
-    assert.deepEqual(await saveHost('ssh://b', { replace: true }), { kind: 'saved' });
-    assert.equal(savedHost(), 'ssh://b');
-  });
 
   it('applies only without -H, SHOAL_HOST and a local socket', async () => {
     const local = `unix://${home}/shoal.sock`;
     assert.equal(chooseHost(undefined, local).text, local);
-    await save('ssh://saved');
+    await saveHost('ssh://saved');
     assert.equal(chooseHost(undefined, local).text, 'ssh://saved');
     assert.deepEqual(chooseHost('ssh://flag', local), { text: 'ssh://flag', origin: '' });
     process.env.SHOAL_HOST = 'ssh://variable';
@@ -64,7 +53,7 @@ describe('the saved connection', function () {
       const daemon = createServer((_, response) => response.end('[{"ID":"id1","Spec":{"Name":"word"}}]'));
       await new Promise<void>((resolve) => daemon.listen(join(home, 'remote.sock'), resolve));
       try {
-        await save(standInHost);
+        await saveHost(standInHost);
         const env = environment();
         const out = async (...words: string[]) => (await runShoal(words, { env })).stdout.trim();
         assert.equal(await out('secret', 'ls', '-q'), 'id1');
@@ -83,7 +72,7 @@ describe('the saved connection', function () {
       ['manager1', /"manager1" is not a host/],
     ] as const) {
       it(`says where ${host} came from when it fails`, async () => {
-        await save(host);
+        await saveHost(host);
         const { stderr } = await runShoal(['node', 'ls'], { env: environment() });
         assert.match(stderr, reason);
         assert.match(stderr, new RegExp(`saved connection in ${home}/.shoal/host.* -H .*SHOAL_HOST`));
@@ -91,7 +80,7 @@ describe('the saved connection', function () {
     }
 
     it('is ignored by the relay that ssh starts', async () => {
-      await save(`unix://${home}/remote.sock`);
+      await saveHost(`unix://${home}/remote.sock`);
       const { stderr } = await runProgram('shoal', ['__connect'], { env: environment() });
       assert.match(stderr, /cannot connect to the Shoal daemon at \/run\/shoal\/shoal\.sock/);
     });

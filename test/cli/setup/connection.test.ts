@@ -105,7 +105,7 @@ describe('the context that shoal setup saves', function () {
   });
 
   it('takes over a connection of 0.4.0 only if it leads to the same cluster', async () => {
-    await saveHost('ssh://p2', { replace: true });
+    await saveHost('ssh://p2');
     assert.match(
       (await finish(staging, 's1', { name: 'staging' })).warning!,
       /still connects to ssh:\/\/p2\./,
@@ -114,7 +114,7 @@ describe('the context that shoal setup saves', function () {
     assert.deepEqual((await finish(prod, 'p1', { name: 'prod' })).managers, urlsOf('p2 p1'));
     assert.equal(currentContext()?.name, 'prod');
     symlinkSync('s1', join(hosts.folder, 'alias'));
-    await saveHost('ssh://alias', { replace: true });
+    await saveHost('ssh://alias');
     assert.equal((await finish(staging, 's1')).warning, undefined);
     assert.equal(currentContext()?.name, 'staging');
   });
