@@ -146,6 +146,10 @@ export function isMember({ swarm, has }: HostFacts): boolean {
   return swarm ? swarm.LocalNodeState !== 'inactive' : has.includes('state');
 }
 
+export function limitsLogins({ firewall }: HostFacts): boolean {
+  return firewall?.kind === 'ufw' && firewall.rules.some((rule) => rule.split(' ')[1] === 'limit');
+}
+
 export function nodeOf({ swarm }: HostFacts, cluster: ClusterFacts | undefined): ListedNode | undefined {
   return cluster?.nodes.find(({ ID }) => ID === swarm?.NodeID);
 }

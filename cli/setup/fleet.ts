@@ -15,7 +15,15 @@ import { type Finding, findingText } from '../diagnosis/finding.ts';
 import { needsAttention } from '../diagnosis/findings.ts';
 import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
-import { type ClusterFacts, type Facts, type HostFacts, isHealthy, parseFacts, versionOf } from './facts.ts';
+import {
+  type ClusterFacts,
+  type Facts,
+  type HostFacts,
+  isHealthy,
+  limitsLogins,
+  parseFacts,
+  versionOf,
+} from './facts.ts';
 import { defaultDataPathPort, type Installation, installationFault, type Release } from './host-faults.ts';
 import {
   detached,
@@ -27,7 +35,7 @@ import {
   uploadCommand,
 } from './programs/programs.ts';
 import type { Questions } from './questions.ts';
-import type { RemoteHost } from './remote-host.ts';
+import { moreSessions, type RemoteHost } from './remote-host.ts';
 
 const answerTimeoutMs = 30_000;
 const settleMs = 20_000;
@@ -124,6 +132,9 @@ export class Fleet {
   async #factsOf(host: RemoteHost): Promise<HostFacts> {
     const known = { name: host.name, sshAddress: await host.address() };
     const facts = parseFacts(await host.run(factsCommand()), known, this.#clock.now());
+    // This can't wait for the plan, because the test connections would already run into the limit.
+    if (facts.has.includes('one-session') && limitsLogins(facts))
+      throw new Error(`its ufw limits logins, and its ${moreSessions}`);
     if (facts.has.includes('running-step')) {
       print(`${host.name}: waiting for a step of an earlier run`);
       await this.#showProgress(host, host.run(detached(shell('wait', 'true'))));

@@ -30,6 +30,9 @@ const sshFailure = 255;
 const silentLoginSeconds = 45;
 const shownLines = 15;
 
+export const moreSessions =
+  'sshd allows too few sessions on one connection, so that steps need their own logins: set MaxSessions to 4 or more in sshd’s configuration, and run "systemctl reload ssh"';
+
 const beginMark = 'shoal-setup-begin';
 const endMark = 'shoal-setup-end ';
 const activityMark = 'shoal-setup-activity ';
@@ -208,7 +211,9 @@ function outputOf(child: ChildProcessWithoutNullStreams, onLine?: (line: string)
     child.once('error', (error) => fail('', `ssh can't be started: ${error.message}`));
     child.once('close', (status) => {
       const cause = status === 0 ? 'the login shell ended without running the command' : '';
-      fail(`${said}\n${cause}`, `ssh ended with status ${status}`);
+      const advice =
+        status === sshFailure && said.includes('Session open refused') ? `The host’s ${moreSessions}.` : '';
+      fail(`${said}\n${cause}${advice}`, `ssh ended with status ${status}`);
     });
   });
 }

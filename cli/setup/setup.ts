@@ -9,7 +9,7 @@ import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
 import { promotableOf, promotionProbes } from './addresses.ts';
 import { type ContextPlan, planContext, saveConnection } from './connection.ts';
-import { clusterPort, type Facts, type HostFacts, isMember, versionOf } from './facts.ts';
+import { clusterPort, type Facts, type HostFacts, isMember, limitsLogins, versionOf } from './facts.ts';
 import { type Fleet, printPlan, together } from './fleet.ts';
 import { installationText, type Release } from './host-faults.ts';
 import { type Join, type Plan, planLines, planSetup, usualManagers, type Wishes } from './plan.ts';
@@ -217,8 +217,6 @@ export async function finish(
   for (const { name, user } of usable.filter(({ mayUseSocket }) => !mayUseSocket))
     await fleet.step(name, `adding ${user} to the group docker`, (remote) => remote.run(grantCommand(user)));
   const { api, name: first } = fleet.host(managers[0]!.name);
-  const limitsLogins = ({ firewall }: HostFacts) =>
-    firewall?.kind === 'ufw' && firewall.rules.some((rule) => rule.split(' ')[1] === 'limit');
   const cluster = {
     id: (await api.get<Cluster>('/swarm')).ID,
     managers: (await api.get<ListedNode[]>('/nodes')).filter(({ Spec }) => Spec.Role === 'manager'),

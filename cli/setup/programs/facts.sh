@@ -46,6 +46,7 @@ say module grep -ohE '/(drbd|drbd_transport_tcp|wireguard)[.]ko' "$modules.dep" 
 say drbd head -n 1 /proc/drbd
 [ -e /dev/net/tun ] && echo has tun
 
+sshd -T | grep -qx 'maxsessions 1' && echo has one-session
 if has ip; then say link ip -o -4 address show up scope global; else say addresses hostname -I; fi
 say tcp grep -h ' 0A ' /proc/net/tcp /proc/net/tcp6
 say udp grep -h ' 07 ' /proc/net/udp /proc/net/udp6

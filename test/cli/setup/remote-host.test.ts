@@ -105,6 +105,11 @@ describe('the connection of shoal setup to a host', function () {
     await assert.rejects(hostWith('wrapping').run(shell('step', 'exit 4')), /status 4/);
   });
 
+  it('names MaxSessions if a step needs its own login, and that fails', async () => {
+    write('full', "#!/bin/sh\necho 'session request failed: Session open refused by peer' >&2; exit 255");
+    await assert.rejects(hostWith('full').run(shell('step', 'true')), /by peer\n.*set MaxSessions to 4/);
+  });
+
   it('names the start-up files if they keep the command from running', async () => {
     write('.bashrc', 'exec dash');
     const hurried: Clock = { ...realClock, after: (_ms, action) => realClock.after(1, action) };
