@@ -59,6 +59,10 @@ describe(`lab: hosts with random traits, SHOAL_SEED=${seed}`, function () {
     await lab.up();
     await buildDebianPackage(lab.sharedDir);
   });
+  // Mocha would show a failure only after the last cluster.
+  afterEach(function () {
+    if (this.currentTest?.err) console.log(this.currentTest.err.message);
+  });
   after(async () => {
     if (!debianLabMissing()) await lab.down();
   });
