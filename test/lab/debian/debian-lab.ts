@@ -59,7 +59,8 @@ export class DebianHost {
       user === 'root'
         ? ['HOME=/root']
         : [`HOME=/home/${user}`, 'setpriv', '--reuid', user, '--regid', user, '--init-groups'];
-    const shell = ['bash', '-eo', 'pipefail', '-c', `cd\n${script}`];
+    // bash reads .bashrc if its input is a socket, as that of a child of Node is.
+    const shell = ['bash', '--norc', '-eo', 'pipefail', '-c', `cd\n${script}`];
     return [...this.#lab.enterSwitch, 'sh', '-ec', enter, this.#pidFile, ...environment, ...login, ...shell];
   }
 

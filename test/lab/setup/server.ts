@@ -13,6 +13,8 @@ export function rootOf(names: HostTraits): Root {
 
 export class Server {
   readonly traits: readonly Trait[];
+  /** The reasons for which setup must refuse the host. */
+  readonly refusals: readonly NonNullable<Trait['refusal']>[];
   readonly #address: string;
   readonly #alias: string | undefined;
   readonly #user: string;
@@ -20,6 +22,9 @@ export class Server {
 
   constructor(host: { readonly name: string; readonly address: string }, names: HostTraits) {
     this.traits = traitNames.filter((name) => names.includes(name)).map((name) => traits[name]);
+    this.refusals = this.traits
+      .flatMap((one) => one.refusal ?? [])
+      .filter(({ onlyWith }) => !onlyWith || names.some((name) => name === onlyWith));
     this.#address = host.address;
     this.#alias = this.traits.some((one) => one.hasAlias) ? `my-${host.name}` : undefined;
     this.#user = this.traits.some((one) => one.hasAdmin) ? 'admin' : 'root';

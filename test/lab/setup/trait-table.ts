@@ -18,8 +18,8 @@ export interface Trait {
   readonly sshConfig?: readonly string[];
   /** Runs on the workstation before setup. It can use $url. */
   readonly clientScript?: string;
-  /** Setup must refuse the host with `cause`. The script `remedy` then makes the host acceptable. */
-  readonly refusal?: { readonly cause: RegExp; readonly remedy: string };
+  /** Setup must refuse the host with `cause`, always or if it also has the trait `onlyWith`. The script `remedy` then makes the host acceptable. */
+  readonly refusal?: { readonly cause: RegExp; readonly remedy: string; readonly onlyWith?: string };
   /** Must succeed on the host after setup. */
   readonly check?: string;
   /** Traits of earlier kinds that the host can't have as well. */
@@ -148,7 +148,15 @@ export const traitKinds = {
   },
   firewall: {
     ufw: { script: 'ufw allow $port/tcp; ufw --force enable' },
-    'ufw-limit': { script: 'ufw limit $port/tcp; ufw --force enable' },
+    'ufw-limit': {
+      script: 'ufw limit $port/tcp; ufw --force enable',
+      refusal: {
+        onlyWith: 'one-session',
+        cause: /MaxSessions/,
+        // The refused run has used up logins, which ufw counts for 30 s.
+        remedy: `${sshdSettings('MaxSessions 4')}; systemctl reload ssh; sleep 30`,
+      },
+    },
     'ufw-denies-outgoing': {
       script: 'ufw allow $port/tcp; ufw default deny outgoing; ufw allow out to 10.0.0.1; ufw --force enable',
       refusal: { cause: /outgoing/, remedy: 'ufw allow out to 10.0.0.8/29' },

@@ -30,8 +30,8 @@ const setup = () => setupCommand('--open-ports', '--package /mnt/shoal_*.deb', .
 /** Runs setup until it has named each host that it must refuse, and corrects those hosts. */
 async function correctRefusedHosts(): Promise<void> {
   let expected = hosts.flatMap((host) => {
-    const { name, traits } = lab.serverOf(host);
-    return traits.flatMap(({ refusal }) => (refusal ? { host, name, ...refusal } : []));
+    const { name, refusals } = lab.serverOf(host);
+    return refusals.map((refusal) => ({ host, name, ...refusal }));
   });
   while (expected.length > 0) {
     const output = await workstation.shell(`${setup()} || echo status $?`);

@@ -118,7 +118,6 @@ END
       const output = await deploy;
       const history = await askOn(other, 'shoal stack history shop');
       const count = history.match(new RegExp(`created shop_${service}\\b`, 'g'))?.length ?? 0;
-      console.log(victim.name, count, output);
       const hasFailed = /status 1$/.test(output);
       assert.ok(count === 1 || (count === 0 && hasFailed && !losesResponse), `${output}\n${history}`);
       assert.doesNotMatch(output, /status 124$/, 'the deploy hangs');
