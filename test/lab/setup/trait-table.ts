@@ -189,10 +189,10 @@ export const traitKinds = {
     },
     // The name is not in /etc/hosts, so sudo warns each time.
     'odd-host-name': { script: 'hostname Web-$(hostname).Example.TEST; hostname >/etc/hostname' },
-    // As unattended-upgrades does on a new server. The lock is held until apt has waited for a while.
+    // As unattended-upgrades does on a new server. The lock is held until setup has waited long enough to report that.
     'apt-locked': {
       script: `systemd-run python3 -c 'import fcntl, os; lock = open("/var/lib/dpkg/lock-frontend", "w"); fcntl.lockf(lock, fcntl.LOCK_EX)
-os.system("until pgrep -f ^apt-get.*install; do sleep 0.5; done; sleep 25")'`,
+os.system("until grep -qs Could.not.get.lock /var/log/shoal-setup.log; do sleep 1; done; sleep 25")'`,
     },
   },
 } as const satisfies Record<string, Record<string, Trait>>;
