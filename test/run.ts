@@ -117,7 +117,9 @@ async function main(): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'shoal-test-'));
   const removeFolder = () => rmSync(folder, { recursive: true, force: true });
   const hasColor = Boolean(process.stdout.isTTY) && !process.env.NO_COLOR;
-  const pool = new Pool({ root, folder, workers, limitMs: 1_200_000, hasColor, say: console.log });
+  // The longest campaign takes about half an hour.
+  const limitMs = selection.campaigns || selection.only.length > 0 ? 3_600_000 : 1_200_000;
+  const pool = new Pool({ root, folder, workers, limitMs, hasColor, say: console.log });
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(signal, () => {
       console.log(`\n${signal}: stopping the tests`);
