@@ -4,7 +4,7 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import { appendFileSync, closeSync, copyFileSync, existsSync, mkdirSync, openSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
@@ -172,6 +172,15 @@ export class DebianLab {
   /** Runs a command on the switch, which is a client on the hosts' LAN. */
   onSwitch(...command: string[]): Promise<Output> {
     return runWords([...this.enterSwitch, ...command]);
+  }
+
+  /** Gives this lab the processors first while `work` runs, so that a time measured there doesn't depend on the machine's other tests. */
+  async withPriority<T>(work: () => Promise<T>): Promise<T> {
+    const file = `/sys/fs/cgroup/cpu/${this.name}/cpu.shares`;
+    if (!existsSync(file)) return work();
+    const usual = await readFile(file, 'utf8');
+    await writeFile(file, String(Number(usual) * 16));
+    return work().finally(() => writeFile(file, usual));
   }
 
   /** Sets what the hosts' resolver answers for `name`. */

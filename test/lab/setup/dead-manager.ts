@@ -48,7 +48,7 @@ export function deadManagerTests(lab: SetupLab): void {
     });
     const doctor = async () => {
       const [beganMs, logged] = [performance.now(), commandLines(lab, workstation.host).length];
-      const output = await workstation.shell('shoal doctor 2>&1 || true');
+      const output = await lab.withPriority(() => workstation.shell('shoal doctor 2>&1 || true'));
       const tookMs = performance.now() - beganMs;
       assert.match(output, new RegExp(`\\b${dead.name}\\b`));
       assert.doesNotMatch(output, /^Error: /m);
