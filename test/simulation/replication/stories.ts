@@ -314,6 +314,10 @@ export const stories: Readonly<Record<string, Story>> = {
     stage.disk(secondary, true);
     await stage.writes();
     stage.disk(secondary, false);
+    // The secondary attaches its disk again only after it has lost the primary.
+    stage.cut(secondary, [primary]);
+    await stage.onStep(secondary, 'attach');
+    stage.heal();
     await Promise.race([stage.wait(12_000), stage.until(() => stage.linkOf(primary) === 'source')]);
     const cut = cutAtEndOfSync(stage, primary, secondary);
     await stage.wait(3_000);
