@@ -269,7 +269,7 @@ describe('dispatcher', () => {
       await bed.clock.run(3_000);
       assert.equal(bed.node('node1').Status.State, 'ready');
       await bed.clock.run(1_000);
-      assert.match(bed.node('node1').Status.Message ?? '', /after the leader changed/);
+      assert.match(bed.node('node1').Status.Message ?? '', /after a leader was elected/);
     });
 
     it('a new leader gives stock engines more time, because they retry less often', async () => {
