@@ -9,7 +9,7 @@ import type {
   HostFirewall,
   PortPath,
 } from '../../proto/objects/host-checks.ts';
-import { dnsServerPort } from '../../proto/options/ports.ts';
+import { dnsServerPort, mirrorTunnel } from '../../proto/options/ports.ts';
 
 export interface Cause {
   /** A clause that is printed after "because". */
@@ -92,6 +92,15 @@ export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined,
   // shoald opens this port in iptables itself, so this command helps only if something removes shoald's chain.
   const command = `ufw allow in on shoal+ to any port ${dnsServerPort}`;
   return [{ reason: 'ufw probably drops the queries', command }];
+}
+
+/** Returns the commands that let the traffic of tasks and tunnels pass nftables chains that drop by default. */
+export function ownTrafficCommands(firewall: HostFirewall, vxlanPort: number): string[] {
+  const causes = [...dnsCauses(firewall), ...tunnelCauses(firewall, vxlanPort), ...forwardCauses(firewall)];
+  return [
+    ...causes.map(({ command }) => command),
+    ...chainsAt(firewall, 'input', 'ip6').map((chain) => insert(chain, `iifname "${mirrorTunnel}" accept`)),
+  ];
 }
 
 function firewalldCauses({ Firewalld }: HostFirewall, isTunnelled: boolean): Cause[] {

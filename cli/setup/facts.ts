@@ -134,8 +134,10 @@ function firewallOf(all: (key: string) => string[]): Firewall | undefined {
   for (const line of all('chain')) {
     table = /^table (.+) \{/.exec(line)?.[1] ?? table;
     chain = /^chain (\S+)/.exec(line)?.[1] ?? chain;
-    if (chain !== 'INPUT' && / input .* drop;/.test(line))
-      chains.push({ Name: `${table} ${chain}`, Hook: 'input', AcceptsBridges: false, AcceptsTunnels: false });
+    const Hook = / (input|forward) .* drop;/.exec(line)?.[1] as DroppingChain['Hook'] | undefined;
+    // shoald itself opens the chains of iptables for the tasks.
+    if (Hook && chain !== Hook.toUpperCase())
+      chains.push({ Name: `${table} ${chain}`, Hook, AcceptsBridges: false, AcceptsTunnels: false });
   }
   const drops = all('input').some((rule) => /^-P INPUT DROP|^-A INPUT -j (DROP|REJECT)/.test(rule));
   return drops || chains.length > 0 ? { kind: 'other', chains } : undefined;

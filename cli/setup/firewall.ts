@@ -2,7 +2,7 @@
 import { tunnelPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
-import { openPortCommand } from '../diagnosis/firewall-remedies.ts';
+import { openPortCommand, ownTrafficCommands } from '../diagnosis/firewall-remedies.ts';
 import { candidatesOf, isIn, isOuter, ownAddresses } from './addresses.ts';
 import { clusterPort, type Facts, type HostFacts, nodeOf } from './facts.ts';
 import { defaultDataPathPort } from './host-faults.ts';
@@ -61,9 +61,10 @@ export function firewallCommands(host: HostFacts, facts: Facts, hidden: readonly
   const openings = openingsOf(host, facts, hidden);
   if (firewall.kind === 'other') {
     const rules = { HasUfw: false, DroppingChains: firewall.chains, UserRules: [] };
-    return openings.flatMap(({ protocol: Protocol, ports, sources }) =>
+    const forPorts = openings.flatMap(({ protocol: Protocol, ports, sources }) =>
       ports.map((Port) => openPortCommand(rules, { Address: sources?.[0] ?? '', Protocol, Port }, sources)),
     );
+    return [...forPorts, ...ownTrafficCommands(rules, facts.cluster?.dataPathPort ?? defaultDataPathPort)];
   }
   const missing = openings
     .flatMap(firewall.kind === 'ufw' ? ufwRules : firewalldRules)

@@ -18,7 +18,7 @@ export interface Trait {
   readonly sshConfig?: readonly string[];
   /** Runs on the workstation before setup. It can use $url. */
   readonly clientScript?: string;
-  /** Setup must refuse the host with `cause`, always or if it also has the trait `onlyWith`. The script `remedy` then makes the host acceptable. */
+  /** Setup must refuse the host with `cause`, always or if it also has the trait `onlyWith`. The script `remedy` then makes the host acceptable. It gets the commands of setup's message in $commands. */
   readonly refusal?: { readonly cause: RegExp; readonly remedy: string; readonly onlyWith?: string };
   /** Must succeed on the host after setup. */
   readonly check?: string;
@@ -171,8 +171,7 @@ export const traitKinds = {
         systemctl enable --now nftables`,
       refusal: {
         cause: /firewall.*\n +nft /,
-        remedy: `printf 'add rule inet own input %s accept\\n' 'tcp dport { 80, 443, 2377 }' 'udp dport { 4789, 51840-51842 }' |
-          tee -a /etc/nftables.conf | nft -f -`,
+        remedy: 'eval "$commands"; nft list table inet own >/etc/nftables.conf',
       },
       excludes: ['no-docker'],
     },

@@ -3,6 +3,7 @@
  * SHOAL_SEED chooses the traits, and SHOAL_CLUSTERS=2,5 runs only those clusters. SHOAL_TRAITS='fish sudo,ufw,' names the traits of one cluster's hosts instead.
  */
 import assert from 'node:assert/strict';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { randomSeed } from '../../simulation/effects/random.ts';
 import { debianLabMissing } from '../debian/debian-lab.ts';
 import { buildDebianPackage } from '../debian/debian-package.ts';
@@ -37,12 +38,15 @@ async function correctRefusedHosts(): Promise<void> {
     const output = await workstation.shell(`${setup()} || echo status $?`);
     assert.match(output, /(nothing was changed|only ports were opened).*status 1$/s);
     const faults = output.slice(output.lastIndexOf('Error: ')).split(/^ {2}(?=\S)/m);
-    const named = expected.filter(({ name, cause }) =>
-      faults.some((fault) => fault.startsWith(`${name}: `) && cause.test(fault)),
-    );
+    const faultOf = ({ name, cause }: (typeof expected)[number]) =>
+      faults.find((fault) => fault.startsWith(`${name}: `) && cause.test(fault));
+    const named = expected.filter(faultOf);
     assert.notDeepEqual(named, [], `setup names none of ${expected.map(({ cause }) => cause)}:\n${output}`);
     for (const host of hosts) await host.shell('test ! -e /usr/bin/shoal');
-    for (const { host, remedy } of named) await host.shell(remedy);
+    for (const one of named) {
+      const commands = faultOf(one)!.match(/^ {4}.*/gm) ?? [];
+      await one.host.shell(`commands=${shellLine([commands.join('\n')])}\n${one.remedy}`);
+    }
     expected = expected.filter((one) => !named.includes(one));
   }
 }
