@@ -4,7 +4,7 @@ import type { ListedNode } from '../../proto/api/docker.ts';
 import { isBehindNat } from '../../proto/networks/nat.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
+import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -143,7 +143,7 @@ function clockFindings(where: string, { Clock }: HostCheck, reference: ClockRead
       where,
       what,
       kind: 'clock',
-      ...remedies({ Text: 'to synchronize it', Command: 'timedatectl set-ntp true', Host: where }),
+      ...remedies(...clockRemedies('to synchronize it', where)),
     },
   ];
 }

@@ -13,7 +13,7 @@ import {
   engineUnsupportedLabel,
 } from '../../proto/objects/node-labels.ts';
 import { pendingReboot } from '../../proto/options/reboot.ts';
-import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
+import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
@@ -97,13 +97,7 @@ function host({ node, reference }: NamedNode): Found[] {
     found.push([
       'clock',
       `its clock is ${difference} the leader’s`,
-      [
-        {
-          Text: 'synchronize the clock of the leader and of this node',
-          Command: 'timedatectl set-ntp true',
-          Host,
-        },
-      ],
+      clockRemedies('synchronize the clock of the leader and of this node', Host),
     ]);
   }
   const [silence, disk] = [Labels[engineUnavailableLabel], Labels[engineDiskLabel]];

@@ -20,6 +20,13 @@ export const pruneRemedy: Remedy = {
   Command: 'shoal doctor --fix',
 };
 
+export function clockRemedies(Text: string, Host: string): Remedy[] {
+  return [
+    { Text, Command: 'timedatectl set-ntp true', Host },
+    { Text: 'if that says "NTP not supported"', Command: 'apt-get install systemd-timesyncd', Host },
+  ];
+}
+
 /** The text of a remedy without its command. With `nowMs`, it includes the age of the data. */
 export function remedySentence({ Text, Host, DataFrom }: Remedy, nowMs?: number): string {
   const age =
