@@ -92,8 +92,13 @@ describe('dashboard: users with certificates', function () {
     await page.getByText('No tasks.').waitFor();
     await show(page, 'stacks');
     await page.getByRole('button', { name: 'Deploy a stack' }).click();
-    await page.getByLabel('Compose file').fill('services: {web: {image: other}}');
+    const tiedTo = (cluster: string) => `{x-shoal-context: ${cluster}, services: {web: {image: other}}}`;
+    await page.getByLabel('Compose file').fill(tiedTo('prod'));
     await page.getByLabel('Stack name').fill('bank');
+    await page.keyboard.press('Enter');
+    const refusal = await page.getByRole('alert').getByText('ties this file to cluster prod').textContent();
+    await page.getByLabel('Compose file').fill(tiedTo(/only as (\w+)/.exec(refusal!)![1]!));
+    await page.getByLabel('Stack name').focus();
     await page.keyboard.press('Enter');
     await page
       .getByRole('alert')

@@ -29,14 +29,19 @@ async function deployedStack(name: string): Promise<DeployedStack | undefined> {
     : undefined;
 }
 
+async function requireCluster(wanted: string): Promise<void> {
+  const aliases = connection.value?.aliases ?? [(await call<{ ID: string }>('GET', '/swarm')).ID];
+  if (aliases.includes(wanted)) return;
+  const reason = connection.value
+    ? 'this dashboard shows another one'
+    : `a dashboard that a manager serves knows its cluster only as ${aliases[0]}. If that is the cluster, write the ID instead of the name, or use "shoal dashboard"`;
+  throw new Error(`x-shoal-context ties this file to cluster ${wanted}, and ${reason}.`);
+}
+
 async function planOf(name: string, text: string, variables: string[], files: File[], prune: boolean) {
   const { compile } = await import('./compose-compiler.ts');
   const compiled = await compile(name, text, variables, files, await deployedStack(name));
-  // A page that a manager serves does not know the names on the user's machine.
-  if (compiled.cluster && connection.value?.aliases.includes(compiled.cluster) === false)
-    throw new Error(
-      `x-shoal-context ties this file to cluster ${compiled.cluster}, and this dashboard shows another one.`,
-    );
+  if (compiled.cluster) await requireCluster(compiled.cluster);
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
   const { specs, warnings, notes } = await resolveStackImages(
