@@ -2,6 +2,7 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { realClock } from '../runtime.ts';
 import { UsageError } from '../usage-error.ts';
 import { ApiClient } from './api-client.ts';
@@ -16,7 +17,7 @@ import {
   requireContext,
 } from './contexts.ts';
 import { ConnectionError, type Host, parseHost } from './hosts.ts';
-import { chooseHost, savedHost } from './saved-connection.ts';
+import { chooseHost, savedHost, usualHost } from './saved-connection.ts';
 
 /** The wait for a manager while there are others to try. It leaves time for their election within 10 s. */
 const shortWaitMs = 4_000;
@@ -129,6 +130,16 @@ export class ClusterClient extends ApiClient {
   /** The manager in use, as a value for -H. */
   get url(): string {
     return this.#url;
+  }
+
+  /** The flags without which the user's next command would reach another daemon. */
+  get flags(): string {
+    const { context, hosts } = this.#target;
+    const usual = usualHost();
+    if (!context) return usual && usual !== hosts[0] ? shellLine(['-H', hosts[0]!]) : '';
+    return usual === savedHost() && currentContext()?.name === context.name
+      ? ''
+      : `--context ${context.name}`;
   }
 
   /** Whether this command, or an earlier one, has recently had to take another manager. */

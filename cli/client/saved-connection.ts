@@ -5,7 +5,7 @@ import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { defaultHost } from './hosts.ts';
+import { defaultHost, defaultSocket } from './hosts.ts';
 
 /** The file has one line, with a value as for -H. */
 export function savedHostFile(): string {
@@ -44,6 +44,11 @@ export function chooseHost(flag: string | undefined, localHost = defaultHost): C
     text: saved,
     origin: `\nThis host is the saved connection in ${savedHostFile()}. To use another manager, pass -H ssh://USER@HOST, set SHOAL_HOST, or edit that file.`,
   };
+}
+
+/** The daemon that a command without flags and variables reaches, if there is one. */
+export function usualHost(): string | undefined {
+  return isAbsent(defaultSocket) ? savedHost() : defaultHost;
 }
 
 /** A socket in a folder that the user may not enter counts as present, so that the command doesn't go to another cluster. */

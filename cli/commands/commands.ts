@@ -8,7 +8,7 @@ import { relayCommand, relayStandardStreams } from '../client/ssh-connection.ts'
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
-import { printNote, visible } from '../output/output.ts';
+import { printNote, recommendWith, visible } from '../output/output.ts';
 import { realClock } from '../runtime.ts';
 import { UsageError } from '../usage-error.ts';
 import { addAudit } from './access/audit.ts';
@@ -60,12 +60,15 @@ export function makeProgram(): Command {
   let purpose: Purpose | undefined;
   program.hook('preAction', (_program, command) => {
     purpose = purposeOf(command);
+    recommendWith('');
   });
   const context: Context = {
     clock: realClock,
     client: () => {
       // All requests of a command share one client, so that they reuse its connection.
-      client ??= new ClusterClient(chooseTarget(program.opts()), printNote, purpose);
+      if (client) return client;
+      client = new ClusterClient(chooseTarget(program.opts()), printNote, purpose);
+      recommendWith(client.flags);
       return client;
     },
   };

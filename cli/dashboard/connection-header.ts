@@ -10,4 +10,6 @@ export interface Connection {
   readonly aliases: readonly string[];
   /** The manager in use, as a value for -H. */
   readonly url: string;
+  /** The flags with which `shoal` reaches this cluster. */
+  readonly flags: string;
 }

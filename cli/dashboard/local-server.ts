@@ -19,6 +19,7 @@ const noSession =
 export class LocalServer {
   readonly #client: ClusterClient;
   readonly #cluster: Identity;
+  readonly #flags: string;
   readonly #servePage = loadPage();
   readonly #cookie = `shoal=${newSecret()}`;
   /** A secret cookie path hides the session from other local users' servers, because browsers send cookies to every port of a host. */
@@ -30,6 +31,7 @@ export class LocalServer {
   constructor(client: ClusterClient, cluster: Identity) {
     this.#cluster = cluster;
     this.#client = client;
+    this.#flags = client.flags;
   }
 
   /** Port 0 selects any free port. */
@@ -78,7 +80,7 @@ export class LocalServer {
   /** The page shows this, because the daemon knows neither the cluster's names on this machine nor how it was reached. */
   #connection(): Connection {
     const { name, aliases } = this.#cluster;
-    return { name, aliases, url: this.#client.url };
+    return { name, aliases, url: this.#client.url, flags: this.#flags };
   }
 
   async #upgrade(request: IncomingMessage, connection: Duplex): Promise<void> {

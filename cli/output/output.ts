@@ -5,6 +5,7 @@ import { UsageError } from '../usage-error.ts';
 import { alignColumns } from './aligned-columns.ts';
 import { parseTemplate } from './go-template.ts';
 import { htmlSafeJson, sortedEntries } from './go-value.ts';
+import { withFlags } from './recommended-commands.ts';
 import { headingFunctions, ListRow } from './template-functions.ts';
 
 /** A column: its heading, its field in --format, and its value for a row. */
@@ -164,19 +165,30 @@ function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
+let clusterFlags = '';
+
+/** Sets the flags that later messages insert into the commands that they recommend. */
+export function recommendWith(flags: string): void {
+  clusterFlags = flags;
+}
+
+function forPeople(text: string): string {
+  return visible(withFlags(text, clusterFlags));
+}
+
 /** Prints an error on standard error. */
 export function printError(message: string): void {
-  process.stderr.write(`${colors.red('Error:')} ${visible(message)}\n`);
+  process.stderr.write(`${colors.red('Error:')} ${forPeople(message)}\n`);
 }
 
 /** Prints a note on standard error, so that it is not part of the output. */
 export function printNote(text: string): void {
-  process.stderr.write(`${visible(text)}\n`);
+  process.stderr.write(`${forPeople(text)}\n`);
 }
 
 /** Prints text for people, unless it is empty. */
 export function print(text: string): void {
-  if (text !== '') process.stdout.write(`${visible(text)}\n`);
+  if (text !== '') process.stdout.write(`${forPeople(text)}\n`);
 }
 
 /** Prints output for programs unchanged; on a terminal, control characters are escaped. */

@@ -186,6 +186,19 @@ describe('cli: contexts', function () {
     assert.deepEqual([await imageIn(m1), await imageIn(staging)], ['nginx:1', 'nginx:2']);
   });
 
+  it('recommends commands that reach the same cluster', async () => {
+    await addStaging();
+    const advice = async (flags: string, env = {}) => {
+      const { stderr } = await succeeds(`${flags} notify add --name hook http://127.0.0.1:9/`.trim(), env);
+      await succeeds(`${flags} notify rm hook`.trim(), env);
+      return /To send one now: (.*) notify test hook/.exec(stderr)?.[1];
+    };
+    assert.equal(await advice('--context staging'), 'shoal --context staging');
+    assert.equal(await advice('', { SHOAL_CONTEXT: 'staging' }), 'shoal --context staging');
+    assert.equal(await advice(`-H ${urlOf(staging)}`), `shoal -H ${urlOf(staging)}`);
+    assert.equal(await advice('--context prod'), 'shoal');
+  });
+
   it('refuses a project in every cluster but that of x-shoal-context', async function () {
     if (!existsSync(composeProgram)) this.skip();
     await addStaging();

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { withFlags } from '../../../output/recommended-commands.ts';
 import { connection } from '../data/api.ts';
 import { now } from '../data/clock.ts';
 import type { Health } from '../data/health.ts';
@@ -177,7 +178,8 @@ export function Checkbox({ label, value, onInput }: InputProps<boolean>) {
   );
 }
 
-export function CommandLine({ line }: { line: string }) {
+export function CommandLine(props: { line: string }) {
+  const line = withFlags(props.line, connection.value?.flags);
   const [copied, setCopied] = useState('');
   return (
     <figure class="command" aria-label="Command line">
