@@ -138,7 +138,8 @@ function mayImport(from: string, to: string): boolean {
 const pureFiles = [
   /^proto\/(networks|objects|options|problems|routes)\//,
   /^cli\/compose\//,
-  /^cli\/setup\/(addresses|facts|firewall|host-faults|upgrade-plan)\.ts$/,
+  /^cli\/setup\/(addresses|context-plan|facts|firewall|host-faults|upgrade-plan)\.ts$/,
+  /^cli\/output\/recommended-commands\.ts$/,
   /^manager\/problems\/(?!problem-list)/,
   /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,

@@ -19,6 +19,7 @@ import {
   describePackage,
   makeOwnPackage,
 } from '../setup/package/debian-package.ts';
+import { expectedProblems } from '../setup/plan.ts';
 import { Questions } from '../setup/questions.ts';
 import { RemoteHost } from '../setup/remote-host.ts';
 import { setUp } from '../setup/setup.ts';
@@ -103,17 +104,12 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
   const packages = await packagesOf(flags.package ?? [], folder);
   const fleet = new Fleet(hosts, clock, async (api) => {
-    const count = (await api.get<ListedNode[]>('/nodes')).filter(
-      ({ Spec }) => Spec.Role === 'manager',
-    ).length;
-    return reportOf(api, [
-      // Different versions are normal when an upgrade continues, or leaves out some nodes.
-      ...(flags.upgrade ? ['cluster/versions'] : []),
-      // Setup or its user has chosen this number of managers.
-      ...(count === 1 || count === managers ? ['cluster/managers'] : []),
-    ]);
+    const nodes = await api.get<ListedNode[]>('/nodes');
+    const count = nodes.filter(({ Spec }) => Spec.Role === 'manager').length;
+    return reportOf(api, expectedProblems(!!flags.upgrade, count, managers));
   });
   const questions = new Questions();
+  const consent = flags.yes ? 'given' : questions.hasTerminal ? 'ask' : 'none';
   const shared = {
     fleet,
     ...packages,
@@ -134,7 +130,7 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   try {
     await fleet.connect(questions, !!flags.sudoPasswordStdin);
     if (flags.upgrade) await upgrade(shared, { backUp, ignoresDoctor: !!flags.ignoreDoctor });
-    else await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts });
+    else await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts, consent });
   } finally {
     for (const host of hosts) host.close();
   }

@@ -5,7 +5,6 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { clientFor } from '../client/cluster-client.ts';
 import {
-  type ClusterContext,
   currentContext,
   findContext,
   listContexts,
@@ -15,6 +14,7 @@ import {
   useContext,
 } from '../client/contexts.ts';
 import { chooseHost, savedHost } from '../client/saved-connection.ts';
+import type { ContextPlan, KnownClusters } from './context-plan.ts';
 
 const namedWaitMs = 30_000;
 /** A host that the command leaves out may be gone. */
@@ -22,56 +22,8 @@ const unnamedWaitMs = 10_000;
 
 type Print = (line: string) => void;
 
-export interface ContextPlan {
-  readonly name: string;
-  readonly faults: readonly string[];
-  /** Whether the name is taken over from a former cluster, all of whose managers are among the hosts. */
-  readonly isReused: boolean;
-  /** The other clusters that this machine is known to reach, and the one of them that is the saved connection. */
-  readonly others: readonly string[];
-  readonly savedOther: string | undefined;
-}
-
-/** `urls` are those of all named hosts. `clusterId` is undefined for a cluster that does not exist yet. */
-export function planContext(
-  urls: readonly string[],
-  clusterId: string | undefined,
-  wished?: string,
-): ContextPlan {
-  const current = currentContext();
-  const contexts = listContexts().sort(
-    (a, b) => Number(b.name === current?.name) - Number(a.name === current?.name),
-  );
-  // A context with a user's certificate has fewer rights than ssh, and must stay as it is.
-  const own = contexts.find((one) => one.clusterId === clusterId && !one.certPath);
-  const isFormer = ({ name, managers }: ClusterContext) =>
-    name === (wished ?? name) && managers.every((url) => urls.includes(url));
-  const former = own ? undefined : contexts.find(isFormer);
-  const name = wished ?? (own ?? former)?.name ?? freeName();
-  const others = contexts
-    .filter((one) => one.clusterId !== clusterId && one !== former)
-    .map((one) => one.name);
-  const saved = savedHost();
-  const savedOther = current
-    ? others.find((one) => one === current.name)
-    : clusterId || urls.includes(saved ?? '')
-      ? undefined
-      : saved;
-  const refusal = former ? undefined : nameRefusal(name, clusterId);
-  const advice =
-    !clusterId && findContext(name) ? '. To add hosts to that cluster, also name one of its managers' : '';
-  return {
-    name,
-    faults: refusal ? [`--context: ${refusal}${advice}`] : [],
-    isReused: former !== undefined,
-    others: [...new Set([...others, savedOther ?? []].flat())],
-    savedOther,
-  };
-}
-
-function freeName(number = 1): string {
-  const name = number === 1 ? 'shoal' : `shoal-${number}`;
-  return nameRefusal(name, undefined) ? freeName(number + 1) : name;
+export function knownClusters(): KnownClusters {
+  return { contexts: listContexts(), current: currentContext()?.name, savedHost: savedHost(), nameRefusal };
 }
 
 export interface FinishedCluster {

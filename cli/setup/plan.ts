@@ -37,6 +37,8 @@ export interface Wishes {
   readonly release: Release;
   readonly managers: number | undefined;
   readonly opensPorts: boolean;
+  /** Whether the user has agreed with --yes, can be asked in a terminal, or neither. */
+  readonly consent: 'given' | 'ask' | 'none';
 }
 
 export interface Join {
@@ -55,8 +57,9 @@ export interface Plan {
   readonly disabledEngines: readonly string[];
   /** Managers come first. Without a cluster, the first host creates it. Undefined until closed ports are opened. */
   readonly joins: readonly Join[] | undefined;
-  /** The workers that become managers after the joins. Without --managers, the user has to agree. */
+  /** The workers that become managers after the joins. */
   readonly promotions: readonly string[];
+  readonly asksToPromote: boolean;
   /** Whether a new cluster is encrypted. */
   readonly encrypts: boolean;
 }
@@ -138,6 +141,7 @@ export function planSetup(
       .map(({ name }) => name),
     joins: layout?.joins,
     promotions: layout?.promotions ?? [],
+    asksToPromote: layout?.asksToPromote ?? false,
     encrypts: layout?.encrypts ?? false,
   };
 }
@@ -230,6 +234,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
   ];
   const missing = (wishes.managers ?? usualManagers) - Math.min(managers, possible);
   const promotions = missing > 0 && missing <= workers.length ? workers.slice(0, missing) : [];
+  const consent = wishes.managers === undefined && promotions.length > 0 ? wishes.consent : 'given';
   const isExposed = hidden.length > 0 || open.some((host) => isOuter(host, addresses.get(host)!));
   const encrypts = !cluster && isExposed;
   const faults = [
@@ -278,8 +283,21 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
     added.length > 0 &&
       unnamed.length > 0 &&
       `the command does not name ${shortList(unnamed.map(nodeName))}, so no firewall was checked there`,
+    consent !== 'given' &&
+      `with ${shortList(promotions)} as managers, the cluster would survive the loss of a host. ${consent === 'ask' ? 'Setup asks before it promotes a node' : `To promote, add --managers ${usualManagers}`}`,
   ].flatMap((note) => note || []);
-  return { joins, promotions, encrypts, faults, notes };
+  const asksToPromote = consent === 'ask';
+  return { joins, promotions: consent === 'none' ? [] : promotions, asksToPromote, encrypts, faults, notes };
+}
+
+/** The problems that don't make setup fail. `managers` is their present number, and `wished` the value of --managers. */
+export function expectedProblems(isUpgrade: boolean, managers: number, wished: number | undefined): string[] {
+  return [
+    // Different versions are normal when an upgrade continues, or leaves out some nodes.
+    ...(isUpgrade ? ['cluster/versions'] : []),
+    // Setup or its user has chosen this number of managers.
+    ...(managers === 1 || managers === wished ? ['cluster/managers'] : []),
+  ];
 }
 
 /** A host that others can't connect to works only behind NAT, in an encrypted cluster, and with peers that it can connect to. */

@@ -10,6 +10,7 @@ import { Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { ApiClient } from '../client/api-client.ts';
 import { relayCommand, SshError, type SshHost, sshOptions } from '../client/ssh-connection.ts';
 import { printNote } from '../output/output.ts';
@@ -135,7 +136,7 @@ export class RemoteHost {
   }
 
   #startMarked({ name, words }: HostCommand): ChildProcessWithoutNullStreams {
-    return this.#start(name, marked(words.map((word) => `'${word.replaceAll("'", `'\\''`)}'`).join(' ')));
+    return this.#start(name, marked(shellLine(words)));
   }
 
   #start(name: string, script: string): ChildProcessWithoutNullStreams {

@@ -4,11 +4,14 @@ import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { ignoring, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { agrees } from '../client/confirmation.ts';
-import { print } from '../output/output.ts';
+import { findContext } from '../client/contexts.ts';
+import { print, recommendWith } from '../output/output.ts';
 import { promotableOf, promotionProbes } from './addresses.ts';
-import { type ContextPlan, planContext, saveConnection } from './connection.ts';
+import { knownClusters, saveConnection } from './connection.ts';
+import { type ContextPlan, planContext } from './context-plan.ts';
 import { clusterPort, type Facts, type HostFacts, isMember, limitsLogins, versionOf } from './facts.ts';
 import { type Fleet, printPlan, together } from './fleet.ts';
 import { installationText, type Release } from './host-faults.ts';
@@ -31,19 +34,19 @@ export interface Run {
 }
 
 export async function setUp(run: Run, wishes: Wishes): Promise<void> {
-  const { fleet, questions } = run;
+  const { fleet } = run;
   const shown = await survey(run, wishes);
   const { facts, plan } = shown;
-  const context = planContext(fleet.urls, facts.cluster?.id, run.contextName);
+  const context = contextOf(run, facts);
   fleet.refuse([...plan.faults, ...context.faults]);
   const cluster = facts.cluster ? 'cluster' : 'the new cluster';
-  printPlan(shown.steps, shown.notes, `Plan for ${cluster} ${context.name}:`);
+  printPlan(shown.steps, plan.notes, `Plan for ${cluster} ${context.name}:`);
   if (shown.steps.length === 0) print(`Nothing is missing on the hosts of cluster ${context.name}.`);
   if (context.isReused)
     print(`Note: context ${context.name} is of a former cluster on these hosts, and will be replaced`);
   const stays = context.savedOther && `shoal still connects to cluster ${context.savedOther}.`;
   if (run.isDryRun) return print(run.replacesConnection ? '' : (stays ?? ''));
-  if (!facts.cluster && context.others.length > 0 && questions.hasTerminal && !run.isConfirmed) {
+  if (!facts.cluster && context.others.length > 0 && wishes.consent === 'ask') {
     print(
       `This machine already knows cluster ${shortList(context.others)}. To add hosts to a cluster, also name one of its managers.`,
     );
@@ -56,6 +59,13 @@ export async function setUp(run: Run, wishes: Wishes): Promise<void> {
   await finish(run, context, managers, shown.steps.length > 0);
 }
 
+/** Also makes the commands in later messages reach this cluster, which may have no context yet. */
+export function contextOf({ fleet, contextName }: Run, { cluster }: Facts): ContextPlan {
+  const plan = planContext(knownClusters(), fleet.urls, cluster?.id, contextName);
+  if (cluster && plan.savedOther) recommendWith(shellLine(['-H', fleet.host(cluster.manager).url]));
+  return plan;
+}
+
 type Survey = Awaited<ReturnType<typeof survey>>;
 
 async function survey(run: Run, wishes: Wishes) {
@@ -64,19 +74,9 @@ async function survey(run: Run, wishes: Wishes) {
   const answered = await fleet.probe(facts);
   const toWorkers = promotionProbes(facts, wishes.managers ?? usualManagers);
   const promotable = promotableOf(toWorkers, await fleet.probe(facts, toWorkers));
-  let plan = planSetup(facts, answered, wishes, promotable);
-  const notes = [...plan.notes];
-  if (plan.promotions.length > 0 && wishes.managers === undefined && !run.isConfirmed) {
-    const offer = `with ${shortList(plan.promotions)} as managers, the cluster would survive the loss of a host`;
-    notes.push(
-      run.questions.hasTerminal
-        ? `${offer}. Setup asks before it promotes a node`
-        : `${offer}. To promote, add --managers ${usualManagers}`,
-    );
-    if (!run.questions.hasTerminal) plan = { ...plan, promotions: [] };
-  }
+  const plan = planSetup(facts, answered, wishes, promotable);
   const steps = [...planLines(plan, facts, run.release), ...grantLines(run, managersOf(facts, plan))];
-  return { facts, plan, steps, notes };
+  return { facts, plan, steps };
 }
 
 /** Returns the named hosts that are managers afterwards. */
@@ -97,12 +97,11 @@ async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFa
     fleet.refuse(plan.faults, 'only ports were opened');
     printPlan(
       rest.steps.filter((line) => !shown.steps.includes(line)),
-      rest.notes.filter((note) => !shown.notes.includes(note)),
+      plan.notes.filter((note) => !shown.plan.notes.includes(note)),
       'The rest of the plan:',
     );
   }
-  const mustAsk = plan.promotions.length > 0 && wishes.managers === undefined && !run.isConfirmed;
-  if (mustAsk && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
+  if (plan.asksToPromote && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
     plan = { ...plan, promotions: [] };
   await install(run, facts, plan);
   for (const host of plan.disabledEngines)
@@ -227,6 +226,7 @@ export async function finish(
     })),
   };
   const { faults, warning } = await saveConnection(context, cluster, run.replacesConnection, print);
+  if (warning && findContext(context.name)) recommendWith(`--context ${context.name}`);
   const problems = [
     ...((await fleet.doctor(first, hasChanged)) ? [] : ['doctor found the problems above']),
     ...faults.map((fault) => `a manager can’t be used from this machine: ${fault}`),

@@ -4,13 +4,12 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
-import { planContext } from './connection.ts';
 import type { HostFacts } from './facts.ts';
 import { printPlan } from './fleet.ts';
 import { installationOf } from './host-faults.ts';
 import type { Questions } from './questions.ts';
 import type { RemoteHost } from './remote-host.ts';
-import { finish, grantLines, type Run } from './setup.ts';
+import { contextOf, finish, grantLines, type Run } from './setup.ts';
 import { planUpgrade } from './upgrade-plan.ts';
 
 export interface UpgradeOptions {
@@ -23,7 +22,8 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
   const unlockKey = askOnce(run.questions);
   let facts = await fleet.survey();
   let plan = planUpgrade(facts, release);
-  fleet.refuse(plan.faults);
+  let context = contextOf(run, facts);
+  fleet.refuse([...plan.faults, ...(facts.cluster ? context.faults : [])]);
   if (plan.interrupted.length > 0) {
     printPlan(
       plan.interrupted.map(({ name }) => `${name}: finish the interrupted step, and then plan the rest`),
@@ -40,11 +40,10 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
       );
     facts = await fleet.survey();
     plan = planUpgrade(facts, release);
-    fleet.refuse(plan.faults, 'the upgrade has stopped');
+    context = contextOf(run, facts);
+    fleet.refuse([...plan.faults, ...context.faults], 'the upgrade has stopped');
   }
   const { hosts, isFinal } = plan;
-  const context = planContext(fleet.urls, facts.cluster!.id, run.contextName);
-  fleet.refuse(context.faults, 'the upgrade has stopped');
   const managers = facts.hosts.filter(({ swarm }) => swarm?.ControlAvailable);
   const steps = hosts.map(
     ({ name, shoal }) => `${name}: upgrade from ${shoal?.version} to ${release.version}`,

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { currentContext, findContext, saveContext, useContext } from '../../../cli/client/contexts.ts';
 import { savedHost, saveHost } from '../../../cli/client/saved-connection.ts';
 import { realClock } from '../../../cli/runtime.ts';
-import { planContext, saveConnection } from '../../../cli/setup/connection.ts';
+import { knownClusters, saveConnection } from '../../../cli/setup/connection.ts';
+import { planContext } from '../../../cli/setup/context-plan.ts';
 import { type ApiListener, listen } from '../../../manager/api/listeners.ts';
 import { createApi } from '../../../manager/api/server.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
@@ -48,7 +49,7 @@ describe('the context that shoal setup saves', function () {
     { name = undefined as string | undefined, isNew = false, replaces = false } = {},
   ) {
     const urls = urlsOf(names);
-    const plan = planContext(urls, isNew ? undefined : cluster.id, name);
+    const plan = planContext(knownClusters(), urls, isNew ? undefined : cluster.id, name);
     assert.deepEqual(plan.faults, []);
     const usable = urls.map((url) => ({ url }));
     const result = await saveConnection(plan, { ...cluster, urls, usable }, replaces, () => {});
@@ -124,7 +125,7 @@ describe('the context that shoal setup saves', function () {
     const pause = async () => symlinkSync('p2', join(hosts.folder, 'late'));
     const usable = urls.map((url) => ({ url, pause: url === 'ssh://late' ? pause : undefined }));
     const { faults } = await saveConnection(
-      planContext(urls, prod.id),
+      planContext(knownClusters(), urls, prod.id),
       { ...prod, urls, usable },
       false,
       () => {},
@@ -136,7 +137,7 @@ describe('the context that shoal setup saves', function () {
   it('is missing if the group docker is declined for all managers', async () => {
     const urls = urlsOf('p1');
     const { warning } = await saveConnection(
-      planContext(urls, prod.id),
+      planContext(knownClusters(), urls, prod.id),
       { ...prod, urls, usable: [] },
       false,
       () => {},
@@ -148,7 +149,7 @@ describe('the context that shoal setup saves', function () {
   it('never follows a reinstalled manager into another cluster', async () => {
     await saveProd('s1 p2 p3');
     assert.match(
-      planContext(['ssh://s1'], undefined, 'prod').faults[0]!,
+      planContext(knownClusters(), ['ssh://s1'], undefined, 'prod').faults[0]!,
       /prod names another cluster.* name one of its managers/,
     );
     assert.match((await finish(staging, 's1', { isNew: true })).warning!, /still connects to cluster prod/);

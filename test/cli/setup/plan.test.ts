@@ -11,7 +11,7 @@ const everywhere: Network = () => true;
 const internet: Network = ({ address }) => address.startsWith('203.');
 
 function planOf(facts: Facts, network = everywhere, wishes: Partial<Wishes> = {}) {
-  const all = { release, managers: undefined, opensPorts: false, ...wishes };
+  const all = { release, managers: undefined, opensPorts: false, consent: 'given' as const, ...wishes };
   const toWorkers = promotionProbes(facts, all.managers ?? 3);
   return planSetup(
     facts,
@@ -217,6 +217,33 @@ describe('the plan of shoal setup', () => {
       const plan = planOf(facts, network, wishes);
       assert.deepEqual([plan.faults, plan.promotions.join(' ')], [[], expected]);
     });
+
+  it('promotes only with --managers, --yes or an answer in a terminal', () => {
+    const outcome = (wishes: Partial<Wishes>) => {
+      const { promotions, asksToPromote, notes } = planOf(withCluster([m1, w2, w3]), everywhere, wishes);
+      return [promotions.length, asksToPromote, notes.map((note) => note.split('. ').at(-1)).join()];
+    };
+    assert.deepEqual(outcome({ consent: 'given' }), [2, false, '']);
+    assert.deepEqual(outcome({ consent: 'ask' }), [2, true, 'Setup asks before it promotes a node']);
+    assert.deepEqual(outcome({ consent: 'none' }), [0, false, 'To promote, add --managers 3']);
+    assert.deepEqual(outcome({ consent: 'none', managers: 3 }), [2, false, '']);
+  });
+
+  it('names the rules for tasks and tunnels for a host with its own nftables chains', () => {
+    const chains = ['input', 'forward'].map(
+      (hook) => `chain chain ${hook} {\nchain type filter hook ${hook} priority filter; policy drop;`,
+    );
+    const { firewall } = parseFacts(['chain table inet own {', ...chains].join('\n'), bare(2), 0);
+    const host = bare(2, { firewall });
+    const commands = firewallCommands(host, factsOf([bare(1), host])).join('\n');
+    for (const rule of [
+      'input iifname "shoal*" meta',
+      'input iifname "shwg*"',
+      'input iifname "shdrbd0"',
+      'forward oifname "shoal*"',
+    ])
+      assert.ok(commands.includes(`inet own ${rule}`), `${rule} is missing in ${commands}`);
+  });
 
   it('accepts an installation only if the host then has the packages, and its daemons run', () => {
     const faultOf = (after: HostFacts) =>
