@@ -11,8 +11,8 @@ export const clusterPort = 2377;
 
 export type Firewall =
   | { readonly kind: 'ufw' | 'firewalld'; readonly rules: readonly string[] }
-  /** Rules of iptables or nftables that drop by default. */
-  | { readonly kind: 'other'; readonly chains: readonly DroppingChain[] };
+  /** Chains of iptables or nftables that drop by default, and the rules that name the cluster's port. */
+  | { readonly kind: 'other'; readonly chains: readonly DroppingChain[]; readonly rules: readonly string[] };
 
 export interface HostFacts {
   /** The host as the command line names it. */
@@ -140,7 +140,7 @@ function firewallOf(all: (key: string) => string[]): Firewall | undefined {
       chains.push({ Name: `${table} ${chain}`, Hook, AcceptsBridges: false, AcceptsTunnels: false });
   }
   const drops = all('input').some((rule) => /^-P INPUT DROP|^-A INPUT -j (DROP|REJECT)/.test(rule));
-  return drops || chains.length > 0 ? { kind: 'other', chains } : undefined;
+  return drops || chains.length > 0 ? { kind: 'other', chains, rules: all('port-rule') } : undefined;
 }
 
 /** Whether the host belongs to some cluster. */

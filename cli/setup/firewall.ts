@@ -1,9 +1,9 @@
-/** Works out the commands that open a host's firewall for the other nodes. Pure. */
+/** Works out whether a host's firewall is in the way of the other nodes, and the commands that open it. Pure. */
 import { tunnelPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { openPortCommand, ownTrafficCommands } from '../diagnosis/firewall-remedies.ts';
-import { candidatesOf, isIn, isOuter, ownAddresses } from './addresses.ts';
+import { candidatesOf, isIn, isOuter, ownAddresses, type Probe, probesOf, type Reach } from './addresses.ts';
 import { clusterPort, type Facts, type HostFacts, nodeOf } from './facts.ts';
 import { defaultDataPathPort } from './host-faults.ts';
 
@@ -70,6 +70,33 @@ export function firewallCommands(host: HostFacts, facts: Facts, hidden: readonly
     .flatMap(firewall.kind === 'ufw' ? ufwRules : firewalldRules)
     .filter((rule) => !firewall.rules.includes(rule));
   return firewall.kind === 'ufw' ? missing : firewalldCommands('add', missing);
+}
+
+/** Whether a rule names no IPv4 address, or a subnet with one of `addresses`. */
+function appliesTo(rule: string, addresses: readonly string[]): boolean {
+  const named = rule.match(/\d+(\.\d+){3}(\/\d+)?/g)?.map((one) => (one.includes('/') ? one : `${one}/32`));
+  return !named || addresses.some((address) => isIn(named, address));
+}
+
+/** Whether the firewall of a host that lacks rules explains why others don't reach it. Rules that the user has written may already let them in. */
+export function isClosed({ name, firewall }: HostFacts, { hosts }: Facts, reach: Reach): boolean {
+  const rules = firewall?.kind === 'other' ? firewall.rules : [];
+  return hosts.some(
+    (from) =>
+      reach.failing(name).includes(from.name) && !rules.some((rule) => appliesTo(rule, candidatesOf(from))),
+  );
+}
+
+/** Whether the host's ufw keeps it from connecting to the others. Failed connections alone don't show that, because their targets may be closed. */
+export function isConfined({ name, has, firewall }: HostFacts, facts: Facts, answered: readonly Probe[]) {
+  if (!has.includes('outgoing-policy') || firewall?.kind !== 'ufw') return false;
+  const targets = probesOf(facts).flatMap(({ from, address }) => (from === name ? address : []));
+  const opensPort = (rule: string) =>
+    rule.includes(String(clusterPort)) || /^ufw allow out to [\d./]+$/.test(rule);
+  const hasRule = firewall.rules.some(
+    (rule) => rule.includes(' out ') && opensPort(rule) && appliesTo(rule, targets),
+  );
+  return !hasRule && targets.length > 0 && !answered.some(({ from }) => from === name);
 }
 
 /** A reload would drop the rules that are not permanent. */

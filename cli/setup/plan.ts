@@ -18,11 +18,10 @@ import {
   isOuter,
   ownAddresses,
   type Probe,
-  probesOf,
   Reach,
 } from './addresses.ts';
 import { clusterPort, type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
-import { firewallCommands, staleRuleCommands } from './firewall.ts';
+import { firewallCommands, isClosed, isConfined, staleRuleCommands } from './firewall.ts';
 import {
   clusterFaults,
   defaultDataPathPort,
@@ -87,10 +86,7 @@ export function planSetup(
     .map((host) => ({ host, commands: firewallCommands(host, facts, hidden) }))
     .filter(({ commands }) => commands.length > 0);
   const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
-  const closed = walled.filter(
-    ({ host }) =>
-      canProbe(facts, [host]) && reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
-  );
+  const closed = walled.filter(({ host }) => canProbe(facts, [host]) && isClosed(host, facts, reach));
   const advice = ({ host, commands }: (typeof walled)[number]) => {
     const how =
       host.firewall?.kind === 'other'
@@ -144,13 +140,6 @@ export function planSetup(
     asksToPromote: layout?.asksToPromote ?? false,
     encrypts: layout?.encrypts ?? false,
   };
-}
-
-function isConfined({ name, has, firewall }: HostFacts, facts: Facts, answered: readonly Probe[]): boolean {
-  if (!has.includes('outgoing-policy') || firewall?.kind !== 'ufw') return false;
-  const isOwn = ({ from }: Probe) => from === name;
-  const hasRule = firewall.rules.some((rule) => rule.includes(' out ') && rule.includes(String(clusterPort)));
-  return !hasRule && probesOf(facts).some(isOwn) && !answered.some(isOwn);
 }
 
 function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[] {

@@ -60,6 +60,6 @@ elif systemctl -q is-active firewalld; then
 else
   say input iptables -S INPUT
   say chain nft list chains
-  { iptables -S; nft list ruleset; } | grep -qw "$port" && echo has port-rule
+  { iptables -S; nft list ruleset; } | say port-rule grep -w "$port"
 fi
 say time date +%s

@@ -153,7 +153,7 @@ describe('the plan of shoal setup', () => {
       ({ to }) => to !== 'h2',
     ],
     [
-      second({ firewall: { kind: 'other', chains: [] } }),
+      second({ firewall: { kind: 'other', chains: [], rules: ['ip saddr 10.0.0.3 tcp dport 2377 accept'] } }),
       /^h2: its firewall blocks .*at boot:\n +iptables -I INPUT -p tcp --dport 2377 -s 10.0.0.1 /,
       ({ to }) => to !== 'h2',
       { opensPorts: true },
@@ -175,6 +175,17 @@ describe('the plan of shoal setup', () => {
       second({ firewall: ufw, has: [...basics, 'outgoing-policy'] }),
       /^h2: its ufw denies outgoing/,
       ({ from }) => from !== 'h2',
+    ],
+    [
+      factsOf([
+        bare(1, { firewall: ufw }),
+        bare(2, {
+          firewall: { kind: 'ufw', rules: ['ufw allow out to 10.0.0.0/29'] },
+          has: [...basics, 'outgoing-policy'],
+        }),
+      ]),
+      /^h1: its firewall blocks/,
+      ({ to }) => to !== 'h1',
     ],
     [factsOf(servers(2)), /^--managers 3: /, everywhere, { managers: 3 }],
     [withCluster([m1, m2, m3]), /^--managers 1: /, everywhere, { managers: 1 }],

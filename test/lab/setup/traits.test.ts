@@ -43,11 +43,14 @@ async function correctRefusedHosts(): Promise<void> {
     const named = expected.filter(faultOf);
     assert.notDeepEqual(named, [], `setup names none of ${expected.map(({ cause }) => cause)}:\n${output}`);
     for (const host of hosts) await host.shell('test ! -e /usr/bin/shoal');
-    for (const one of named) {
+    // The commands for a firewall name only the hosts that setup could examine, so they are run last.
+    const first = named.filter(({ remedy }) => !remedy.includes('$commands'));
+    const corrected = first.length > 0 ? first : named;
+    for (const one of corrected) {
       const commands = faultOf(one)!.match(/^ {4}.*/gm) ?? [];
       await one.host.shell(`commands=${shellLine([commands.join('\n')])}\n${one.remedy}`);
     }
-    expected = expected.filter((one) => !named.includes(one));
+    expected = expected.filter((one) => !corrected.includes(one));
   }
 }
 
