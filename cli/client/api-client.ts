@@ -192,12 +192,18 @@ export class ApiClient {
 
   /** Posts JSON and hijacks the connection, which then carries raw bytes in both directions. */
   async upgrade(path: string, body: unknown): Promise<Duplex> {
+    await this.via(false, (client) => client.#inTurn(() => client.#logInTwice()));
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
     const response = await this.#exchange('POST', (client) =>
       client.#send('POST', this.#urlOf(path, {}), body, headers),
     );
     if (response.statusCode !== 101) throw errorOf(response, await readText(response));
     return response.socket;
+  }
+
+  /** A hijacked connection carries no further request. If the host refuses another login, that must happen before the command has run. */
+  async #logInTwice(): Promise<void> {
+    if (this.#ssh) await Promise.all([1, 2].map(() => this.#send('GET', '/_ping').then(readText)));
   }
 
   /** Begins a request whose path, headers and response are passed on unchanged. */

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import type { Command } from 'commander';
 import { demultiplex } from '../../../proto/engine/stream-frames.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { DetachFilter, parseDetachKeys } from '../../client/detach-keys.ts';
@@ -155,9 +155,12 @@ export function sendSize(client: ApiClient, id: string): void {
 
 /** The command's exit status; 0 while it still runs. */
 export async function exitCodeOf(client: ApiClient, id: string): Promise<number> {
-  const answer = await client.get<{ Running: boolean; ExitCode: number | null; Problem: string }>(
-    `/exec/${id}/json`,
-  );
+  const answer = await client
+    .get<{ Running: boolean; ExitCode: number | null; Problem: string }>(`/exec/${id}/json`)
+    .catch((cause) => {
+      const message = `the command was started, but its exit status is unknown: ${messageOf(cause)}`;
+      throw new ShoalError('unavailable', message, { cause });
+    });
   if (answer.Problem !== '') throw new ShoalError('unavailable', answer.Problem);
   return answer.Running ? 0 : (answer.ExitCode ?? 0);
 }

@@ -67,6 +67,14 @@ describe('client: a daemon on another machine, through ssh', () => {
       assert.deepEqual([status, stdout], [0, 'hello\n'], stderr);
     });
 
+    it('runs no command in a task if the host refuses the login for its exit status', async () => {
+      const env = { PATH: ssh.path, REFUSED_LOGIN: String(ssh.logins + 2) };
+      const words = `-H ${standInHost} task exec web.1 echo hello`.split(' ');
+      const { status, stdout, stderr } = await runProgram('shoal', words, { env });
+      assert.deepEqual([status, stdout], [1, ''], stderr);
+      assert.match(stderr, /Connection refused/);
+    });
+
     it('connects again after the daemon has closed an idle connection', async () => {
       const relays: ChildProcess[] = [];
       const startRelay = () => {
