@@ -4,7 +4,7 @@ import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
 import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
-import { readOnly } from '../../proto/problems/remedies.ts';
+import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
@@ -221,6 +221,7 @@ function noRestart(scene: Scene): Found | undefined {
     Cause: `${what}, because ${refusingPolicy(view, task)}. Its last task ended: ${end}`,
     Advice: [
       { Text: 'to start it again', Command: `shoal service update --force ${name}` },
+      ...(service.JobStatus || endedByItself(task) ? [] : [restartRemedy(service)]),
       logRemedy(name),
       { Text: 'if it is no longer needed', Command: `shoal service ${remove}` },
     ],

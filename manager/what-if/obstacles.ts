@@ -7,7 +7,7 @@ import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/obj
 import { currentTask, isLive } from '../../proto/objects/task-state.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
-import { readOnly } from '../../proto/problems/remedies.ts';
+import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
@@ -26,7 +26,7 @@ import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
 import { refusalOfConversion, refusalOfNodes } from '../volumes/replication/conversion.ts';
-import { directoryRemedy, restartRemedy } from '../volumes/replication/failover-advice.ts';
+import { directoryRemedy } from '../volumes/replication/failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/placement.ts';
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
@@ -73,7 +73,7 @@ function policyObstacles(context: ServiceContext, slot: readonly Task[], task: T
   if (!mayRestart(context, slot, task))
     found.push({
       Cause: 'restart-policy',
-      Reason: 'it has no restart policy',
+      Reason: 'no restart policy is set',
       Advice: [restartRemedy(service)],
     });
   if (!Number.isFinite(serviceOption(service.Spec.Labels, 'partition').afterMs)) {

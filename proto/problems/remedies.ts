@@ -1,6 +1,8 @@
 /** Makes remedies, and writes them as text. Pure. */
 import type { Advised, Remedy } from '../api/problems.ts';
+import { type Service, stackLabel } from '../objects/objects.ts';
 import { duration } from '../syntax/duration.ts';
+import { projectServiceLabel } from '../syntax/host-directory.ts';
 
 export function advised(Advice: readonly Remedy[]): Advised {
   return { Advice, Remedies: Advice.map((remedy) => remedyLine(remedy)) };
@@ -25,6 +27,14 @@ export function clockRemedies(Text: string, Host: string): Remedy[] {
     { Text, Command: 'timedatectl set-ntp true', Host },
     { Text: 'if that says "NTP not supported"', Command: 'apt-get install systemd-timesyncd', Host },
   ];
+}
+
+export function restartRemedy({ Spec: { Name, Labels } }: Service): Remedy {
+  const setting =
+    projectServiceLabel in Labels ? '"restart: unless-stopped"' : 'the restart_policy "condition: any"';
+  const inFile = `give ${Name} ${setting} in its compose file; until the next deploy, this does the same`;
+  const Command = `shoal service update --restart-condition any ${Name}`;
+  return { Text: stackLabel in Labels ? inFile : 'to restart it', Command };
 }
 
 /** The text of a remedy without its command. With `nowMs`, it includes the age of the data. */

@@ -6,7 +6,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { restartRemedy } from '../../../proto/problems/remedies.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import type { View } from '../../model/view.ts';
 import { ownerName } from '../../model/volumes/copies.ts';
@@ -43,14 +43,6 @@ export function lacksRestarts(view: View, service: Service): boolean {
   const { Mode, TaskTemplate } = service.Spec;
   const isNeverRestarted = Mode.Replicated !== undefined && TaskTemplate.RestartPolicy?.Condition === 'none';
   return isNeverRestarted && wantedTasks(view, service).some(({ Status }) => !isTerminal(Status.State));
-}
-
-export function restartRemedy({ Spec: { Name, Labels } }: Service): Remedy {
-  const setting =
-    projectServiceLabel in Labels ? '"restart: unless-stopped"' : 'the restart_policy "condition: any"';
-  const inFile = `give ${Name} ${setting} in its compose file; until the next deploy, this does the same`;
-  const Command = `shoal service update --restart-condition any ${Name}`;
-  return { Text: stackLabel in Labels ? inFile : 'to restart it', Command };
 }
 
 export function imageRemedy({ Spec }: Service): Remedy {

@@ -310,6 +310,13 @@ describe('the list of problems', () => {
     assert.match(scene.only().Cause, /^1 of 2 replicas runs, and no task will be started/);
   });
 
+  it('advises a restart policy when a replica has ended with its node', () => {
+    const scene = new Scene(restart({ Condition: 'none' }));
+    const [task] = scene.world.run().running('web');
+    scene.world.setNode(task!.NodeID!, { Spec: { Availability: 'drain' } }).runFor(minute);
+    assert.equal(scene.only().Remedies[1], 'to restart it: shoal service update --restart-condition any web');
+  });
+
   it('lists a replica that stays on a node that is down, even though no task has changed', () => {
     const scene = new Scene(restart({ Condition: 'none' }));
     const [task] = scene.world.run().running('web');
