@@ -28,8 +28,12 @@ export function parseSshHost(text: string): SshHost | undefined {
   return match ? { kind: 'ssh', destination: match[1]!.replace(/[[\]]/g, ''), port: match[2] } : undefined;
 }
 
-/** Overrides the settings of ~/.ssh/config that are meant for interactive logins, or hide why a login failed. Each entry is a value for -o. */
-export const sshOptions = ['RemoteCommand=none', 'ClearAllForwardings=yes', 'RequestTTY=no', 'LogLevel=INFO'];
+/** Overrides the settings of ~/.ssh/config that are meant for interactive logins or tunnels, or hide why a login failed. Each entry is a value for -o. */
+export const sshOptions = [
+  ...['RemoteCommand=none', 'ClearAllForwardings=yes', 'RequestTTY=no', 'LogLevel=INFO'],
+  // OpenSSH knows these since 8.7. The first IgnoreUnknown wins, so this one has to cover the user's too.
+  ...['IgnoreUnknown=*', 'SessionType=default', 'StdinNull=no', 'ForkAfterAuthentication=no'],
+];
 
 /** With these, ssh ends about 20 s after its host has died. */
 const keepAliveOptions = ['ServerAliveInterval=5', 'ServerAliveCountMax=3'];
@@ -53,12 +57,15 @@ export class SshError extends Error {
   /** `output` is what ssh and the host have printed. */
   constructor(output: string, { destination, port }: SshHost) {
     super(output);
+    const login = `${port ? `-p ${port} ` : ''}${destination}`;
     this.kind = 'other';
     if (output.includes('REMOTE HOST IDENTIFICATION HAS CHANGED')) this.kind = 'changed-key';
     else if (output.includes('connect EACCES')) {
       this.kind = 'no-access';
-      this.message = `the user may not open the daemon's socket (EACCES). Add the user to the group docker, which amounts to root on that host: ssh -t ${port ? `-p ${port} ` : ''}${destination} 'sudo usermod -aG docker $USER'`;
-    } else if (output.endsWith('Connection refused'))
+      this.message = `the user may not open the daemon's socket (EACCES). If the host is a manager, add the user to the group docker, which amounts to root on that host: ssh -t ${login} 'sudo usermod -aG docker $USER'`;
+    } else if (output.endsWith('Host key verification failed.'))
+      this.message += ` To check and accept the key, run "ssh ${login} true" in a terminal`;
+    else if (output.endsWith('Connection refused'))
       this.message += '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s';
   }
 }

@@ -75,11 +75,14 @@ describe('the client over a real ssh', function () {
     }
   });
 
-  it('works with settings for interactive logins, through a jump host, and with a key that may run only the relay', async () => {
+  it('works with settings for interactive logins and tunnels, through a jump host, and with a key that may run only the relay', async () => {
     const taken = `LocalForward 127.0.0.1:${server.port} 127.0.0.1:${server.port}`;
     server.configure(
       'RequestTTY force',
       'RemoteCommand tmux new -A',
+      'SessionType none',
+      'StdinNull yes',
+      'ForkAfterAuthentication yes',
       taken,
       'ExitOnForwardFailure yes',
       'ProxyJump jump',
