@@ -46,7 +46,8 @@ export function chooseTarget(flags: { host?: string; context?: string }): Target
 }
 
 function targetOf(context: ClusterContext, host?: string): Target {
-  const origin = `\nTo change the managers of context ${context.name}, run "shoal context create ${context.name} ssh://USER@HOST…". To use one host, pass -H ssh://USER@HOST.`;
+  const form = context.certPath ? 'tcp://HOST:PORT' : 'ssh://USER@HOST';
+  const origin = `\nIf the cluster has other managers, list them all with "shoal context create ${context.name} ${form}…".`;
   return host === undefined
     ? { hosts: context.managers, context, origin }
     : { hosts: [host], context, origin: '' };
@@ -317,6 +318,6 @@ async function requireCluster({ url, client }: Manager, { name, clusterId }: Clu
   if (found === clusterId) return;
   throw new ShoalError(
     'failed-precondition',
-    `${url} now belongs to cluster ${contextOfCluster(found)?.name ?? found}, not to ${name}`,
+    `${url} belongs to cluster ${contextOfCluster(found)?.name ?? found}, not to ${name}`,
   );
 }

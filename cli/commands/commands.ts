@@ -10,7 +10,7 @@ import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
 import { printNote, recommendWith, visible } from '../output/output.ts';
 import { realClock } from '../runtime.ts';
-import { UsageError } from '../usage-error.ts';
+import { refuseFlags, UsageError } from '../usage-error.ts';
 import { addAudit } from './access/audit.ts';
 import { addUserCommands } from './access/user.ts';
 import { addBackupCommands } from './backup.ts';
@@ -53,7 +53,10 @@ export function makeProgram(): Command {
       '-H, --host <host>',
       `daemon to connect to (default: $SHOAL_HOST, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
     )
-    .option('--context <context>', 'cluster to use (default: $SHOAL_CONTEXT, or that of "shoal context use")')
+    .option(
+      '-c, --context <context>',
+      'cluster to use (default: $SHOAL_CONTEXT, or that of "shoal context use")',
+    )
     .enablePositionalOptions()
     .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
   let client: ClusterClient | undefined;
@@ -120,6 +123,8 @@ function finish(command: Command): void {
     .configureOutput({ writeErr: (text) => process.stderr.write(visible(text)) })
     .enablePositionalOptions()
     .showHelpAfterError(`Run "${pathOf(command)} --help" for more information.`);
+  if (command.parent && !command.options.some(({ long }) => long === '--context'))
+    refuseFlags(command, ['--context <context>'], 'belongs directly after "shoal"');
   arrangeHelp(command, pathOf(command).split(' ').slice(1).join(' '));
 }
 

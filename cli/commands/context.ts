@@ -42,9 +42,10 @@ export function addContextCommands(program: Command): void {
     .argument('<file>')
     .argument('[manager...]', 'further managers, as tcp://HOST:PORT')
     .action(importContext);
-  listCommand(context, 'list contexts', { quiet: 'names' }).action((flags: ListOptions) =>
-    printList(listContexts(), columns(currentContext()?.name), ({ name }) => name, flags),
-  );
+  listCommand(context, 'list contexts', { quiet: 'names' }).action((flags: ListOptions) => {
+    const selected = program.opts().context ?? (process.env.SHOAL_CONTEXT || currentContext()?.name);
+    printList(listContexts(), columns(selected), ({ name }) => name, flags);
+  });
   context
     .command('use')
     .description('select the cluster for later commands')
@@ -86,8 +87,10 @@ async function create(name: string, urls: readonly string[], certPath: string): 
       : 'no host has answered as a manager';
     throw new ShoalError('failed-precondition', `context ${name} was not saved: ${fault}`);
   }
+  const dropped = findContext(name)?.managers.filter((url) => !managers.includes(url)) ?? [];
   await saveContext({ name, clusterId, managers }, certificates);
   print(name);
+  if (dropped.length > 0) printNote(`Note: context ${name} no longer has ${dropped.join(', ')}.`);
   if (currentContext()?.name !== name) printNote(`To select it, run "shoal context use ${name}".`);
 }
 
@@ -99,6 +102,13 @@ function certificatesIn(folder: string): Certificates {
 
 /** The certificates stay in a temporary directory until a manager has accepted them, so that a wrong file replaces nothing. */
 async function importContext(name: string, file: string, further: readonly string[]): Promise<void> {
+  // The user's rights would otherwise depend on which manager answers.
+  const unlimited = findContext(name)?.managers.find((url) => !url.startsWith('tcp://'));
+  if (unlimited)
+    throw new ShoalError(
+      'failed-precondition',
+      `context ${name} connects to ${unlimited} with all rights: choose another name for this user`,
+    );
   const folder = await mkdtemp(join(tmpdir(), 'shoal-context-'));
   try {
     const endpoint = await unpack(file, folder).catch((error) => {

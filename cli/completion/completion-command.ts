@@ -29,7 +29,8 @@ export function addCompletionCommands(program: Command, context: Context): void 
       );
       for (const [at, word] of apart.entries()) {
         if (word === '-H' || word === '--host') program.setOptionValue('host', apart[at + 1]);
-        if (word === '--context') program.setOptionValue('context', apart[at + 1]);
+        if (word === '--context' || (word === '-c' && at === 0))
+          program.setOptionValue('context', apart[at + 1]);
       }
       if (found.kind === 'none') return;
       const names =

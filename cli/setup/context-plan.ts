@@ -43,11 +43,11 @@ export function planContext(
   const refusal = former ? undefined : known.nameRefusal(name, clusterId);
   const advice =
     !clusterId && others.includes(name)
-      ? '. To add hosts to that cluster, also name one of its managers'
+      ? `to add hosts to cluster ${name}, also name one of its managers. Otherwise, `
       : '';
   return {
     name,
-    faults: refusal ? [`--context: ${refusal}${advice}`] : [],
+    faults: refusal ? [`--context: ${advice}${refusal}`] : [],
     isReused: former !== undefined,
     others: [...new Set([...others, savedOther ?? []].flat())],
     savedOther,

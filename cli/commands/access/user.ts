@@ -45,13 +45,15 @@ export function addUserCommands(program: Command, context: Context): void {
     .action(
       (Name: string, flags: CertificateFlags & { role: UserRole; stack?: string[]; grant?: string[] }) => {
         const rights = { Name, Role: flags.role, Stacks: flags.stack, Grants: flags.grant };
-        return issue(Name, flags, (body) => context.client().post('/users/create', { ...rights, ...body }));
+        return issue(context, Name, flags, (body) =>
+          context.client().post('/users/create', { ...rights, ...body }),
+        );
       },
     );
   certificateOptions(
     user.command('renew').description('issue a new certificate and revoke the old certificate'),
   ).action((name: string, flags: CertificateFlags) =>
-    issue(name, flags, (body) => context.client().post(pathOf(name, 'renew'), body)),
+    issue(context, name, flags, (body) => context.client().post(pathOf(name, 'renew'), body)),
   );
   user
     .command('update')
@@ -86,6 +88,7 @@ function certificateOptions(command: Command): Command {
 }
 
 async function issue(
+  context: Context,
   name: string,
   flags: CertificateFlags,
   send: (body: object) => Promise<IssuedResponse>,
@@ -103,8 +106,10 @@ async function issue(
   print(
     `Wrote ${output}: the key of user ${name} for tcp://${issued.Endpoint}, valid until ${issued.ExpiresAt.slice(0, 10)}.`,
   );
+  // Projects that have x-shoal-context need the same name on every machine.
+  const cluster = (await context.client().identity()).name ?? 'shoal';
   print(
-    `Give the file only to that user, and delete your copy. To use the file:\n\n    shoal context import shoal ${output}\n    shoal --context shoal service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import shoal ${output}".`,
+    `Give the file only to that user, and delete your copy. To use the file:\n\n    shoal context import ${cluster} ${output}\n    shoal --context ${cluster} service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import ${cluster} ${output}".`,
   );
   if (browser) {
     const password = newTokenSecret(realRandom);

@@ -88,6 +88,10 @@ describe('cli: contexts', function () {
     assert.equal(await nodeOf(''), 'm1\nm2\nm3');
     assert.equal(await nodeOf('--context staging', { SHOAL_HOST: urlOf(m1) }), 's1');
     assert.equal(await nodeOf('', { SHOAL_CONTEXT: 'staging' }), 's1');
+    assert.match(await out('context ls', { SHOAL_CONTEXT: 'staging' }), /^staging +\*/m);
+    assert.equal(await nodeOf('-c staging'), 's1');
+    assert.match((await shoal('service ls --context staging')).stderr, /belongs directly after "shoal"/);
+    assert.match((await succeeds(`context create prod ${urlOf(m1)}`)).stderr, /no longer has unix:.*, unix:/);
     assert.equal(await nodeOf('', { SHOAL_HOST: urlOf(staging) }), 's1');
     assert.equal(await nodeOf(`-H ${urlOf(staging)}`, { SHOAL_CONTEXT: 'prod' }), 's1');
     assert.match(
@@ -155,6 +159,10 @@ describe('cli: contexts', function () {
   it('imports and renews a user’s file for both clients, with further managers', async () => {
     await out('user create ci --role deploy --stack shop');
     await out(`context import ci ci.dockercontext ${tcpFlags(m2)[1]}`);
+    assert.match(
+      await failure('context import prod ci.dockercontext'),
+      /with all rights: choose another name/,
+    );
     await out('user renew ci -o new');
     await out('context import ci new');
     assert.match(await failure('context import ci ci.dockercontext'), /was not saved/);
@@ -197,6 +205,11 @@ describe('cli: contexts', function () {
     assert.equal(await advice('', { SHOAL_CONTEXT: 'staging' }), 'shoal --context staging');
     assert.equal(await advice(`-H ${urlOf(staging)}`), `shoal -H ${urlOf(staging)}`);
     assert.equal(await advice('--context prod'), 'shoal');
+  });
+
+  it('refuses a misspelled x-shoal-context, which would tie nothing', async () => {
+    writeFiles(home, { 'typo.yml': shop('nginx', { 'x-shoal-contex': 'staging' }) });
+    assert.match(await failure('stack plan -c typo.yml shop'), /x-shoal-contex: write x-shoal-context/);
   });
 
   it('refuses a project in every cluster but that of x-shoal-context', async function () {
@@ -352,11 +365,8 @@ describe('cli: contexts', function () {
     assert.match(await failure('swarm leave'), /can't show that it belongs to cluster prod/);
     await staging.out('node', 'promote', 'm1');
     await waitFor('the promotion', 60_000, async () => (await m1.shoal('node', 'ls')).status === 0);
-    assert.match(await failure('swarm leave --force'), /now belongs to cluster staging, not to prod/);
-    assert.match(
-      (await succeeds('stack rm -d shop')).stderr,
-      /now belongs to cluster staging.*Cluster: prod/s,
-    );
+    assert.match(await failure('swarm leave --force'), /belongs to cluster staging, not to prod/);
+    assert.match((await succeeds('stack rm -d shop')).stderr, /belongs to cluster staging.*Cluster: prod/s);
     assert.doesNotMatch(await m2.out('stack', 'ls'), /shop/);
     assert.match(await staging.out('stack', 'ls'), /shop/);
     await m1.end('SIGKILL');

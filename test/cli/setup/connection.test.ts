@@ -150,7 +150,7 @@ describe('the context that shoal setup saves', function () {
     await saveProd('s1 p2 p3');
     assert.match(
       planContext(knownClusters(), ['ssh://s1'], undefined, 'prod').faults[0]!,
-      /prod names another cluster.* name one of its managers/,
+      /name one of its managers.* prod names another cluster/,
     );
     assert.match((await finish(staging, 's1', { isNew: true })).warning!, /still connects to cluster prod/);
     assert.deepEqual([currentContext()?.managers, savedHost()], [urlsOf('p2 p3'), 'ssh://p2']);

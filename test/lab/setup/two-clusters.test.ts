@@ -155,7 +155,7 @@ function reinstallationTests(): void {
   it('refuses all commands for prod when only that host answers', async () => {
     await Promise.all(remaining.map((host) => host.powerOff()));
     for (const command of [deployCommand('fourth'), 'shoal stack rm shop', 'shoal --context prod service ls'])
-      await assert.rejects(workstation.shell(command), /now belongs to cluster staging, not to prod/);
+      await assert.rejects(workstation.shell(command), /belongs to cluster staging, not to prod/);
     assert.equal(await servicesOn(moved), 'shop_second');
   });
 }

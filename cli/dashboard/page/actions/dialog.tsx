@@ -133,12 +133,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
         </h2>
         {children}
         <CommandLine
-          line={shellLine([
-            ...(variables.length > 0 ? ['env', ...variables] : []),
-            'shoal',
-            ...(cluster ? ['--context', cluster] : []),
-            ...command,
-          ])}
+          line={shellLine([...(variables.length > 0 ? ['env', ...variables] : []), 'shoal', ...command])}
         />
         <Problem text={error} />
         <div class="buttons">
