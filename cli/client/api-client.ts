@@ -11,7 +11,7 @@ import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, within, withTimeout } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
 import { ConnectionError, type Host, isService, nameOf, readCertificate, reasonOf } from './hosts.ts';
@@ -192,7 +192,9 @@ export class ApiClient {
 
   /** Posts JSON and hijacks the connection, which then carries raw bytes in both directions. */
   async upgrade(path: string, body: unknown): Promise<Duplex> {
-    await this.via(false, (client) => client.#inTurn(() => client.#logInTwice()));
+    await this.via(false, (client) => client.#inTurn(() => client.#logInTwice())).catch((cause) => {
+      throw new ShoalError('unavailable', `nothing was started: ${messageOf(cause)}`, { cause });
+    });
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
     const response = await this.#exchange('POST', (client) =>
       client.#send('POST', this.#urlOf(path, {}), body, headers),

@@ -42,7 +42,18 @@ export function chooseTarget(flags: { host?: string; context?: string }): Target
   if (named.context !== undefined) return targetOf(requireContext(named.context), named.host);
   const { text, origin } = chooseHost(named.host);
   const current = origin ? currentContext() : undefined;
+  if (named.host === undefined) refuseDockerContext(current);
   return current ? targetOf(current) : { hosts: [text], origin };
+}
+
+/** The variable also selects the engine for builds, so it is not followed. But a user who sets it to a cluster means that cluster. */
+function refuseDockerContext(current: ClusterContext | undefined): void {
+  const meant = process.env.DOCKER_CONTEXT ? findContext(process.env.DOCKER_CONTEXT) : undefined;
+  if (meant && meant.clusterId !== current?.clusterId)
+    throw new ShoalError(
+      'failed-precondition',
+      `DOCKER_CONTEXT names cluster ${meant.name}, but only the docker CLI follows it: select a cluster with --context or SHOAL_CONTEXT`,
+    );
 }
 
 function targetOf(context: ClusterContext, host?: string): Target {
@@ -220,11 +231,11 @@ export class ClusterClient extends ApiClient {
     const { clusterId, name, aliases } = await this.identity();
     if (!aliases.includes(wanted)) {
       const remedy = findContext(wanted)
-        ? `Put "--context ${wanted}" after "shoal", or run "shoal context use ${wanted}"`
+        ? `If you mean ${wanted}, select it with "--context ${wanted}"`
         : `This machine has no context ${wanted}: add it with "shoal context create ${wanted} ssh://USER@HOST…"`;
       throw new ShoalError(
         'failed-precondition',
-        `x-shoal-context ties the project to cluster ${wanted}, but this command would reach cluster ${name ?? clusterId} (${this.#url}). ${remedy}`,
+        `x-shoal-context ties the project to cluster ${wanted}, but this command would reach cluster ${name ?? clusterId} (${this.#url}).\nIf you mean ${name ?? clusterId}, set x-shoal-context to that, for example in an override file. ${remedy}`,
       );
     }
     this.#projectCluster = undefined;
@@ -294,7 +305,7 @@ export class ClusterClient extends ApiClient {
   }
 
   async #take(
-    { name }: ClusterContext,
+    { name, managers }: ClusterContext,
     manager: Manager,
     isVerified: boolean,
     faults: ReadonlyMap<Manager, string>,
@@ -302,6 +313,11 @@ export class ClusterClient extends ApiClient {
     if (manager.url !== this.#url) {
       for (const [other, fault] of faults) if (other !== manager) this.#print(`Warning: ${fault}`);
       this.#print(`Using ${manager.url}, another manager of cluster ${name}.`);
+      const others = managers.filter((url) => url !== manager.url);
+      if (this.#url === managers[0])
+        this.#print(
+          `The docker CLI uses only the first manager. To change that: shoal context create ${shellLine([name, manager.url, ...others])}`,
+        );
       this.#url = manager.url;
       await rememberSwitch(name, manager.url, realClock.now());
     }

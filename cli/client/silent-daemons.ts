@@ -52,7 +52,10 @@ export function watchForDeath(request: ClientRequest, check: () => Promise<void>
       timer = realClock.after(livenessCheckMs, async () => {
         const isSilent = () => timer !== undefined && traffic() === before;
         if (isSilent())
-          await check().catch(() => isSilent() && socket.destroy(new Error('it no longer answers')));
+          await check().catch(
+            () =>
+              isSilent() && socket.destroy(new Error('it does not answer. Check its host and the firewall')),
+          );
         if (timer) watch();
       });
     };

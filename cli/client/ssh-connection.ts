@@ -63,10 +63,14 @@ export class SshError extends Error {
     else if (output.includes('connect EACCES')) {
       this.kind = 'no-access';
       this.message = `the user may not open the daemon's socket (EACCES). If the host is a manager, add the user to the group docker, which amounts to root on that host: ssh -t ${login} 'sudo usermod -aG docker $USER'`;
-    } else if (output.endsWith('Host key verification failed.'))
+    } else if (output.endsWith('shoal: not found'))
+      this.message =
+        'Shoal is not installed there. To add the host to a cluster, name it and a manager in "shoal setup"';
+    else if (output.endsWith('Host key verification failed.'))
       this.message += ` To check and accept the key, run "ssh ${login} true" in a terminal`;
     else if (output.endsWith('Connection refused'))
-      this.message += '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s';
+      this.message +=
+        '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s. ControlMaster avoids that (docs/contexts.md#ssh)';
   }
 }
 

@@ -56,6 +56,7 @@ export function makeProgram(): Command {
     .option(
       '-c, --context <context>',
       'cluster to use (default: $SHOAL_CONTEXT, or that of "shoal context use")',
+      onlyOneContext,
     )
     .enablePositionalOptions()
     .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
@@ -108,6 +109,12 @@ export function makeProgram(): Command {
   return program;
 }
 
+function onlyOneContext(name: string, earlier: string | undefined): string {
+  if ((earlier ?? name) !== name)
+    throw new UsageError(`--context names both ${earlier} and ${name}: give one`);
+  return name;
+}
+
 function purposeOf(command: Command): Purpose {
   const namesOwnNode = command.parent?.name() === 'node' && command.args.includes('self');
   return {
@@ -123,8 +130,9 @@ function finish(command: Command): void {
     .configureOutput({ writeErr: (text) => process.stderr.write(visible(text)) })
     .enablePositionalOptions()
     .showHelpAfterError(`Run "${pathOf(command)} --help" for more information.`);
-  if (command.parent && !command.options.some(({ long }) => long === '--context'))
-    refuseFlags(command, ['--context <context>'], 'belongs directly after "shoal"');
+  const has = (flag: string) => command.options.some(({ long, short }) => [long, short].includes(flag));
+  if (!has('--context'))
+    refuseFlags(command, [`${has('-c') ? '' : '-c, '}--context <context>`], 'belongs directly after "shoal"');
   arrangeHelp(command, pathOf(command).split(' ').slice(1).join(' '));
 }
 

@@ -109,7 +109,7 @@ async function issue(
   // Projects that have x-shoal-context need the same name on every machine.
   const cluster = (await context.client().identity()).name ?? 'shoal';
   print(
-    `Give the file only to that user, and delete your copy. To use the file:\n\n    shoal context import ${cluster} ${output}\n    shoal --context ${cluster} service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import ${cluster} ${output}".`,
+    `Give the file only to that user, and delete your copy. On that user's machine:\n\n    shoal context import ${cluster} ${output} && shoal --context ${cluster} service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import ${cluster} ${output}".`,
   );
   if (browser) {
     const password = newTokenSecret(realRandom);

@@ -90,6 +90,10 @@ describe('cli: contexts', function () {
     assert.equal(await nodeOf('', { SHOAL_CONTEXT: 'staging' }), 's1');
     assert.match(await out('context ls', { SHOAL_CONTEXT: 'staging' }), /^staging +\*/m);
     assert.equal(await nodeOf('-c staging'), 's1');
+    assert.match((await shoal('-c staging -c prod node ls')).stderr, /names both staging and prod/);
+    assert.match((await shoal('node ls -c staging')).stderr, /belongs directly after "shoal"/);
+    assert.match(await failure('node ls', { DOCKER_CONTEXT: 'staging' }), /only the docker CLI follows it/);
+    assert.equal(await nodeOf('', { DOCKER_CONTEXT: 'prod' }), 'm1\nm2\nm3');
     assert.match((await shoal('service ls --context staging')).stderr, /belongs directly after "shoal"/);
     assert.match((await succeeds(`context create prod ${urlOf(m1)}`)).stderr, /no longer has unix:.*, unix:/);
     assert.equal(await nodeOf('', { SHOAL_HOST: urlOf(staging) }), 's1');
@@ -233,7 +237,7 @@ describe('cli: contexts', function () {
     for (const line of [...commands.map((one) => `compose ${one}`), stack, `-H ${urlOf(m2)} ${stack}`])
       assert.match(
         await failure(line),
-        /to cluster staging, but .* cluster prod .*"--context staging"/,
+        /to cluster staging, but .* cluster prod .*\nIf you mean prod, .*"--context staging"/,
         line,
       );
     project('unknown');
@@ -334,6 +338,7 @@ describe('cli: contexts', function () {
     const second = await shoal('doctor');
     await m1.end('SIGKILL');
     assert.match(first.stderr, new RegExp(`no answer within 4 s\nUsing ${urlOf(m2)}`));
+    assert.ok(first.stderr.includes(`shoal context create prod ${[m2, m1, m3].map(urlOf).join(' ')}\n`));
     assert.equal(second.stderr, '');
     assert.match(second.stdout, /m1 can’t be reached/);
     assert.doesNotMatch(second.stdout, /its host could not be checked/);

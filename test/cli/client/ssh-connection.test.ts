@@ -72,7 +72,7 @@ describe('client: a daemon on another machine, through ssh', () => {
       const words = `-H ${standInHost} task exec web.1 echo hello`.split(' ');
       const { status, stdout, stderr } = await runProgram('shoal', words, { env });
       assert.deepEqual([status, stdout], [1, ''], stderr);
-      assert.match(stderr, /Connection refused/);
+      assert.match(stderr, /nothing was started: .*Connection refused/);
     });
 
     it('connects again after the daemon has closed an idle connection', async () => {

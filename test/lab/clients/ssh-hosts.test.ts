@@ -109,6 +109,11 @@ describe('the client over a real ssh', function () {
     assert.equal(server.logins, 1);
   });
 
+  it('says so if the host has no Shoal', async () => {
+    forceCommand('/bin/sh -c "PATH=/nowhere; exec shoal"');
+    assert.match((await shoal('-H ssh://host node ls')).stderr, /Shoal is not installed there/);
+  });
+
   it('names the remedy for EACCES, and gets past a shared connection that lacks the new group', async () => {
     server.setUser({ isInGroup: false });
     await shareConnection(server);
