@@ -51,11 +51,14 @@ const exitWaitMs = 1_000;
 /** Most logins are over by then, and need no second ssh process to look for a shared connection. */
 const quickLoginMs = 1_000;
 
+/** The status of a shell that doesn't find its command. */
+const notFoundStatus = 127;
+
 export class SshError extends Error {
   readonly kind: 'changed-key' | 'no-access' | 'other';
 
   /** `output` is what ssh and the host have printed. */
-  constructor(output: string, { destination, port }: SshHost) {
+  constructor(output: string, { destination, port }: SshHost, status?: number | null) {
     super(output);
     const login = `${port ? `-p ${port} ` : ''}${destination}`;
     this.kind = 'other';
@@ -63,7 +66,7 @@ export class SshError extends Error {
     else if (output.includes('connect EACCES')) {
       this.kind = 'no-access';
       this.message = `the user may not open the daemon's socket (EACCES). If the host is a manager, add the user to the group docker, which amounts to root on that host: ssh -t ${login} 'sudo usermod -aG docker $USER'`;
-    } else if (output.endsWith('shoal: not found'))
+    } else if (status === notFoundStatus)
       this.message =
         'Shoal is not installed there. To add the host to a cluster, name it and a manager in "shoal setup"';
     else if (output.endsWith('Host key verification failed.'))
@@ -203,7 +206,7 @@ function streamOf(child: ChildProcessWithoutNullStreams, host: SshHost) {
     const status = await (stream.bytesRead > 0 ? within(realClock, exitWaitMs, closed) : closed);
     const output = `${preamble}\n${errors}`.replaceAll('\r', '').trim();
     if (stream.bytesRead > 0 && (status === 0 || status === undefined)) stream.push(null);
-    else stream.destroy(new SshError(output || `ssh ended with status ${status}`, host));
+    else stream.destroy(new SshError(output || `ssh ended with status ${status}`, host, status));
   });
   stream.once('close', () => {
     // After a login, ssh is left to end by itself, because other sessions may share its connection.

@@ -31,6 +31,7 @@ export function addHints(
       .helpOption(false)
       .argument('[words...]')
       .allowUnknownOption()
+      .passThroughOptions()
       .action(() => {
         throw new UsageError(`unknown command '${word}': ${ours}; ${aboutDocker(word)}`);
       });

@@ -44,7 +44,11 @@ describe('cli: usage', function () {
       /unknown command 'ps'.*"shoal service ps SERVICE".*"docker ps"/,
     ],
     ['its help', ['ps', '--help'], /unknown command 'ps'/],
-    ['one with flags and words', ['exec', '-it', 'web', 'sh'], /"shoal task exec TASK COMMAND"/],
+    [
+      'one with flags and words',
+      ['exec', '-it', 'web', 'sh', '-c', 'true'],
+      /"shoal task exec TASK COMMAND"/,
+    ],
     ['an unknown verb', ['service', 'swim'], /unknown command 'swim'[\s\S]*shoal service --help/],
     ['an unknown flag', ['service', 'ls', '--swim'], /unknown option '--swim'/],
     ['a missing argument', ['service', 'create'], /missing required argument 'image'/],
