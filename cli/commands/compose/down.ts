@@ -26,7 +26,7 @@ import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { stackPath } from '../stack/deploy.ts';
 import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
-import { fetchStack, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
+import { fetchStack, type ServiceState, type StackState, servicesNamed, stopOrder } from './stack-state.ts';
 
 interface DownFlags {
   readonly volumes?: boolean;
@@ -228,25 +228,31 @@ async function removeServices(
   const client = context.client();
   const tasks = await liveTasks(context, stack.name);
   const kept = stack.services.filter((one) => !removed.includes(one));
-  if (kept.length === 0 && names.length === 0) {
+  const untilStopped = (group: readonly ServiceState[]) =>
+    waitUntilStopped(
+      context,
+      tasks.filter(({ ServiceID }) => group.some(({ service }) => service.ID === ServiceID)),
+    );
+  const groups = stopOrder(removed);
+  const removesStack = kept.length === 0 && names.length === 0;
+  const withStack = (removesStack && groups.pop()) || [];
+  for (const group of groups) {
+    for (const { service } of group) {
+      print(`Removing service ${service.Spec.Name}`);
+      await client.delete(`/services/${service.ID}`);
+    }
+    await untilStopped(group);
+  }
+  if (removesStack) {
     const done = await client.delete<DeployAnswer>(stackPath(stack.name)).catch((error: unknown) => {
       if (!isShoalError(error, 'not-found')) throw error;
       printNote(`There is no stack ${stack.name}.`);
     });
     for (const { Kind, Name } of done?.Removed ?? []) print(`Removing ${Kind} ${Name}`);
-  } else {
-    for (const { service } of removed) {
-      print(`Removing service ${service.Spec.Name}`);
-      await client.delete(`/services/${service.ID}`);
-    }
-    if (names.length === 0) {
-      printNote(
-        `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, add --profile or --remove-orphans.`,
-      );
-    }
+    await untilStopped(withStack);
+  } else if (names.length === 0) {
+    printNote(
+      `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, add --profile or --remove-orphans.`,
+    );
   }
-  await waitUntilStopped(
-    context,
-    tasks.filter(({ ServiceID }) => removed.some(({ service }) => service.ID === ServiceID)),
-  );
 }

@@ -1,7 +1,7 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
@@ -10,7 +10,14 @@ import { changeService } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import type { Goal } from './readiness.ts';
-import { replicasOf, type ServiceState, type StackState, selectServices } from './stack-state.ts';
+import {
+  dependsOn,
+  replicasOf,
+  type ServiceState,
+  type StackState,
+  selectServices,
+  stopOrder,
+} from './stack-state.ts';
 import { waitUntil } from './up.ts';
 
 export function addLifecycleCommands(compose: Command, context: Context): void {
@@ -64,27 +71,18 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
   ).option('-s, --signal <signal>', 'the signal; SIGKILL also stops the services', 'SIGKILL');
 }
 
-function dependsOn({ service }: ServiceState, { name }: ServiceState): boolean {
-  return serviceOption(service.Spec.Labels, 'dependsOn').some((dependency) => dependency.service === name);
-}
-
 function withDependencies({ services }: StackState, named: readonly ServiceState[]): ServiceState[] {
   const all = new Set(named);
   for (const one of all) for (const other of services) if (dependsOn(one, other)) all.add(other);
   return [...all];
 }
 
-/** As with Compose, a service stops only after the services that depend on it. */
 async function stop(context: Context, services: readonly ServiceState[]): Promise<void> {
-  const first = services.filter((one) => !services.some((other) => dependsOn(other, one)));
-  if (first.length === 0) return;
-  const names = first.map(({ service }) => service.Spec.Name);
-  for (const name of names) print(`Stopping service ${name}`);
-  await stopServices(context, names);
-  await stop(
-    context,
-    services.filter((one) => !first.includes(one)),
-  );
+  for (const group of stopOrder(services)) {
+    const names = group.map(({ service }) => service.Spec.Name);
+    for (const name of names) print(`Stopping service ${name}`);
+    await stopServices(context, names);
+  }
 }
 
 async function start(

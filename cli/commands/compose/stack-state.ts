@@ -2,7 +2,7 @@
 
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
-import { isOneOff } from '../../../proto/options/service-options.ts';
+import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { projectServiceLabel } from '../../compose/project/project.ts';
@@ -159,4 +159,15 @@ export function notRunning({ name, service }: ServiceState): ShoalError {
     ? `it is stopped. To start it, run: shoal compose start ${name}`
     : `see \`shoal service why ${service.Spec.Name}\``;
   return new ShoalError('conflict', `service ${name} is not running: ${advice}`);
+}
+
+export function dependsOn({ service }: ServiceState, { name }: ServiceState): boolean {
+  return serviceOption(service.Spec.Labels, 'dependsOn').some((dependency) => dependency.service === name);
+}
+
+/** Groups the services that can stop together. As with Compose, a service stops only after the services that depend on it. */
+export function stopOrder(services: readonly ServiceState[]): ServiceState[][] {
+  const first = services.filter((one) => !services.some((other) => dependsOn(other, one)));
+  if (first.length === 0) return services.length > 0 ? [[...services]] : [];
+  return [first, ...stopOrder(services.filter((one) => !first.includes(one)))];
 }

@@ -240,6 +240,25 @@ describe('lab: the daily commands of a Compose project', () => {
     assert.equal(await compose('exec -T app sh -c "ls /cache; cat /data/word"'), 'one\n');
   });
 
+  it('`down` stops a service only after those that depend on it, so that their last request is answered', async () => {
+    const lastRequest =
+      "trap 'sleep 2; timeout 5 wget -qO- db/etc/hostname >/out/result; exit' TERM; touch /ready; sleep 1d & wait";
+    const services = {
+      db: { image: idle.image, command: 'httpd -f -h /', hostname: 'stored', stop_signal: 'SIGKILL' },
+      app: {
+        image: idle.image,
+        command: ['sh', '-c', lastRequest],
+        healthcheck: { test: 'test -e /ready', interval: '200ms' },
+        volumes: ['out:/out'],
+        depends_on: ['db'],
+      },
+    };
+    writeFiles(join(laptop.home, 'order'), { 'compose.yaml': { services, volumes: { out: {} } } });
+    const script = `cd ../order; { shoal compose up --wait --no-resolve-image; shoal compose down; } >&2
+      shoal compose ${run} --no-deps app cat /out/result; shoal compose down >&2`;
+    assert.equal(await shell(script, hosts.ssh), 'stored\n');
+  });
+
   it('`service forward` lets psql reach an unpublished database over ssh and tcp, also after its task was replaced', async () => {
     await worker.engine('load', '-i', await realImage('postgres'));
     // The database has no overlay network, and listens only on its loopback address.
