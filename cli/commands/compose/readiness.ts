@@ -10,7 +10,8 @@ export type Goal = 'started' | 'healthy';
 
 export interface Readiness {
   readonly name: string;
-  readonly kind: 'waiting' | 'ready' | 'failed';
+  /** A service that is `crashing` may still recover, for example once its database answers. */
+  readonly kind: 'waiting' | 'crashing' | 'ready' | 'failed';
   readonly text: string;
 }
 
@@ -30,9 +31,10 @@ export function readinessOf(
   );
   return selected.map((state) => {
     const earlier = before.services.find(({ service }) => service.ID === state.service.ID);
-    const ownGoal =
-      awaited.includes(state.service.Spec.Name) || alsoAwaited.includes(state.name) ? 'healthy' : goal;
-    return { name: state.name, ...serviceReadiness(stack, state, earlier, ownGoal) };
+    const isAwaited = awaited.includes(state.service.Spec.Name) || alsoAwaited.includes(state.name);
+    const { kind, text } = serviceReadiness(stack, state, earlier, isAwaited ? 'healthy' : goal);
+    // As with Compose, a dependency that crashes fails the command.
+    return { name: state.name, kind: kind === 'crashing' && isAwaited ? 'failed' : kind, text };
   });
 }
 
@@ -65,6 +67,8 @@ function serviceReadiness(
       ended.some(({ Slot }) => Slot === task.Slot));
   const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
   if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
+    const crash = crashOf(state, ended);
+    if (crash !== undefined) return { kind: 'crashing', text: crash };
     // An update that waits for a dependency has no new task yet, so the reason comes from the update's status.
     const problem =
       missing.find((slot) => slot.problem)?.problem ??
@@ -97,6 +101,18 @@ function unhealthyOf({ name, service, progress, nodes }: ServiceState): string |
   const task = progress.slots.find(({ task }) => task?.Status.IsUnhealthy && !lostReason(task, nodes))?.task;
   if (!task || progress.isJob || rollsBack) return undefined;
   return `${task.Status.Err}\nThe container keeps running, and gets no traffic until it is healthy. See \`shoal compose logs ${name}\`. If it only starts slowly, raise start_period in its healthcheck.`;
+}
+
+/** Looks for a replica that has exited twice and doesn't run. An update has its own failure action, and Compose too waits for a job that is started again. */
+function crashOf({ name, progress }: ServiceState, ended: readonly ListedTask[]): string | undefined {
+  if (progress.isRolling || progress.isJob) return undefined;
+  for (const { task } of progress.slots) {
+    if (!task || hasRunningContainer(task)) continue;
+    const [, again] = ended.filter(({ Slot, NodeID }) => (Slot ?? NodeID) === (task.Slot ?? task.NodeID));
+    if (again)
+      return `it keeps exiting (${again.Status.Err ?? 'with 0'}): see \`shoal compose logs ${name}\``;
+  }
+  return undefined;
 }
 
 /** A rejected task never had a container, for example because its image can't be pulled. */

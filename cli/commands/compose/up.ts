@@ -219,6 +219,8 @@ interface Waiting {
 const pollMs = 250;
 /** A state counts only after it has lasted this long. A crashing container runs briefly, and other nodes need time to learn of a new container. */
 const stableMs = 1000;
+/** How long a crashing service may take to recover once all others are ready, unless the user has set a timeout. */
+const recoveryMs = 60_000;
 
 /** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */
 export async function waitUntil(
@@ -230,14 +232,19 @@ export async function waitUntil(
   const { clock } = context;
   const startMs = clock.monotonicMs();
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
-  let waitingAtMs = startMs;
+  const crashed = new Set<string>();
+  let [waitingAtMs, startingAtMs] = [startMs, startMs];
   while (!signal.aborted) {
     const states = readinessOf(await fetchStack(context, before.name), before, selected, goal, awaited);
     const linesOf = (kind: string) =>
       states.filter((one) => one.kind === kind).map(({ name, text }) => `service ${name}: ${text}`);
-    const [failed, waiting] = [linesOf('failed'), linesOf('waiting')];
-    if (failed.length > 0) throw new ShoalError('failed-precondition', failed.join('\n'));
     const nowMs = clock.monotonicMs();
+    for (const { name, kind } of states) if (kind === 'crashing') crashed.add(name);
+    if (states.some(({ name, kind }) => kind === 'waiting' && !crashed.has(name))) startingAtMs = nowMs;
+    const isOverdue = timeoutSeconds === 0 && nowMs - startingAtMs >= recoveryMs;
+    const failed = [...linesOf('failed'), ...(isOverdue ? linesOf('crashing') : [])];
+    if (failed.length > 0) throw new ShoalError('failed-precondition', failed.join('\n'));
+    const waiting = [...linesOf('waiting'), ...linesOf('crashing')];
     for (const { name, kind, text } of states) {
       const line =
         lines.get(name)?.text === text ? lines.get(name)! : { text, sinceMs: nowMs, isShown: false };
