@@ -49,7 +49,8 @@ export function composeInput(flags: ComposeFlags) {
     path,
     content: readTextFile(path, 'the env file'),
   }));
-  const environment = withDotEnv(definedOnly(process.env), envFiles);
+  const { variables: environment, warnings } = withDotEnv(definedOnly(process.env), envFiles);
+  printWarnings(warnings);
   if (envFiles.length === 0)
     warnOfDotEnv(
       join(folder, '.env'),

@@ -13,14 +13,15 @@ const assignment =
 const escapes: Variables = { n: '\n', r: '\r', t: '\t', $: '$$', '"': '"', '\\': '\\' };
 
 /** Adds the files' variables to `shell`. The shell's variables win, and later files override earlier files. */
-export function withDotEnv(shell: Variables, files: readonly { path: string; content: string }[]): Variables {
+export function withDotEnv(shell: Variables, files: readonly { path: string; content: string }[]) {
   const variables = { ...shell };
+  const warnings: string[] = [];
   for (const { path, content } of files) {
     const text = content.replaceAll('\r\n', '\n');
     for (let at = endOfSkipped(text, 0); at < text.length; at = endOfSkipped(text, assignment.lastIndex)) {
-      // Errors give only the line's number, because the line may contain a password.
-      const fault = (what: string) =>
-        new ShoalError('invalid-argument', `${path}:${text.slice(0, at).split('\n').length}: ${what}`);
+      // Messages give only the line's number, because the line may contain a password.
+      const located = (what: string) => `${path}:${text.slice(0, at).split('\n').length}: ${what}`;
+      const fault = (what: string) => new ShoalError('invalid-argument', located(what));
       assignment.lastIndex = at;
       const [, name, single, double, plain] = assignment.exec(text) ?? [];
       if (name === undefined) throw fault('write NAME=value, and close every quote');
@@ -31,10 +32,16 @@ export function withDotEnv(shell: Variables, files: readonly { path: string; con
         throw fault(
           `a variable in the value of ${name} can't be resolved: put the value in single quotes to keep its $`,
         );
+      if (value.unset.length > 0)
+        warnings.push(
+          located(
+            `the value of ${name} has a variable that is not set, and loses that part: put the value in single quotes to keep its $`,
+          ),
+        );
       variables[name] = value.text;
     }
   }
-  return variables;
+  return { variables, warnings };
 }
 
 function endOfSkipped(text: string, from: number): number {

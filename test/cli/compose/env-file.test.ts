@@ -53,6 +53,14 @@ describe('shoal stack with a Compose project', () => {
       );
     });
 
+    it('warns of a value that a dollar sign cuts, without quoting it', async () => {
+      const path = file('cut.env', 'A=1\nPASSWORD=red$hunter2\n');
+      const { status, stderr } = await config({ web: { image: 'web' } }, ['--env-file', path]);
+      assert.equal(status, 0);
+      assert.match(stderr, /cut.env:2: the value of PASSWORD has a variable that is not set.*single quotes/);
+      assert.doesNotMatch(stderr, /hunter2/);
+    });
+
     it('reports the number of an invalid line without quoting the line', async () => {
       const path = file('bad.env', 'A=1\nPASSWORD="hunter2\n');
       const { status, stderr } = await config({ web: { image: 'web' } }, ['--env-file', path]);
