@@ -367,7 +367,7 @@ class Plan {
       : '';
     const message =
       kind === 'network'
-        ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed`
+        ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed: shoal network create --driver overlay --attachable ${name}`
         : `${kind} not found: ${name}: create it before the stack is deployed${grant}`;
     this.#problem('invalid-argument', kind, name, message);
     return kind === 'network' ? name : '';

@@ -36,7 +36,8 @@ export function translateNetworks(translation: Translation): Section {
 }
 
 function networkOf(translation: Translation, path: Path, network: ProjectNetwork): Section {
-  const { driver = 'bridge', driver_opts: options = {}, ipam = {}, enable_ipv4, ...rest } = network;
+  const { driver = 'bridge', driver_opts = {}, ipam = {}, enable_ipv4, ...rest } = network;
+  const { 'com.docker.network.enable_ipv6': ipv6 = '', ...options } = driver_opts;
   const name = network.name && clusterName(network.name);
   if (network.external) return { name, external: true };
   if (enable_ipv4 === false)
@@ -60,6 +61,7 @@ function networkOf(translation: Translation, path: Path, network: ProjectNetwork
   return {
     // Bridge networks become attachable, because `docker run --network` can join a bridge.
     attachable: driver === 'bridge' || undefined,
+    ...(/^(true|t|1)$/i.test(ipv6) && { enable_ipv6: true }),
     ...rest,
     name,
     driver_opts: kept.length > 0 ? Object.fromEntries(kept) : undefined,
@@ -110,7 +112,7 @@ export function translateConnections(
     translation.refuse(
       [...path, 'network_mode'],
       /^(service|container):/.test(service.network_mode)
-        ? "a task can't share the network stack of another container: run both programs in one container, or put both services on one network and connect by name"
+        ? "a task can't share the network stack of another container: run both programs in one container. If the other container is a VPN, keep it that way, or keep these services under docker compose: on a shared network, traffic would bypass the VPN. Otherwise you can put both services on one network and connect by name"
         : 'must be host, none or bridge: list other networks under networks',
     );
   }

@@ -98,6 +98,22 @@ describe('the translation of a Compose project', () => {
     assert.deepEqual([warnings, services, networks], [[], plain.services, plain.networks]);
   });
 
+  it('takes the driver option for IPv6 as the key enable_ipv6', () => {
+    const networksOf = (network: object) => compile({ web: {} }, { networks: { default: network } }).networks;
+    for (const value of [true, false])
+      assert.deepEqual(
+        networksOf({ driver_opts: { 'com.docker.network.enable_ipv6': String(value) } }),
+        networksOf(value ? { enable_ipv6: true } : {}),
+      );
+  });
+
+  it('does not advise a client of a VPN container to connect around it', () => {
+    assert.throws(
+      () => compile({ vpn: {}, client: { network_mode: 'service:vpn' } }),
+      /If the other container is a VPN, keep/,
+    );
+  });
+
   it('shortens names that are too long, and keeps them distinct', () => {
     const long = 'a'.repeat(70);
     const names = compile({ [`${long}1`]: {}, [`${long}2`]: {} }).services.map(({ Name }) => Name);

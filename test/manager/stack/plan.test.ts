@@ -319,7 +319,7 @@ describe('stack: a deploy with conflicts', () => {
       ].join('\n'),
     );
     assert.deepEqual(refusals(compiled), [
-      'compose.yml:7: networks.there: network "there" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed',
+      'compose.yml:7: networks.there: network "there" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed: shoal network create --driver overlay --attachable there',
       'compose.yml:9: secrets.key: secret not found: key: create it before the stack is deployed',
       'compose.yml:11: configs.motd: config not found: m: create it before the stack is deployed',
     ]);
