@@ -98,6 +98,8 @@ async function issue(
   if (browser) requireOpenssl();
   // Imported on demand, so that other commands don't load the X.509 library.
   const { requestPem, keyPem } = await (await import('../../../proto/pki/x509.ts')).makeRequest();
+  // Projects that have x-shoal-context need the same name on every machine. It is read first, because the caller may be renewing its own certificate.
+  const cluster = (await context.client().identity()).name ?? 'shoal';
   const paths = browser ? [output, browser] : [output];
   const issued = await withNewFiles(paths, () =>
     send({ Request: requestPem, Expiry, Endpoint: flags.endpoint }),
@@ -106,8 +108,6 @@ async function issue(
   print(
     `Wrote ${output}: the key of user ${name} for tcp://${issued.Endpoint}, valid until ${issued.ExpiresAt.slice(0, 10)}.`,
   );
-  // Projects that have x-shoal-context need the same name on every machine.
-  const cluster = (await context.client().identity()).name ?? 'shoal';
   print(
     `Give the file only to that user, and delete your copy. On that user's machine:\n\n    shoal context import ${cluster} ${output} && shoal --context ${cluster} service ls\n\nThe docker CLI can then use the same context. Without shoal, run "docker context import ${cluster} ${output}".`,
   );
