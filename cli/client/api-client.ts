@@ -192,9 +192,6 @@ export class ApiClient {
 
   /** Posts JSON and hijacks the connection, which then carries raw bytes in both directions. */
   async upgrade(path: string, body: unknown): Promise<Duplex> {
-    await this.via(false, (client) => client.#inTurn(() => client.#logInTwice())).catch((cause) => {
-      throw new ShoalError('unavailable', `nothing was started: ${messageOf(cause)}`, { cause });
-    });
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
     const response = await this.#exchange('POST', (client) =>
       client.#send('POST', this.#urlOf(path, {}), body, headers),
@@ -204,8 +201,13 @@ export class ApiClient {
   }
 
   /** A hijacked connection carries no further request. If the host refuses another login, that must happen before the command has run. */
-  async #logInTwice(): Promise<void> {
-    if (this.#ssh) await Promise.all([1, 2].map(() => this.#send('GET', '/_ping').then(readText)));
+  async logInTwice(): Promise<void> {
+    const ping = (client: ApiClient) => client.#send('GET', '/_ping').then(readText);
+    await this.via(false, async (client) => {
+      if (client.#ssh) await client.#inTurn(() => Promise.all([ping(client), ping(client)]));
+    }).catch((cause) => {
+      throw new ShoalError('unavailable', `nothing was started: ${messageOf(cause)}`, { cause });
+    });
   }
 
   /** Begins a request whose path, headers and response are passed on unchanged. */

@@ -90,7 +90,8 @@ export function variablesOf({ envFile = [], env = [] }: ExecFlags): string[] {
   return [...envFile.flatMap(readEnvFile), ...entries.filter((entry) => entry.includes('='))];
 }
 
-export function startSession(client: ApiClient, id: string, flags: ExecFlags): Promise<Duplex> {
+export async function startSession(client: ApiClient, id: string, flags: ExecFlags): Promise<Duplex> {
+  await client.logInTwice();
   return client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
 }
 
