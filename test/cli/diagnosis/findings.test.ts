@@ -217,8 +217,8 @@ describe('shoal doctor', () => {
       Certificate: { IssuedMs: (days - 90) * dayMs, ExpiresMs: days * dayMs },
     });
     const cases: [Partial<HostCheck>[], RegExp][] = [
-      [[clock(0), clock(-5000), clock(-5000)], /^m1: its clock is 5s ahead of.*$/],
-      [[clock(0), clock(-5000)], /^m2: its clock is 5s behind.*$/],
+      [[clock(0), clock(-5000), clock(-5000)], /^m1: its clock is 5s ahead of.*\n.* systemd-timesyncd$/],
+      [[clock(0), clock(-5000)], /^m2: its clock is 5s behind.*\n.* systemd-timesyncd$/],
       [[clock(0), clock(0), clock(3000, 2500)], /^$/],
       [[disk(0.85, 0.85, true), daysLeft(18)], /^$/],
       [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after/],

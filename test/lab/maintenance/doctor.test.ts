@@ -103,7 +103,7 @@ describe('lab: shoal doctor', function () {
     const fixed = await h1.shoal('doctor', '--fix').catch((error) => error);
     assert.match(fixed.stderr, /h2: renewing its certificate/);
     await finds([
-      /^h2: its clock is 5[12]m.* behind the cluster’s → to synchronize it, on h2: timedatectl set-ntp true → .* systemd-timesyncd$/,
+      /^h2: its clock is 5[12]m.* behind the cluster’s → to synchronize it, on h2: timedatectl set-ntp true\n.* systemd-timesyncd$/,
     ]);
     setClock(h1, '+0');
     await finds([]);
