@@ -98,7 +98,7 @@ export class NodeDescriber {
   describe(): WireDescription {
     const engine = this.#engine;
     const tlsInfo = this.#options.identity.tlsInfo();
-    const generic = genericOf(this.#options.genericResources ?? [], engine?.genericResources ?? []);
+    const generic = genericOf(this.#options.genericResources ?? [], engine);
     const description: WireDescription = {
       hostname: this.#hostname(),
       platform: { architecture: engine?.platform.Architecture ?? '', os: engine?.platform.OS ?? '' },
@@ -232,12 +232,18 @@ export class NodeDescriber {
   }
 }
 
-/** Returns the generic resources. For each kind, the daemon's flags override the engine's configuration. */
+/**
+ * Returns the generic resources. For each kind, the daemon's flags override the engine's configuration. Only a node that declares no resources offers
+ * the NVIDIA GPUs that its engine has found, because a declared resource of any name may stand for the same GPUs.
+ */
 function genericOf(
   own: readonly GenericResource[],
-  engine: readonly GenericResource[],
+  { genericResources = [], plugins = [] }: Partial<EngineDescription> = {},
 ): readonly GenericResource[] {
   const kindOf = (one: GenericResource) => one.NamedResourceSpec?.Kind ?? one.DiscreteResourceSpec?.Kind;
   const configured = new Set(own.map(kindOf));
-  return [...own, ...engine.filter((one) => !configured.has(kindOf(one)))];
+  const declared = [...own, ...genericResources.filter((one) => !configured.has(kindOf(one)))];
+  if (declared.length > 0) return declared;
+  const indexes = plugins.flatMap(({ name }) => /^nvidia\.com\/gpu=(\d+)$/.exec(name)?.[1] ?? []);
+  return indexes.map((Value) => ({ NamedResourceSpec: { Kind: 'gpu', Value } }));
 }

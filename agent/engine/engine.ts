@@ -110,6 +110,7 @@ export interface EngineDescription {
   readonly memoryBytes: number;
   readonly engineVersion: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The engine's drivers, and also its CDI devices (type `Device`) and the runtimes that services can ask for (type `Runtime`). */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
   /** The generic resources in the engine's configuration (node-generic-resources). */
   readonly genericResources: readonly GenericResource[];

@@ -110,13 +110,17 @@ export class DockerEngine implements Engine {
         Labels?: string[] | null;
         Plugins?: Record<string, string[] | null>;
         GenericResources?: GenericResource[] | null;
+        DiscoveredDevices?: { ID: string }[] | null;
+        Runtimes?: Record<string, unknown> | null;
         FirewallBackend?: { Driver?: string } | null;
         SecurityOptions?: string[] | null;
         /** Only Podman has this field. */
         BuildahVersion?: string;
       }
     >('/info');
-    const plugins = Object.entries(info.Plugins ?? {})
+    const Device = (info.DiscoveredDevices ?? []).map(({ ID }) => ID);
+    const Runtime = Object.keys(info.Runtimes ?? {}).filter((name) => name === 'nvidia');
+    const plugins = Object.entries({ ...info.Plugins, Device, Runtime })
       .flatMap(([type, names]) => (names ?? []).map((name) => ({ type, name })))
       .sort((a, b) => (a.type === b.type ? (a.name < b.name ? -1 : 1) : a.type < b.type ? -1 : 1));
     const isFromSnap = info.DockerRootDir?.startsWith('/var/snap/');
