@@ -444,7 +444,11 @@ function securityOptions(privileges: Privileges__Output | undefined): string[] {
 export function privilegedConfig(task: WireTask, securityOpt: readonly string[]): Record<string, unknown> {
   const text = task.annotations?.labels?.[privilegesLabel];
   const privileges = text === undefined ? {} : (JSON.parse(text) as Privileges);
-  const { privileged, devices, ipc, pid, shmBytes, gpu } = privileges;
+  const { privileged, devices, ipc, pid, shmBytes, gpu, gpus, cdiDevices, runtime } = privileges;
+  const requests = [
+    gpu === undefined ? gpus : { ...gpuRequest(task, gpu), ...gpus },
+    cdiDevices && { Driver: 'cdi', DeviceIDs: cdiDevices },
+  ].filter((request) => request !== undefined);
   return {
     SecurityOpt: [...securityOpt, ...(privileges.securityOpt ?? [])],
     ...(privileged && { Privileged: true }),
@@ -458,7 +462,8 @@ export function privilegedConfig(task: WireTask, securityOpt: readonly string[])
     ...(ipc && { IpcMode: ipc }),
     ...(pid && { PidMode: pid }),
     ...(shmBytes !== undefined && { ShmSize: shmBytes }),
-    ...(gpu !== undefined && { DeviceRequests: [gpuRequest(task, gpu)] }),
+    ...(requests.length > 0 && { DeviceRequests: requests }),
+    ...(runtime && { Runtime: runtime }),
   };
 }
 

@@ -12,7 +12,7 @@ const serviceFlags: Groups = {
   'Common options':
     'name image args replicas mode env env-file publish route network mount secret config label force rollback dry-run show-values detach quiet with-registry-auth no-resolve-image help',
   'Placement and resources':
-    'constraint placement-pref replicas-max-per-node limit-* reserve-* memory-* generic-resource gpu rebalance',
+    'constraint placement-pref replicas-max-per-node limit-* reserve-* memory-* generic-resource gpu gpus runtime rebalance',
   'Updates and rollbacks': 'update-* rollout-share rotate rollback-*',
   'Health checks and restarts': 'health-* no-healthcheck restart-* drain partition stop-on-isolation',
   Container:

@@ -13,6 +13,7 @@ import {
 } from '../../proto/options/placement-constraint.ts';
 import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
+import { hasDeviceRequests, type Privileges } from '../../proto/options/privileges.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
@@ -39,6 +40,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   isolation,
   plugins,
   privilegedAgent,
+  devices,
   clusterImage,
   portAddresses,
   routes,
@@ -65,12 +67,12 @@ export function staticFilterKey(spec: ServiceSpec): string {
   const { Placement, ContainerSpec, LogDriver } = spec.TaskTemplate;
   const drivers = (ContainerSpec.Mounts ?? []).map(volumeDriver);
   const isolated = spec.Labels[isolationLabel];
-  const hasPrivileges = privilegesOf(spec.Labels) !== undefined;
+  const privileges = privilegesOf(spec.Labels);
   const { Constraints, Platforms } = Placement ?? {};
   const isPlain = !Constraints && !Platforms && drivers.length === 0 && !LogDriver;
   const isKept = isClusterImage(ContainerSpec.Image);
-  if (isPlain && isolated === undefined && !hasPrivileges && !isKept) return '';
-  return JSON.stringify([Constraints, Platforms, drivers, LogDriver?.Name, isolated, hasPrivileges, isKept]);
+  if (isPlain && isolated === undefined && !privileges && !isKept) return '';
+  return JSON.stringify([Constraints, Platforms, drivers, LogDriver?.Name, isolated, privileges, isKept]);
 }
 
 // ---------------------------------------------------------------- node properties
@@ -106,8 +108,44 @@ function readiness(): NodeFilter {
 
 /** Agents without this capability would silently run the tasks without their privileges. */
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
-  if (privilegesOf(spec.Labels) === undefined) return undefined;
-  return withCapability('privileges', 'privileges and devices require a node that runs shoald');
+  const privileges = privilegesOf(spec.Labels);
+  if (privileges === undefined) return undefined;
+  const capability = hasDeviceRequests(privileges) ? 'device-requests' : 'privileges';
+  return withCapability(capability, 'privileges and devices require a node that runs shoald');
+}
+
+function devices({ spec }: PlacementRequest): NodeFilter | undefined {
+  const asked = privilegesOf(spec.Labels);
+  if (!asked || !hasDeviceRequests(asked)) return undefined;
+  return {
+    isStatic: true,
+    passes: (entry) => missingDevice(entry, asked) === undefined,
+    explain: (failed) =>
+      [...groupBy(failed, (entry) => missingDevice(entry, asked))].map(
+        ([missing, entries]) => `${nodes(entries.length)} without ${missing}`,
+      ),
+  };
+}
+
+/** Returns the runtime, CDI device or shared GPU that a node lacks, and what to do about it. */
+function missingDevice({ node }: NodeEntry, asked: Privileges): string | undefined {
+  const { Engine, Resources } = node.Description;
+  const has = (type: string, test: (name: string) => boolean) =>
+    Engine.Plugins.some(({ Type, Name }) => Type === type && test(Name));
+  const listsGpus = has('Device', (name) => name.startsWith('nvidia.com/gpu='));
+  // The ids of GPUs can be checked only on a node that lists its GPUs.
+  const named = listsGpus ? (asked.gpus?.DeviceIDs ?? []).map((id) => `nvidia.com/gpu=${id}`) : [];
+  const device = [...(asked.cdiDevices ?? []), ...named].find(
+    (one) => !has('Device', (name) => name === one),
+  );
+  if (device) return `the device ${device}: add its CDI file to /etc/cdi, on Docker Engine 28.2 or newer`;
+  // An engine can serve GPUs without showing them, so a declared resource counts too.
+  const kinds = Resources.GenericResources?.map(
+    (one) => (one.NamedResourceSpec ?? one.DiscreteResourceSpec)?.Kind,
+  );
+  const lacksGpus = asked.gpus && !asked.gpu && !listsGpus && !/gpu/i.test(kinds?.join() ?? '');
+  if (!(asked.runtime || lacksGpus) || has('Runtime', (name) => name === 'nvidia')) return undefined;
+  return `${lacksGpus ? 'GPUs' : 'the runtime nvidia'}: install the NVIDIA Container Toolkit, run \`nvidia-ctk runtime configure --runtime=docker\`, and restart Docker`;
 }
 
 function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -255,7 +293,9 @@ function genericResources({ spec }: PlacementRequest): NodeFilter | undefined {
       [...groupBy(failed, (entry) => (missingKind(entry) ?? requested[0]!).kind)].map(([kind, entries]) => {
         const amount = requested.find((one) => one.kind === kind)!.amount;
         const most = Math.max(...entries.map((entry) => freeGeneric(entry, kind)));
-        return `insufficient resource ${kind} on ${nodes(entries.length)}: ${amount} asked, at most ${most} free`;
+        const isGpu = kind === serviceOption(spec.Labels, 'gpu');
+        const advice = `. Declare GPUs with \`shoald --node-generic-resource ${kind}=ID\`, or share them with \`count: all\``;
+        return `insufficient resource ${kind} on ${nodes(entries.length)}: ${amount} asked, at most ${most} free${isGpu ? advice : ''}`;
       }),
   };
 }

@@ -32,6 +32,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `entry-address`: holds the cluster's entry addresses with keepalived
  * - `mirrors`: keeps copies of replicated volumes, if it also has the capability `drbd`
  * - `port-forwarding`: carries the connections of `shoal service forward` into its tasks
+ * - `device-requests`: gives containers shared GPUs, CDI devices and a runtime, and as a manager schedules such tasks
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -56,6 +57,7 @@ export const agentCapabilities = [
   'entry-address',
   'mirrors',
   'port-forwarding',
+  'device-requests',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

@@ -12,7 +12,7 @@ import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';
 import { isolationForm, parseIsolation } from './isolation.ts';
-import { parseDevice, parseSecurityOption } from './privileges.ts';
+import { cdiName, parseDevice, parseGpus, parseSecurityOption } from './privileges.ts';
 import { parseRotation } from './rotation.ts';
 
 /** Throws BadOption or BadEntry for an invalid value. */
@@ -89,9 +89,13 @@ export function listOf<T>(parse: Parser<T>): Parser<T[]> {
 
 export const parseDevices = listOf(
   requiring(
-    parseDevice,
-    'must be a comma-separated list of devices: /dev/NAME[:/dev/NAME_IN_CONTAINER[:rwm]]',
+    (text) => (cdiName.test(text) ? text : parseDevice(text)),
+    'must be a comma-separated list of devices: /dev/NAME[:/dev/NAME_IN_CONTAINER[:rwm]] or VENDOR/CLASS=NAME',
   ),
+);
+export const parseGpuRequest = requiring(
+  parseGpus,
+  'must be all or device=ID[,ID], optionally with driver=nvidia and capabilities=NAME[,NAME] (to reserve a number of GPUs: --generic-resource gpu=1 --gpu gpu)',
 );
 export const parseSecurityOptions = listOf(
   requiring(

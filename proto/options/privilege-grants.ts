@@ -4,7 +4,7 @@
  */
 import type { Labels, SwarmSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import type { Privileges } from './privileges.ts';
+import { hasDeviceRequests, type Privileges } from './privileges.ts';
 import { optionLabel, type ServiceOptions, serviceOption } from './service-options.ts';
 
 /** The label of the cluster's spec with the allowed grants: comma-separated, or `all`. */
@@ -21,16 +21,20 @@ export const privilegeOptions = [
   'pid',
   'shmSize',
   'gpu',
+  'gpus',
+  'runtime',
 ] as const satisfies readonly (keyof ServiceOptions)[];
 
 /** The privileges in a service's labels; undefined when there are none. */
 export function privilegesOf(labels: Labels): Privileges | undefined {
   if (!privilegeOptions.some((option) => labels[optionLabel(option)] !== undefined)) return undefined;
-  const devices = serviceOption(labels, 'devices');
+  const devices = serviceOption(labels, 'devices').filter((one) => typeof one !== 'string');
+  const cdiDevices = serviceOption(labels, 'devices').filter((one) => typeof one === 'string');
   const securityOpt = serviceOption(labels, 'securityOpt');
   const ipc = serviceOption(labels, 'ipc');
   const shmBytes = serviceOption(labels, 'shmSize');
   const gpu = serviceOption(labels, 'gpu');
+  const gpus = serviceOption(labels, 'gpus');
   const asked: Privileges = {
     ...(serviceOption(labels, 'privileged') && { privileged: true }),
     ...(devices.length > 0 && { devices }),
@@ -39,6 +43,9 @@ export function privilegesOf(labels: Labels): Privileges | undefined {
     ...(serviceOption(labels, 'pid') && { pid: 'host' }),
     ...(shmBytes !== undefined && { shmBytes }),
     ...(gpu !== undefined && { gpu }),
+    ...(gpus && { gpus }),
+    ...(cdiDevices.length > 0 && { cdiDevices }),
+    ...(serviceOption(labels, 'runtime') && { runtime: 'nvidia' }),
   };
   return Object.keys(asked).length > 0 ? asked : undefined;
 }
@@ -50,7 +57,7 @@ export function privilegesOf(labels: Labels): Privileges | undefined {
 export function grantsFor(asked: Privileges): Grant[] {
   const needs: Record<Grant, boolean> = {
     privileged: asked.privileged === true,
-    devices: asked.devices !== undefined || asked.gpu !== undefined,
+    devices: asked.devices !== undefined || asked.gpu !== undefined || hasDeviceRequests(asked),
     'security-opt': (asked.securityOpt ?? []).some((option) => option !== 'no-new-privileges'),
     ipc: asked.ipc === 'host',
     pid: asked.pid === 'host',

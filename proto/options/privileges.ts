@@ -27,6 +27,34 @@ export interface Privileges {
   readonly shmBytes?: number;
   /** The name of the generic resource that represents GPUs. The values assigned to the task are the ids of its GPUs. */
   readonly gpu?: string;
+  readonly gpus?: NonNullable<ReturnType<typeof parseGpus>>;
+  readonly cdiDevices?: readonly string[];
+  readonly runtime?: 'nvidia';
+}
+
+/** Whether agents and managers need the capability `device-requests`. Older ones would ignore these privileges. */
+export function hasDeviceRequests({ gpus, cdiDevices, runtime }: Privileges = {}): boolean {
+  return (gpus ?? cdiDevices ?? runtime) !== undefined;
+}
+
+/** The name of a device of the Container Device Interface (CDI): VENDOR/CLASS=NAME. */
+export const cdiName = /^[a-z][\w.-]*\/[a-z][\w.-]*=\w[\w.:-]*$/i;
+
+const gpusField = /^(all|driver=nvidia|(device|capabilities)=[\w:/-]+(,[\w:/-]+)*)$/;
+
+/** Converts a value of `docker run --gpus`, such as `"device=0,1",capabilities=video`, to the engine's request. Returns undefined for a count. */
+export function parseGpus(text: string) {
+  const fields = text.replaceAll('"', '').split(/,(?=\w+=|all(?:,|$))/);
+  const valuesOf = (key: string) =>
+    fields.filter((one) => one.startsWith(`${key}=`)).flatMap((one) => one.split(/[=,]/).slice(1));
+  const [isAll, DeviceIDs] = [fields.includes('all'), valuesOf('device')];
+  if (!fields.every((one) => gpusField.test(one)) || (isAll && DeviceIDs.length > 0)) return undefined;
+  return {
+    ...(fields.includes('driver=nvidia') && { Driver: 'nvidia' }),
+    ...(isAll && { Count: -1 }),
+    ...(DeviceIDs.length > 0 && { DeviceIDs }),
+    Capabilities: [[...new Set([...valuesOf('capabilities'), 'gpu'])]],
+  };
 }
 
 const pathForm = /^\/dev(?:\/(?!\.{1,2}(?:\/|$))[\w.+@-]+)+$/;

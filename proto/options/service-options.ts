@@ -179,7 +179,7 @@ const table = {
   devices: list(
     '<list>',
     values.parseDevices,
-    'host devices to add, separated by commas: /dev/NAME[:/dev/NAME[:rwm]]',
+    'host devices to add, separated by commas: /dev/NAME[:/dev/NAME[:rwm]] or a CDI name',
     '--device',
   ),
   securityOpt: list(
@@ -195,6 +195,8 @@ const table = {
     values.parseResourceKind,
     'generic resource that represents GPUs; containers get the GPUs that their task reserves',
   ),
+  gpus: optional('<request>', values.parseGpuRequest, 'GPUs to share: all or device=ID[,ID]'),
+  runtime: optional('<name>', values.oneOf('nvidia'), 'container runtime: nvidia'),
   'autoscale.min': withDefault('<count>', values.numberFrom(0, 10_000), '1', 'minimum number of tasks'),
   'autoscale.max': optional(
     '<count>',

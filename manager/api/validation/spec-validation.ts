@@ -13,6 +13,7 @@ import {
   openPorts,
 } from '../../../proto/networks/published-ports.ts';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type {
   ConfigSpec,
   Mount,
@@ -23,9 +24,11 @@ import type {
   UpdateConfig,
 } from '../../../proto/objects/objects.ts';
 import { storedSpec } from '../../../proto/objects/spec-normalization.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
+import { hasDeviceRequests } from '../../../proto/options/privileges.ts';
 import {
   checkBackupOptions,
   checkOptionsForMode,
@@ -127,7 +130,21 @@ function checkHeadroom(view: View, spec: ServiceSpec): void {
 /** Checks that the cluster allows the service's privileges, and that a service with GPU access reserves a GPU. */
 function checkPrivileges(view: View, spec: ServiceSpec): void {
   requireGrants(view.cluster()?.Spec, spec.Labels);
-  const kind = privilegesOf(spec.Labels)?.gpu;
+  const asked = privilegesOf(spec.Labels);
+  // An older leader would run the tasks without their devices.
+  const older = (hasDeviceRequests(asked) ? view.list('node') : []).filter(
+    (node) => node.ManagerStatus && !hasCapability(node.Description.Engine.Labels, 'device-requests'),
+  );
+  if (older.length > 0)
+    throw new ShoalError(
+      'failed-precondition',
+      `this request for GPUs or CDI devices needs Shoal 0.5.0 or newer on all managers: upgrade ${older.map(nodeName).join(', ')} (docs/upgrade.md)`,
+    );
+  const { gpu: kind, gpus } = asked ?? {};
+  if (gpus && Boolean(gpus.Count ?? gpus.DeviceIDs) === (kind !== undefined))
+    throw invalid(
+      'ServiceSpec.Labels: choose GPUs either with shoal.gpus (all, device=ID) or with shoal.gpu',
+    );
   if (kind === undefined) return;
   const reserved = spec.TaskTemplate.Resources?.Reservations?.GenericResources ?? [];
   const isReserved = reserved.some(

@@ -46,5 +46,9 @@ describe('privileges of a container', () => {
     assert.deepEqual(requests(given), [{ Capabilities: [['gpu']], DeviceIDs: ['u1', 'u3'] }]);
     const counted = { assigned_generic_resources: [{ discrete_resource_spec: { kind: 'gpu', value: '2' } }] };
     assert.deepEqual(requests(counted), [{ Capabilities: [['gpu']], Count: 2 }]);
+    const Capabilities = [['gpu', 'video']];
+    assert.deepEqual(configOf({ gpu: 'gpu', gpus: { Capabilities } }, counted).DeviceRequests, [
+      { Capabilities, Count: 2 },
+    ]);
   });
 });

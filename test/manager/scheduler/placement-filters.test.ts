@@ -71,6 +71,61 @@ describe('scheduler: requirements for engines', () => {
   });
 });
 
+describe('scheduler: shared GPUs, CDI devices and runtimes', () => {
+  const Labels = { 'shoal.engine.id': 'e', [capabilitiesLabel]: 'privileges,device-requests' };
+  const having = (Type: string, Name: string) => ({ Engine: { Labels, Plugins: [{ Type, Name }] } });
+  const Resources = { GenericResources: [{ NamedResourceSpec: { Kind: 'NVIDIA-GPU', Value: 'u1' } }] };
+  const descriptions = {
+    cdi: having('Device', 'nvidia.com/gpu=0'),
+    declared: { Engine: { Labels }, Resources },
+    older: { Engine: { Labels: { ...Labels, [capabilitiesLabel]: 'privileges' } }, Resources },
+    other: having('Device', 'example.com/gpu=0'),
+    plain: { Engine: { Labels } },
+    runtime: having('Runtime', 'nvidia'),
+    stock: { Resources },
+  };
+  const rows = [
+    [{ 'shoal.gpus': 'all' }, 'cdi declared runtime', /without GPUs: install the NVIDIA Container Toolkit/],
+    [{ 'shoal.gpus': 'device=0' }, 'cdi declared runtime', /without GPUs/],
+    [{ 'shoal.gpus': 'device=1' }, 'declared runtime', /without GPUs/],
+    [{ 'shoal.runtime': 'nvidia' }, 'runtime', /without the runtime nvidia: install/],
+    [
+      { 'shoal.devices': 'example.com/gpu=0' },
+      'other',
+      /without the device example.com\/gpu=0: add its CDI file/,
+    ],
+  ] as const;
+
+  it('places tasks only on nodes that have them, and reserves nothing', () => {
+    const world = new World();
+    for (const [name, Description] of Object.entries(descriptions)) world.node(name, { Description });
+    // One pass decides all services, so it must not reuse the suitable nodes of another service.
+    for (const [at, [Labels]] of rows.entries()) world.service(`s${at}`, { Labels }).waiting(`s${at}`, 7);
+    run(world);
+    assert.deepEqual(
+      rows.map((_, at) => [...new Set(nodesOf(world, `s${at}`))].sort().join(' ')),
+      rows.map(([, suitable]) => suitable),
+    );
+  });
+
+  it('says what to do when no node has them', () => {
+    const only = (name: keyof typeof descriptions) =>
+      new World().node(name, { Description: descriptions[name] });
+    for (const [Labels, , advice] of rows) {
+      assert.match(reason(only('plain'), { Labels }) ?? '', advice);
+      assert.match(reason(only('older'), { Labels }) ?? '', /upgrade shoald there/);
+    }
+    const Reservations = { GenericResources: [{ DiscreteResourceSpec: { Kind: 'gpu', Value: 1 } }] };
+    assert.match(
+      reason(only('runtime'), {
+        Labels: { 'shoal.gpu': 'gpu' },
+        TaskTemplate: { Resources: { Reservations } },
+      }) ?? '',
+      /0 free\. Declare GPUs with `shoald --node-generic-resource gpu=ID`/,
+    );
+  });
+});
+
 describe('scheduler: generic resources', () => {
   const gpus = {
     Description: {

@@ -8,7 +8,7 @@ import {
   readGrants,
   requireGrants,
 } from '../../../proto/options/privilege-grants.ts';
-import { parseDevice, parseSecurityOption } from '../../../proto/options/privileges.ts';
+import { parseDevice, parseGpus, parseSecurityOption } from '../../../proto/options/privileges.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { makeCluster, makeSpec } from '../../manager/orchestrator/world/objects.ts';
 
@@ -46,6 +46,9 @@ describe('privileges', () => {
     [{ 'shoal.privileged': 'true' }, ['privileged']],
     [{ 'shoal.devices': '/dev/fuse' }, ['devices']],
     [{ 'shoal.gpu': 'gpu' }, ['devices']],
+    [{ 'shoal.gpus': 'all' }, ['devices']],
+    [{ 'shoal.runtime': 'nvidia' }, ['devices']],
+    [{ 'shoal.devices': 'example.com/gpu=0' }, ['devices']],
     [{ 'shoal.security-opt': 'no-new-privileges' }, []],
     [{ 'shoal.security-opt': 'apparmor=unconfined' }, ['security-opt']],
     [{ 'shoal.ipc': 'private' }, []],
@@ -75,6 +78,17 @@ describe('privileges', () => {
   it('the cluster setting allows all, none or a list of privileges', () => {
     assert.deepEqual(readGrants('pid, devices'), ['devices', 'pid']);
     assert.throws(() => readGrants('devices,root'), /must be all, none, or some of privileged,/);
+  });
+
+  it('shared GPUs are written as for docker run, but without a count', () => {
+    assert.deepEqual(parseGpus('all'), { Count: -1, Capabilities: [['gpu']] });
+    assert.deepEqual(parseGpus('"device=0,GPU-a1",driver=nvidia,"capabilities=compute,video"'), {
+      Driver: 'nvidia',
+      DeviceIDs: ['0', 'GPU-a1'],
+      Capabilities: [['compute', 'video', 'gpu']],
+    });
+    for (const bad of ['', '2', 'count=2', 'all,', 'device=', 'device=0,all', 'all,driver=cdi', 'all,x=y'])
+      assert.equal(parseGpus(bad), undefined, bad);
   });
 
   it('devices must be below /dev', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { refusalOfExec } from '../../../../manager/model/access/change-rights.ts';
 import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { daemonPortsLabel } from '../../../../proto/objects/node-labels.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { testTask } from '../host.ts';
 import {
   base64,
@@ -44,7 +45,10 @@ describe('access: grants', () => {
       ManagerStatus: { ...ManagerStatus!, Addr: '192.0.2.1:12377' },
       Description: {
         ...Description,
-        Engine: { ...Description.Engine, Labels: { [daemonPortsLabel]: '8443,12376' } },
+        Engine: {
+          ...Description.Engine,
+          Labels: { [daemonPortsLabel]: '8443,12376', [capabilitiesLabel]: 'device-requests' },
+        },
       },
       Volumes: inventoryOfWire({
         volumes: [
@@ -77,6 +81,9 @@ describe('access: grants', () => {
     ['a capability', spec({ CapabilityAdd: ['CAP_SYS_ADMIN'] }), 'privileges'],
     ['no seccomp profile', spec({ Privileges: { Seccomp: { Mode: 'unconfined' } } }), 'privileges'],
     ['a privileged container', labelled({ 'shoal.privileged': 'true' }), 'privileges'],
+    ['shared GPUs', labelled({ 'shoal.gpus': 'all' }), 'privileges'],
+    ['a CDI device', labelled({ 'shoal.devices': 'example.com/gpu=0' }), 'privileges'],
+    ['a runtime', labelled({ 'shoal.runtime': 'nvidia' }), 'privileges'],
     ["a label of the agent's", spec({ Labels: { 'com.docker.swarm.task.id': 'x' } }), 'privileges'],
     ["the host's network", spec({}, { Networks: [{ Target: 'host' }] }), 'host-network'],
     [
@@ -125,6 +132,20 @@ describe('access: grants', () => {
       await succeeds(client.post(path, body));
     });
   }
+
+  it('shared GPUs are refused beside reserved ones, and while a manager would ignore them', async () => {
+    const refusal = async (labels: object) =>
+      (await cluster.local.post('/services/create', labelled(labels))).json.message;
+    assert.match(await refusal({ 'shoal.gpus': 'all', 'shoal.gpu': 'gpu' }), /choose GPUs either/);
+    assert.match(await refusal({ 'shoal.gpus': 'capabilities=video' }), /choose GPUs either/);
+    const { ID, Description } = cluster.host.store.list('node')[0]!;
+    const Engine = { ...Description.Engine, Labels: { [capabilitiesLabel]: 'privileges' } };
+    cluster.host.apply([
+      { op: 'merge', kind: 'node', id: ID, fields: { Description: { ...Description, Engine } } },
+    ]);
+    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers: upgrade \w/);
+    await succeeds(cluster.local.post('/services/create', labelled({ 'shoal.devices': '/dev/fuse' })));
+  });
 
   it("a user can't exec into, change or restore a service after an admin has given the service access to the host", async () => {
     const { local, host } = cluster;
