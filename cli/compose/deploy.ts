@@ -10,7 +10,7 @@ import type {
 import { parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { parseDuration } from '../../proto/syntax/duration.ts';
 import { parseBytes, parseCpus } from '../../proto/syntax/quantity.ts';
-import { gpuReservationOf } from './gpu-reservation.ts';
+import type { Gpus } from './gpu-reservation.ts';
 import type { ComposeDeploy, ComposeService } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';
 import type { Path } from './yaml/yaml-tree.ts';
@@ -40,9 +40,10 @@ export function resourcesOf(
   scope: Scope,
   path: Path,
   deploy: ComposeDeploy | undefined,
+  { reserved }: Gpus,
 ): Resources | undefined {
   const limits = deploy?.resources?.limits;
-  const reservations = deploy?.resources?.reservations;
+  const reservations = deploy?.resources?.reservations ?? (reserved && {});
   if (!limits && !reservations) return undefined;
   const at = [...path, 'resources'];
   const cpusAndMemory = (part: 'limits' | 'reservations') => ({
@@ -61,8 +62,7 @@ export function resourcesOf(
         ]
       : [],
   );
-  const graphics = gpuReservationOf(scope, path, deploy);
-  if (graphics) generic.push({ DiscreteResourceSpec: { Kind: graphics.kind, Value: graphics.count } });
+  if (reserved) generic.push({ DiscreteResourceSpec: reserved });
   return present<Resources>({
     Limits: limits && present({ ...cpusAndMemory('limits'), Pids: limits.pids }),
     Reservations:

@@ -1,41 +1,59 @@
 /**
- * Compiles GPU reservations (`deploy.resources.reservations.devices`) to a count of generic resources and a service option that names the resource. The
- * scheduler assigns the resources. Pure.
+ * Compiles a service's requests for GPUs (`gpus` and `deploy.resources.reservations.devices`). A count becomes generic resources, which the scheduler
+ * assigns. The other forms reserve nothing, and become service options. Pure.
  */
+import { cdiName } from '../../proto/options/privileges.ts';
 import { optionLabel } from '../../proto/options/service-options.ts';
-import type { ComposeDeploy } from './schema.ts';
+import type { ComposeService } from './schema.ts';
 import type { Scope } from './scope.ts';
 import type { Path } from './yaml/yaml-tree.ts';
 
-/** The generic resource for GPUs, unless `deploy.labels` names a different resource. */
-export const defaultGpuKind = 'gpu';
+/** The capabilities that the engine's driver for NVIDIA GPUs has. */
+const gpuCapability = /^(gpu|nvidia|compute|compat32|graphics|utility|video|display)$/;
 
-export interface GpuReservation {
-  readonly kind: string;
-  readonly count: number;
+export interface Gpus {
+  readonly reserved: { readonly Kind: string; readonly Value: number } | undefined;
+  /** The fields of the option `gpus`. */
+  readonly fields: readonly string[];
+  readonly cdiNames: readonly string[];
 }
 
-/** Returns the reserved count and resource kind, or undefined without a reservation. Reports unschedulable reservations. */
-export function gpuReservationOf(
-  scope: Scope,
-  deployPath: Path,
-  deploy: ComposeDeploy | undefined,
-): GpuReservation | undefined {
-  const devices = deploy?.resources?.reservations?.devices ?? [];
-  if (devices.length === 0) return undefined;
-  const at: Path = [...deployPath, 'resources', 'reservations', 'devices'];
+/** Merges the service's requests, and reports those that no engine can serve. */
+export function gpusOf(scope: Scope, path: Path, { deploy, gpus = [] }: ComposeService): Gpus {
+  const devicesPath = [...path, 'deploy', 'resources', 'reservations', 'devices'];
+  const requests = [
+    ...(deploy?.resources?.reservations?.devices ?? []).map(
+      (one, at) => [one, [...devicesPath, at]] as const,
+    ),
+    ...gpus.map((one, at) => [one, [...path, 'gpus', at]] as const),
+  ];
+  const [fields, forms, cdiNames] = [new Set<string>(), new Set<string>(), [] as string[]];
   let sum = 0;
-  for (const [index, { capabilities, count, device_ids: ids, driver }] of devices.entries()) {
-    const report = (key: string, message: string): void => scope.error([...at, index, key], message);
-    if (!capabilities.includes('gpu')) {
-      report('capabilities', 'only GPUs can be reserved here ([gpu]): list other devices under devices');
+  for (const [{ capabilities = ['gpu'], count, device_ids: ids = [], driver }, at] of requests) {
+    const report = (key: string, message: string): void => scope.error([...at, key], message);
+    if (driver === 'cdi') {
+      if (ids.length > 0 && ids.every((id) => cdiName.test(id))) cdiNames.push(...ids);
+      else report('device_ids', 'must list CDI names, such as nvidia.com/gpu=all');
+      continue;
     }
-    if (driver !== undefined && driver !== 'nvidia')
-      report('driver', `must be nvidia, not ${JSON.stringify(driver)}`);
-    if (ids !== undefined) {
-      report('device_ids', 'set count instead: the scheduler chooses which GPUs a task gets');
-    } else if (typeof count === 'number' && count > 0) sum += count;
-    else report('count', 'must be a number: "all" can\'t be scheduled');
+    if (!capabilities.some((name) => gpuCapability.test(name)))
+      report('capabilities', 'only GPUs can be reserved here ([gpu]): list other devices under devices');
+    if (driver && driver !== 'nvidia')
+      report('driver', `must be nvidia or cdi, not ${JSON.stringify(driver)}`);
+    if (count === 0) report('count', 'must be all or at least 1: to run without GPUs, remove the request');
+    if (typeof count === 'number' && count > 0) {
+      sum += count;
+      forms.add('count');
+    } else {
+      if (count !== undefined || ids.length === 0) forms.add('all');
+      fields.add(ids.length > 0 ? `device=${ids.join(',')}` : 'all');
+      if (driver) fields.add(`driver=${driver}`);
+    }
+    if (ids.length > 0) forms.add('device_ids');
+    if (forms.size > 1)
+      scope.error(at, `GPUs are requested by ${[...forms].join(' and by ')}: keep one form`);
+    if (capabilities.some((name) => name !== 'gpu')) fields.add(`capabilities=${capabilities.join(',')}`);
   }
-  return { kind: deploy?.labels?.[optionLabel('gpu')] ?? defaultGpuKind, count: sum };
+  const Kind = deploy?.labels?.[optionLabel('gpu')] ?? 'gpu';
+  return { reserved: sum > 0 ? { Kind, Value: sum } : undefined, fields: [...fields], cdiNames };
 }

@@ -128,9 +128,9 @@ const genericResource = shape({
   discrete_resource_spec: shape({ kind: resourceKind, value: integer }).optional(),
 });
 
-const reservedDevice = shape({
-  capabilities: textList,
-  count: z.union([integer, z.literal('all')], { error: 'must be a whole number' }).optional(),
+const deviceRequest = shape({
+  capabilities: textList.optional(),
+  count: z.union([integer, z.literal(['all', -1])], { error: 'must be a whole number or all' }).optional(),
   device_ids: textList.optional(),
   driver: text.optional(),
 });
@@ -152,7 +152,7 @@ const deployShape = {
       cpus: textOrNumber.optional(),
       memory: size.optional(),
       generic_resources: z.array(genericResource).optional(),
-      devices: z.array(reservedDevice).optional(),
+      devices: z.array(deviceRequest).optional(),
     }).optional(),
   }).optional(),
   restart_policy: shape({
@@ -248,7 +248,6 @@ export const refusedServiceKeys: Readonly<Record<string, string>> = {
   device_cgroup_rules: 'set devices',
   dns_opt: 'set the options in a custom resolv.conf and mount it',
   extends: 'stacks do not support it; repeat the keys, or share them with a YAML anchor',
-  gpus: 'set deploy.resources.reservations.devices',
   group_add: 'set user to user:group, or create the group in the image',
   label_file: 'write the labels under labels',
   mem_limit: 'set deploy.resources.limits.memory',
@@ -261,7 +260,6 @@ export const refusedServiceKeys: Readonly<Record<string, string>> = {
   pre_stop: 'run the command when the entrypoint gets the stop signal',
   profiles: 'stacks do not support it; keep the service in a separate file',
   pull_policy: 'nodes pull an image when they do not have it; to pull a newer one, name its tag or digest',
-  runtime: 'set the default runtime of the engines',
   scale: 'set deploy.replicas',
   storage_opt: 'set the storage options of the engines',
   uts: 'set hostname',
@@ -297,6 +295,10 @@ const serviceShape = {
   command: command.optional(),
   configs: z.array(fileReference).optional(),
   devices: textList.optional(),
+  gpus: z.preprocess((value) => (value === 'all' ? [{}] : value), z.array(deviceRequest)).optional(),
+  runtime: text
+    .refine((name) => name === 'nvidia', 'only nvidia is supported: set the default runtime of the engines')
+    .optional(),
   ipc: text.optional(),
   pid: text.optional(),
   privileged: boolean.optional(),

@@ -21,6 +21,7 @@ import { parseDuration } from '../../proto/syntax/duration.ts';
 import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { modeOf, placementOf, resourcesOf, restartOf, updateConfigOf } from './deploy.ts';
 import { readEnvFile } from './env-files.ts';
+import { gpusOf } from './gpu-reservation.ts';
 import { type ComposeMount, parseShortMount, parseTmpfs } from './mount.ts';
 import { endpointOf } from './ports.ts';
 import { privilegeLabels } from './privileges.ts';
@@ -45,9 +46,10 @@ export function buildServiceSpec(scope: Scope, key: string, service: ComposeServ
     const other = 'build' in service ? ', or use `shoal compose up --build`' : '';
     scope.error(path, `no image: a stack does not build images, so set ${key}.image${other}`);
   }
+  const gpus = gpusOf(scope, path, service);
   const task = present<TaskSpec>({
     ContainerSpec: containerOf(scope, path, service),
-    Resources: resourcesOf(scope, deployPath, deploy),
+    Resources: resourcesOf(scope, deployPath, deploy, gpus),
     RestartPolicy: restartOf(scope, path, service),
     Placement: placementOf(scope, deployPath, deploy),
     Networks: networksOf(scope, key, service),
@@ -60,7 +62,7 @@ export function buildServiceSpec(scope: Scope, key: string, service: ComposeServ
     Labels: scope.labels({
       ...deploy?.labels,
       ...dependencyLabel(scope, path, service),
-      ...privilegeLabels(scope, path, service),
+      ...privilegeLabels(scope, path, service, gpus),
       ...endpoint.labels,
       [stackImageLabel]: service.image ?? '',
     }),

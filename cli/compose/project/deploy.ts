@@ -5,7 +5,6 @@ import {
   optionLabel,
 } from '../../../proto/options/service-options.ts';
 import {
-  type DeviceRequest,
   type ProjectService,
   projectServiceLabel,
   type Section,
@@ -16,7 +15,10 @@ import type { Translation } from './translation.ts';
 
 /** The `deploy` section of a service in the stack file. */
 export function translateDeploy(translation: Translation, name: string, service: ProjectService): Section {
-  const { deploy = {} } = service;
+  const { deploy = {}, gpus = [] } = service;
+  // Compose omits `count: 0` from its output. Older versions also omit the count of a request for all GPUs that has none.
+  if (gpus.concat(deploy.resources?.reservations?.devices ?? []).some((one) => !one.count && !one.device_ids))
+    translation.warn(['services', name], 'gets all GPUs: if its count is 0, remove the request instead');
   const isAwaited = Object.values(translation.allServices).some(
     (other) => other.depends_on?.[name]?.condition === 'service_completed_successfully',
   );
@@ -147,7 +149,6 @@ const defaultCpuPeriod = 100_000;
 function resourcesOf(service: ProjectService): Section {
   const { cpu_quota: quota = 0, cpu_period: period = defaultCpuPeriod, pids_limit: pids = 0 } = service;
   const { limits, reservations } = service.deploy?.resources ?? {};
-  const devices = [...(reservations?.devices ?? []), ...(service.gpus ?? [])].map(deviceOf);
   return {
     limits: unlessEmpty({
       cpus: service.cpus ?? (quota > 0 ? (quota / period).toFixed(3) : undefined),
@@ -155,17 +156,8 @@ function resourcesOf(service: ProjectService): Section {
       pids: pids > 0 ? pids : undefined,
       ...limits,
     }),
-    reservations: unlessEmpty({
-      memory: service.mem_reservation,
-      ...reservations,
-      devices: devices.length > 0 ? devices : undefined,
-    }),
+    reservations: unlessEmpty({ memory: service.mem_reservation, ...reservations }),
   };
-}
-
-/** Translates a device request. Compose prints `count: all` as -1. */
-function deviceOf({ count, ...device }: DeviceRequest): Section {
-  return { capabilities: ['gpu'], ...device, count: count === -1 ? 'all' : count };
 }
 
 function unlessEmpty(section: Section): Section | undefined {

@@ -116,7 +116,7 @@ export interface ProjectDeploy extends Section {
   readonly restart_policy?: Section & { readonly condition?: string };
 }
 
-export interface DeviceRequest extends Section {
+interface DeviceRequest extends Section {
   readonly count?: number;
 }
 

@@ -1,5 +1,6 @@
 /** Translates a project's service to a stack file's service, and adds the settings that stack files can't express to its spec. */
 import type { ContainerSpec, Mount, ServiceSpec, TaskSpec } from '../../../proto/objects/objects.ts';
+import { cdiName } from '../../../proto/options/privileges.ts';
 import { present } from '../scope.ts';
 import { builderOf, imageNameOf } from './builds.ts';
 import { translateDeploy } from './deploy.ts';
@@ -29,7 +30,7 @@ const consumedKeys = new Set([
     'pull_refresh_after',
   ],
   ...['container_name', 'depends_on', 'links', 'network_mode', 'platform', 'restart', 'scale'],
-  ...['cpu_period', 'cpu_quota', 'cpus', 'gpus', 'mem_limit', 'mem_reservation', 'pids_limit'],
+  ...['cpu_period', 'cpu_quota', 'cpus', 'mem_limit', 'mem_reservation', 'pids_limit'],
   ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
 ]);
 
@@ -76,9 +77,7 @@ export function translateService(translation: Translation, name: string, service
     ...commandOf(translation, name, service),
     ...translateConnections(translation, name, service),
     deploy: translateDeploy(translation, name, service),
-    devices: service.devices?.map((one) =>
-      typeof one === 'string' ? one : `${one.source}:${one.target}:${one.permissions}`,
-    ),
+    devices: service.devices?.map(deviceOf),
     // Escape template syntax, because agents would expand it, and Compose has no templates.
     environment:
       service.environment &&
@@ -142,6 +141,13 @@ function commandOf(translation: Translation, name: string, { entrypoint, command
     );
   }
   return { entrypoint: command ?? undefined, command: undefined };
+}
+
+/** Compose splits a CDI name like a path: the target repeats the name, or has the part after a colon. */
+function deviceOf(device: NonNullable<ProjectService['devices']>[number]): string {
+  if (typeof device === 'string') return device;
+  const { source, target, permissions } = device;
+  return (cdiName.test(source) ? [...new Set([source, target])] : [source, target, permissions]).join(':');
 }
 
 function mountOf(project: Project, name: string, mount: ProjectMount): Section {

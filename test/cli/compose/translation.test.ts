@@ -167,6 +167,16 @@ describe('the translation of a Compose project', () => {
     assert.equal(spec('web').Labels['shoal.devices'], '/dev/fuse:/dev/fuse:rwm');
   });
 
+  it('keeps a CDI name with a colon whole, and warns that a GPU count of 0 is not visible', () => {
+    const { spec, warnings } = compile({
+      mig: { devices: ['nvidia.com/gpu=0:1', 'nvidia.com/gpu=1'], gpus: 'all' },
+      zero: { gpus: [{ count: 0 }] },
+    });
+    assert.equal(spec('mig').Labels['shoal.devices'], 'nvidia.com/gpu=0:1,nvidia.com/gpu=1');
+    assert.equal(warnings.length, 1);
+    assert.match(JSON.stringify(warnings), /zero.*gets all GPUs: if its count is 0/);
+  });
+
   it('keeps dollars and braces in values as they are', () => {
     const { Env = [] } = compile({ web: { environment: ['A$$=$$x $$$$ {{.y}} {{{'] } }).task(
       'web',

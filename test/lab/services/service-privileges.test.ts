@@ -3,10 +3,14 @@
  * get them, through shoal or the docker CLI.
  */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { formCluster } from '../cluster.ts';
+import { promisify } from 'node:util';
+import { composeProgram } from '../../cli/compose/plugin.ts';
+import { shoalCompose } from '../../cli/compose/project-folder.ts';
+import { formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { idle, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
 
@@ -17,9 +21,9 @@ describe('lab: devices and privileges', () => {
 
   before(async function () {
     if (labMissing()) return this.skip();
-    lab = await Lab.up(1, 'shoal-privileges');
+    lab = await Lab.up(2, 'shoal-privileges', { LAB_DOCKERD_FLAGS: '--add-runtime nvidia=runc' });
     const pieces = ['gpu=GPU-1', 'gpu=GPU-2', 'ssd=3'].map((piece) => ['--node-generic-resource', piece]);
-    await formCluster(lab, 1, { flags: pieces.flat() });
+    await formCluster({ hosts: [lab.host(1)] }, 1, { flags: pieces.flat() });
     host = lab.host(1);
     folder = mkdtempSync(join(tmpdir(), 'shoal-privileges-'));
   });
@@ -133,5 +137,92 @@ describe('lab: devices and privileges', () => {
     const format =
       '{{.HostConfig.PidMode}} {{.HostConfig.IpcMode}} {{.HostConfig.SecurityOpt}} {{.HostConfig.ShmSize}}';
     assert.match(await hostConfig('st_app', format), /^host host \[.*seccomp=unconfined.*\] 33554432$/);
+  });
+
+  const compose = async (...words: string[]): Promise<string> => {
+    const all = ['-p', 'gpu', ...words];
+    const { status, stdout, stderr } = await shoalCompose(host.shoalSocket, folder, all);
+    assert.equal(status, 0, stderr);
+    return stdout;
+  };
+  const writeProject = (services: Record<string, object>): void => {
+    const common = { image: 'busybox:lab', init: true, command: 'sleep 1000000', network_mode: 'none' };
+    const complete = Object.entries(services).map(([name, keys]) => [name, { ...common, ...keys }]);
+    writeFileSync(join(folder, 'compose.yml'), JSON.stringify({ services: Object.fromEntries(complete) }));
+  };
+  const reserving = (device: object) => ({ deploy: { resources: { reservations: { devices: [device] } } } });
+
+  it('the engine gets the same request as from Compose for each form of shared GPUs', async () => {
+    const forms = {
+      all: { gpus: 'all' },
+      count: reserving({ driver: 'nvidia', count: 'all', capabilities: ['gpu', 'video'] }),
+      bare: reserving({ capabilities: ['gpu'] }),
+      ids: reserving({ driver: 'nvidia', device_ids: ['0', '3'], capabilities: ['gpu'] }),
+      runtime: { runtime: 'nvidia' },
+    };
+    writeProject(forms);
+    const env = { DOCKER_HOST: `unix://${host.dockerSocket}` };
+    await promisify(execFile)(composeProgram, ['-p', 'control', 'create'], { cwd: folder, env });
+    // This machine has no GPUs, so most of these containers can't start, and `up` fails.
+    await shoalCompose(host.shoalSocket, folder, ['-p', 'gpu', 'up', '-d', '--no-resolve-image']);
+    const format = '{{.HostConfig.Runtime}} {{json .HostConfig.DeviceRequests}}';
+    const requestOf = async (id: string) => (await host.engine('inspect', '--format', format, id)).stdout;
+    for (const name of Object.keys(forms)) {
+      const id = await waitFor(
+        `a container of ${name}`,
+        40_000,
+        async () => (await tasksOf(host, `gpu_${name}`))[0]?.Status.ContainerStatus?.ContainerID,
+      );
+      assert.equal(await requestOf(id), await requestOf(`control-${name}-1`), name);
+    }
+    await compose('down');
+  });
+
+  it('a task waits for a CDI device, and then runs on the one node that has it', async () => {
+    const other = lab.host(2);
+    await other.startShoald();
+    const { stdout: token } = await host.shoal('swarm', 'join-token', '-q', 'worker');
+    await other.shoal('swarm', 'join', '--token', token.trim(), `${host.address}:2377`);
+    await host.shoal(
+      'service',
+      'create',
+      '-d',
+      '--name',
+      'cdi',
+      '--replicas',
+      '2',
+      '--device',
+      'example.com/gpu=0',
+      ...idle,
+    );
+    await waitForReason(host, 'cdi', /2 nodes without the device example.com\/gpu=0: add its CDI file/);
+    const containerEdits = { env: ['GPU=0'], deviceNodes: [{ path: '/dev/fake0', hostPath: '/dev/null' }] };
+    for (const vendor of ['nvidia', 'example']) {
+      const spec = {
+        cdiVersion: '0.6.0',
+        kind: `${vendor}.com/gpu`,
+        devices: [{ name: '0', containerEdits }],
+      };
+      await other.exec(
+        'sh',
+        '-c',
+        `mkdir -p /run/cdi; echo '${JSON.stringify(spec)}' >/run/cdi/${vendor}.json`,
+      );
+    }
+    for (const { Status } of await waitForRunning(host, 'cdi', 2))
+      assert.match(
+        await runInContainer(other, Status.ContainerStatus?.ContainerID ?? '', 'ls', '-l', '/dev/fake0'),
+        /^c/,
+      );
+    const { stdout: shown } = await host.shoal('node', 'inspect', '--pretty', 'h2');
+    assert.match(shown, /Device:\s+example.com\/gpu=0, nvidia.com\/gpu=0\n[\s\S]*Runtime:\s+nvidia\n/);
+    const { Description } = (await nodesSeenBy(host)).find((node) => node.Description.Hostname === 'h2')!;
+    assert.deepEqual(Description.Resources.GenericResources, [
+      { NamedResourceSpec: { Kind: 'gpu', Value: '0' } },
+    ]);
+    writeProject({
+      app: reserving({ driver: 'cdi', device_ids: ['example.com/gpu=0'], capabilities: ['gpu'] }),
+    });
+    assert.equal(await compose('run', '-T', 'app', 'sh', '-c', 'echo $GPU'), '0\n');
   });
 });

@@ -277,13 +277,29 @@ describe('compose: errors with line numbers', () => {
         '      devices:',
         '        - {capabilities: [gpu], count: all}',
         '        - {capabilities: [gpu], device_ids: ["0"]}',
-        '        - {capabilities: [tpu], count: 1, driver: x}',
       ),
       [
-        'compose.yml:8: services.web.deploy.resources.reservations.devices[0].count: must be a number: "all" can\'t be scheduled',
-        'compose.yml:9: services.web.deploy.resources.reservations.devices[1].device_ids: set count instead: the scheduler chooses which GPUs a task gets',
-        'compose.yml:10: services.web.deploy.resources.reservations.devices[2].capabilities: only GPUs can be reserved here ([gpu]): list other devices under devices',
-        'compose.yml:10: services.web.deploy.resources.reservations.devices[2].driver: must be nvidia, not "x"',
+        'compose.yml:9: services.web.deploy.resources.reservations.devices[1]: GPUs are requested by all and by device_ids: keep one form',
+      ],
+    ],
+    [
+      web('runtime: runsc'),
+      [
+        'compose.yml:4: services.web.runtime: only nvidia is supported: set the default runtime of the engines',
+      ],
+    ],
+    [
+      web(
+        'gpus:',
+        '  - {count: 0}',
+        '  - {driver: cdi, device_ids: ["0"]}',
+        '  - {capabilities: [tpu], driver: x}',
+      ),
+      [
+        'compose.yml:5: services.web.gpus[0].count: must be all or at least 1: to run without GPUs, remove the request',
+        'compose.yml:6: services.web.gpus[1].device_ids: must list CDI names, such as nvidia.com/gpu=all',
+        'compose.yml:7: services.web.gpus[2].capabilities: only GPUs can be reserved here ([gpu]): list other devices under devices',
+        'compose.yml:7: services.web.gpus[2].driver: must be nvidia or cdi, not "x"',
       ],
     ],
     ['- a', ['compose.yml:1: a compose file must be a map that contains services']],

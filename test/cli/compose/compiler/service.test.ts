@@ -101,6 +101,34 @@ describe('compose: services as docker stack deploy creates them', () => {
     assert.deepEqual(told(reserved('  labels: [shoal.gpu=NVIDIA-GPU]')), ['NVIDIA-GPU', two('NVIDIA-GPU')]);
   });
 
+  const reserving = (device: string) => `deploy: {resources: {reservations: {devices: [${device}]}}}`;
+  for (const [line, options, count] of [
+    ['gpus: all', { gpus: 'all' }],
+    ['gpus: [{count: 2}]', { gpu: 'gpu' }, 2],
+    ['runtime: nvidia', { runtime: 'nvidia' }],
+    ['devices: [/dev/fuse, nvidia.com/gpu=0]', { devices: '/dev/fuse,nvidia.com/gpu=0' }],
+    [reserving('{driver: nvidia, count: all, capabilities: [gpu]}'), { gpus: 'all,driver=nvidia' }],
+    [reserving('{capabilities: [gpu]}'), { gpus: 'all' }],
+    [reserving('{device_ids: ["0", "3"], capabilities: [gpu]}'), { gpus: 'device=0,3' }],
+    [
+      reserving('{driver: cdi, device_ids: [nvidia.com/gpu=all], capabilities: [gpu]}'),
+      { devices: 'nvidia.com/gpu=all' },
+    ],
+    // Another label would restart the services that earlier releases deployed from this form.
+    [reserving('{driver: nvidia, count: 1, capabilities: [gpu]}'), { gpu: 'gpu' }, 1],
+    [reserving('{count: 1, capabilities: [gpu, video]}'), { gpu: 'gpu', gpus: 'capabilities=gpu,video' }, 1],
+  ] as const) {
+    it(`compiles ${line}`, () => {
+      const { Labels, TaskTemplate } = service(line);
+      const own = Object.entries(Labels).filter(([label]) => label.startsWith('shoal.'));
+      assert.deepEqual(Object.fromEntries(own.map(([label, value]) => [label.slice(6), value])), options);
+      assert.deepEqual(
+        TaskTemplate.Resources?.Reservations?.GenericResources,
+        count && [{ DiscreteResourceSpec: { Kind: 'gpu', Value: count } }],
+      );
+    });
+  }
+
   it('compiles the other service modes', () => {
     assert.deepEqual(service('deploy: {mode: global}').Mode, { Global: {} });
     assert.deepEqual(service('deploy: {mode: global-job}').Mode, { GlobalJob: {} });
