@@ -132,7 +132,7 @@ function networkModeMessage(mode: unknown): string {
   const consequence = "ignored: the service is on the stack's networks and reaches other hosts through them";
   return ['host', 'none', 'bridge'].includes(String(mode))
     ? `${consequence}; use \`shoal compose up\`, or join an external network with name: ${mode}`
-    : `${consequence}; tasks can't share a network stack, not even with \`shoal compose up\`, so run both programs in one container`;
+    : `${consequence}, so its traffic bypasses a VPN in the other container; tasks can't share a network stack, not even with \`shoal compose up\`, so run both programs in one container`;
 }
 
 function ignoredMessage(key: IgnoredKey, name: string, service: ComposeService): string {

@@ -112,7 +112,7 @@ export function translateConnections(
     translation.refuse(
       [...path, 'network_mode'],
       /^(service|container):/.test(service.network_mode)
-        ? "a task can't share the network stack of another container: run both programs in one container. If the other container is a VPN, keep it that way, or keep these services under docker compose: on a shared network, traffic would bypass the VPN. Otherwise you can put both services on one network and connect by name"
+        ? "a task can't share the network stack of another container: run both programs in one container, or keep these services under docker compose. If the other container is a VPN, don't just remove this key: the service's traffic would bypass the VPN. Only without a VPN, put both services on one network and connect by name"
         : 'must be host, none or bridge: list other networks under networks',
     );
   }

@@ -110,7 +110,7 @@ describe('the translation of a Compose project', () => {
   it('does not advise a client of a VPN container to connect around it', () => {
     assert.throws(
       () => compile({ vpn: {}, client: { network_mode: 'service:vpn' } }),
-      /If the other container is a VPN, keep/,
+      /If the other container is a VPN, don't just remove this key/,
     );
   });
 

@@ -122,6 +122,10 @@ describe('compose: files', () => {
       expected,
     );
   });
+
+  it('say that an ignored network_mode takes a service out of its VPN', () => {
+    assert.match(compile(web('network_mode: service:vpn')).warnings.join(), /its traffic bypasses a VPN/);
+  });
 });
 
 describe('compose: errors with line numbers', () => {
