@@ -160,9 +160,10 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
   const { services, ties } = group;
   requireComposeStopped(survey, group);
   if (ties.every(({ kind }) => kind === 'volume')) return undefined;
-  const sticky = services.filter((key) =>
-    ties.every((tie) => tie.kind !== 'volume' || !tie.services.includes(key)),
-  );
+  const sticky = services.filter((key) => {
+    const data = ties.filter((tie) => tie.kind !== 'proxy' && tie.services.includes(key));
+    return data.length > 0 && data.every(({ kind }) => kind !== 'volume');
+  });
   const allowed = allowedHosts(survey, services);
   const fitting = allowed.filter(({ id }) => ties.every(({ nodeIds }) => nodeIds?.includes(id) ?? true));
   if (fitting.length === 0) {
@@ -207,7 +208,9 @@ function newHost(hosts: readonly Host[], services: readonly string[]): Host {
   const active = hosts.filter(
     ({ node }) => node.Status.State === 'ready' && node.Spec.Availability === 'active',
   );
-  const best = active.length > 0 ? active : hosts;
+  // Stock engines can't join the networks of Shoal's agents.
+  const own = active.filter(({ node }) => hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'));
+  const best = [own, active].find((some) => some.length > 0) ?? hosts;
   return best[Number.parseInt(hashOf(services.join()), 16) % best.length]!;
 }
 

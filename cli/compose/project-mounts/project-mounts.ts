@@ -18,12 +18,15 @@ import {
   requireNoAnonymousData,
   volumeTie,
 } from './placement.ts';
+import { decideProxies } from './proxies.ts';
 import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
-import { below, localVolumesOf, nameFor, type Source } from './sources.ts';
+import { below, localVolumesOf, nameFor, type Source, usesOf } from './sources.ts';
 import {
   asFiles,
   type Decision,
+  deployedNode,
+  deployedSpec,
   hostNames,
   hostsWithVolume,
   recordOf,
@@ -101,8 +104,10 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
   attempt('the mounted files', () => requireFewFiles(decided));
   const chosen = decided.map(({ source, decision }) => ({ source, choice: decision.choice }));
-  const project = withMounts(survey.project, stackName, chosen);
+  const proxied = decideProxies(survey);
+  const project = withMounts(proxied.project, stackName, chosen);
   const ties: Tie[] = [
+    ...proxied.ties,
     ...decided.flatMap(({ decision }) => decision.tie ?? []),
     ...[...localVolumesOf(project, stackName)].flatMap(
       ([name, uses]) => attempt(`volume ${name}`, () => volumeTie(survey, name, uses)) ?? [],
@@ -114,20 +119,31 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     const reasons = new Set(group.ties.map(({ what }) => what));
     if (pin?.host)
       notes.push(`${subject} stays on node ${pin.host.name}, with ${shortList([...reasons], 3)}`);
+    const left = group.services.filter(
+      (key) =>
+        !(key in project.services) &&
+        deployedSpec(survey, key) &&
+        deployedNode(survey, key) !== pin?.host?.id,
+    );
+    if (left.length > 0)
+      notes.push(
+        `${shortList(left, 3)}: must run on that node too. Run \`shoal compose up -d\` for the whole project`,
+      );
     return pin ?? [];
   });
+  notes.push(...proxied.notes, ...socketNotes(project, proxied.ties));
   return { project: withPins(project, pins), notes, refusals };
 }
 
 /** Under Compose, a program with the Docker socket sees all containers of the project. A global service still does, with one task on each node. */
-export function socketNotes({ services }: Project, sources: readonly Source[]): string[] {
-  return sources
-    .filter(({ path }) => isDockerSocket(path))
-    .flatMap(({ path, uses }) => {
-      const names = servicesOf(uses).filter((name) => !services[name]?.deploy?.mode?.startsWith('global'));
-      const note = `${shortList(names, 3)}: ${path} shows only the containers of the task's own node. To run a task on every node, set deploy.mode to global`;
-      return names.length > 0 ? [note] : [];
-    });
+function socketNotes(project: Project, proxyTies: readonly Tie[]): string[] {
+  const names = servicesOf(usesOf(project).filter(({ mount }) => isDockerSocket(mount.source ?? ''))).filter(
+    (key) =>
+      !project.services[key]?.deploy?.mode?.startsWith('global') &&
+      !proxyTies.some(({ services }) => services.includes(key)),
+  );
+  const note = `${shortList(names, 3)}: the Docker socket shows only the containers of the task's own node`;
+  return names.length > 0 ? [note] : [];
 }
 
 function requireFewFiles(decided: readonly Parent[]): void {

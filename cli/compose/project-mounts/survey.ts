@@ -53,6 +53,8 @@ export interface VolumeRecord {
 export interface Survey {
   readonly stackName: string;
   readonly project: Project;
+  /** The project with the services that this deploy leaves out. */
+  readonly whole?: Project;
   /** The mounted paths, excluding system paths. */
   readonly sources: readonly Source[];
   /** The client's files, by the path of each source. */
@@ -68,7 +70,7 @@ export interface Survey {
   readonly origin?: string | undefined;
 }
 
-/** Data that keeps services on the node where the data is stored. */
+/** Data that keeps services on the node where it is stored, or a proxy that keeps them together. */
 export interface Tie {
   /** A description of the data, such as `/srv/data` or `volume shop_db`. */
   readonly what: string;
@@ -76,7 +78,7 @@ export interface Tie {
   /** The ids of the nodes that have the data. Absent when the data does not exist yet. */
   readonly nodeIds?: readonly string[] | undefined;
   /** For `volume`, the scheduler keeps the services on the node by itself. The other kinds need a placement constraint. */
-  readonly kind: 'path' | 'volume' | 'unrecorded-volume';
+  readonly kind: 'path' | 'volume' | 'unrecorded-volume' | 'proxy';
   /** Whether the path is missing, so that the engine has to create it. */
   readonly isMissing?: boolean;
 }
@@ -119,8 +121,8 @@ export function servicesOf(uses: readonly Use[]): string[] {
   return [...new Set(uses.map(({ service }) => service))];
 }
 
-export function serviceOf({ project }: Survey, key: string): ProjectService {
-  return project.services[key] ?? {};
+export function serviceOf({ project, whole }: Survey, key: string): ProjectService {
+  return project.services[key] ?? whole?.services[key] ?? {};
 }
 
 export function isEngineBefore({ node }: Host, major: number): boolean {

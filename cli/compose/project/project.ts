@@ -59,10 +59,12 @@ export interface ProjectService extends Section {
   readonly dns_opt?: string[];
   readonly entrypoint?: readonly string[] | null;
   readonly environment?: Readonly<Record<string, string | null>>;
+  readonly expose?: readonly (string | number)[];
   readonly gpus?: readonly DeviceRequest[];
   readonly group_add?: string[];
   readonly healthcheck?: Section;
   readonly image?: string;
+  readonly labels?: Readonly<Record<string, string>>;
   readonly links?: readonly string[];
   readonly mem_limit?: Bytes;
   readonly mem_reservation?: Bytes;

@@ -294,10 +294,7 @@ describe('shoal compose', function () {
       'compose.yaml': { services: { watcher, everywhere: { ...watcher, deploy: { mode: 'global' } } } },
     });
     const { stderr } = await compose('up --dry-run');
-    assert.match(
-      stderr,
-      /watcher: \/var\/run\/docker\.sock shows only the containers of the task's own node/,
-    );
+    assert.match(stderr, /watcher: the Docker socket shows only the containers of the task's own node/);
     assert.doesNotMatch(stderr, /everywhere/);
   });
 

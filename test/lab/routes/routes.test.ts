@@ -12,6 +12,7 @@ import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitF
 import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
 import { runAsRoot } from '../volumes/documented-commands.ts';
 import { type Pebble, routesLabMissing, selfSigned } from './pebble.ts';
+import { proxyProjectTests } from './proxy-project.ts';
 import { projectTests, testGrpcUpdate } from './replacements.ts';
 import {
   boundMs,
@@ -328,10 +329,15 @@ function onlyRouteTests(): void {
 }
 
 function traefikTests(): void {
-  it("the documentation's stack with Traefik loses no request during a rolling update", async function () {
+  before(async function () {
     if (!isInstalled('traefik', condaPrograms)) return this.skip();
-    await waitForHaproxyOn();
     await loadTraefikImage(lab.hosts, 'traefik:v3.7');
+  });
+
+  proxyProjectTests(() => lab);
+
+  it("the documentation's stack with Traefik loses no request during a rolling update", async () => {
+    await waitForHaproxyOn();
     const page = readFileSync(join(repositoryRoot, 'docs/services.md'), 'utf8');
     const [, stack = ''] = /^### Traefik\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(page) ?? [];
     await h1.shoalWithInput(stack, 'stack', 'deploy', '-d', '--resolve-image', 'never', '-c', '-', 'edge');

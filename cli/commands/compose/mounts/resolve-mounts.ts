@@ -15,7 +15,6 @@ import type { Project } from '../../../compose/project/project.ts';
 import {
   askedVolumes,
   decideMounts,
-  socketNotes,
   wantedPaths,
   wantedVolumes,
 } from '../../../compose/project-mounts/project-mounts.ts';
@@ -37,8 +36,7 @@ export async function resolveMounts(
   options: SourceOptions & { readonly stackName: string; readonly whole: Project },
 ): Promise<{ project: Project; notes: readonly string[]; known: readonly KnownVolume[] }> {
   const { stackName, directory, whole } = options;
-  const mounted = sourcesOf(project, options);
-  const sources = mounted.filter((source) => !isSystemPath(source));
+  const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const local = new Map<string, LocalPath>();
   for (const source of sources)
     local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
@@ -54,12 +52,12 @@ export async function resolveMounts(
       ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
-  const survey = await withCluster(context, own, names);
+  const survey = await withCluster(context, { ...own, whole }, names);
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return {
     ...resolved,
-    notes: [...resolved.notes, ...socketNotes(project, mounted)],
+    notes: [...resolved.notes],
     known: survey.known ?? [],
   };
 }
