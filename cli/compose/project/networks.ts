@@ -1,8 +1,11 @@
 /** Translates the networks of a project, and the names and ports of its services. */
+import type { NetworkResource } from '../../../proto/api/docker.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Path } from '../yaml/yaml-tree.ts';
 import {
   clusterName,
   mapValues,
+  type Project,
   type ProjectAttachment,
   type ProjectNetwork,
   type ProjectService,
@@ -12,6 +15,7 @@ import type { Translation } from './translation.ts';
 
 const engineNetworks = ['host', 'none', 'bridge'];
 const bridgeOption = 'com.docker.network.bridge.';
+const ipv6Option = 'com.docker.network.enable_ipv6';
 
 /** Returns the stack file's key for one of the engine's own networks. The key is invalid in Compose, so it can't collide with a project's network. */
 function engineKey(name: string): string {
@@ -37,7 +41,7 @@ export function translateNetworks(translation: Translation): Section {
 
 function networkOf(translation: Translation, path: Path, network: ProjectNetwork): Section {
   const { driver = 'bridge', driver_opts = {}, ipam = {}, enable_ipv4, ...rest } = network;
-  const { 'com.docker.network.enable_ipv6': ipv6 = '', ...options } = driver_opts;
+  const { [ipv6Option]: _, ...options } = driver_opts;
   const name = network.name && clusterName(network.name);
   if (network.external) return { name, external: true };
   if (enable_ipv4 === false)
@@ -61,12 +65,37 @@ function networkOf(translation: Translation, path: Path, network: ProjectNetwork
   return {
     // Bridge networks become attachable, because `docker run --network` can join a bridge.
     attachable: driver === 'bridge' || undefined,
-    ...(/^(true|t|1)$/i.test(ipv6) && { enable_ipv6: true }),
+    ...(asksForIpv6(network) && { enable_ipv6: true }),
     ...rest,
     name,
     driver_opts: kept.length > 0 ? Object.fromEntries(kept) : undefined,
     ipam: Object.keys(ipam).length > 0 ? ipam : undefined,
   };
+}
+
+function asksForIpv6({ enable_ipv6, driver_opts }: ProjectNetwork = {}): boolean {
+  return /^(true|t|1)$/i.test(`${enable_ipv6 ?? driver_opts?.[ipv6Option]}`);
+}
+
+/** Published ports arrive through the ingress network, so IPv6 on a project's own networks doesn't reach them. */
+export function ipv6Notes(
+  { services, networks = {} }: Project,
+  inCluster: readonly NetworkResource[],
+): string[] {
+  const affected = Object.entries(services).filter(([, { ports = [], deploy, ...service }]) => {
+    const asks = Object.keys(service.networks ?? {}).some((key) => asksForIpv6(networks[key]));
+    const isClosed = ports.some(
+      ({ mode, host_ip }) => mode !== 'host' && (host_ip ? host_ip === '::' : asks),
+    );
+    return isClosed && deploy?.labels?.['shoal.ingress'] !== 'proxy-protocol';
+  });
+  if (affected.length === 0 || inCluster.some(({ Ingress, EnableIPv6 }) => Ingress && EnableIPv6)) return [];
+  return [
+    `${shortList(
+      affected.map(([key]) => key),
+      3,
+    )}: published ports won't answer on IPv6, because the cluster's ingress network has none. Give the ports "mode: host", which opens them only on the task's node, or replace that network (docs/compose.md#ipv6)`,
+  ];
 }
 
 const defaultBridgeOptions = [

@@ -298,6 +298,23 @@ describe('shoal compose', function () {
     assert.doesNotMatch(stderr, /everywhere/);
   });
 
+  it('warns about published ports that won’t answer on IPv6 although the project asks for it', async () => {
+    const web = (port: string | object, rest = {}) => ({ image: 'web', ports: [port], ...rest });
+    const services = {
+      web: web('8080:80'),
+      both: { image: 'web', ports: ['0.0.0.0:8081:80', '[::]:8081:80'], networks: ['old'] },
+      old: web('8082:80', { networks: ['old'] }),
+      local: web('127.0.0.1:8083:80'),
+      direct: web({ target: 80, published: '8084', mode: 'host' }),
+      relayed: web('8085:80', { deploy: { labels: { 'shoal.ingress': 'proxy-protocol' } } }),
+    };
+    const networks = { default: { enable_ipv6: true }, old: {} };
+    project = new ProjectFolder('six', { 'compose.yaml': { services, networks } });
+    const { status, stderr } = await compose('up --dry-run');
+    assert.equal(status, 0, stderr);
+    assert.match(stderr, /^both, web: published ports won't answer on IPv6/m);
+  });
+
   it('down -v removes only the volumes that Compose would remove, and only after confirmation', async () => {
     project = new ProjectFolder('data', {
       'compose.yaml': {

@@ -3,13 +3,14 @@
  * configs, volumes and constraints, and a note for each choice. This file only reads the client's files and queries the cluster.
  * The decisions are in cli/compose/project-mounts/.
  */
-import type { ListedNode } from '../../../../proto/api/docker.ts';
+import type { ListedNode, NetworkResource } from '../../../../proto/api/docker.ts';
 import { hasRegistered, nodeName } from '../../../../proto/objects/node.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../../proto/syntax/host-directory.ts';
 import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
 import type { Context } from '../../../client/command-context.ts';
+import { ipv6Notes } from '../../../compose/project/networks.ts';
 import { type KnownVolume, knownVolumes, type ProjectNames } from '../../../compose/project/other-volumes.ts';
 import type { Project } from '../../../compose/project/project.ts';
 import {
@@ -53,11 +54,12 @@ export async function resolveMounts(
     ],
   };
   const survey = await withCluster(context, { ...own, whole }, names);
+  const networks = await context.client().get<NetworkResource[]>('/networks');
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return {
     ...resolved,
-    notes: [...resolved.notes],
+    notes: [...resolved.notes, ...ipv6Notes(project, networks)],
     known: survey.known ?? [],
   };
 }
