@@ -34,6 +34,8 @@ interface LogFlags extends DisplayFlags {
 
 interface LogOptions extends LogFlags {
   readonly shows: (task: ListedTask) => boolean;
+  /** Whether a replica's ended containers come first. The running container's lines then wait for them. */
+  readonly isOrdered?: boolean;
   /** Aborting this signal ends the output without an error. */
   readonly signal?: AbortSignal;
 }
@@ -50,7 +52,7 @@ export function addLogs(compose: Command, context: Context): void {
     .description('show the output of the containers on all nodes')
     .argument('[service...]')
     .option('-f, --follow', 'follow log output')
-    .option('-n, --tail <lines>', 'number of lines to show from the end of each container’s logs', 'all')
+    .option('-n, --tail <lines>', 'number of lines to show from the end of each replica’s logs', 'all')
     .option('--since <time>', 'show logs since a timestamp or relative time (e.g. 10m)')
     .option('-t, --timestamps', 'show timestamps')
     .option('--index <number>', 'show only this replica', parseIndex);
@@ -66,6 +68,7 @@ export function addLogs(compose: Command, context: Context): void {
       one.ServiceID === other.ServiceID && (one.Slot ?? one.NodeID) === (other.Slot ?? other.NodeID);
     await printLogs(context, stack, services, {
       ...flags,
+      isOrdered: true,
       shows: (task) => wanted?.some((one) => isSameReplica(one, task)) ?? true,
     });
   });
@@ -105,6 +108,7 @@ export async function printLogs(
       const source = oneLine(replica === undefined ? state.name : `${state.name}-${replica}`);
       const prefix = options.logPrefix ? color(`${source.padEnd(width)}  | `) : '';
       writer.write({ taskId, prefix: prefix + (line?.time ?? ''), text: line?.text ?? data });
+      await writer.drained();
     }
   };
   const results = await Promise.allSettled(services.map(copy));
@@ -126,6 +130,7 @@ async function* messagesOf(
     follow: String(options.follow === true),
     timestamps: String(options.timestamps === true),
     tail: options.tail ?? 'all',
+    ...(options.isOrdered && { ordered: 'true', 'replica-tail': 'true' }),
     since: options.since === undefined ? undefined : parseTime(options.since, '--since', context.clock.now()),
   });
   const chunks: AsyncIterable<Buffer> = options.signal ? addAbortSignal(options.signal, response) : response;

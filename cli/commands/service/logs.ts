@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
+import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseTime } from '../../flags/value-parsers.ts';
@@ -54,11 +55,12 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     follow: flags.follow ? 'true' : 'false',
     timestamps: flags.timestamps ? 'true' : 'false',
     tail: flags.tail ?? 'all',
+    ordered: 'true',
     since: flags.since === undefined ? undefined : parseTime(flags.since, '--since', context.clock.now()),
   });
   if (isTerminal) {
     // The logs of a container with a TTY are not split into frames.
-    for await (const chunk of response as AsyncIterable<Buffer>) process.stdout.write(chunk);
+    for await (const chunk of response) if (!process.stdout.write(chunk)) await waitForDrain(process.stdout);
     return;
   }
   const [stdout, stderr] = [new LineWriter(process.stdout), new LineWriter(process.stderr)];
@@ -68,6 +70,7 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
       if (stream === streamNumbers.system) failure += data.toString();
       else if (prefix === undefined) (stream === 2 ? process.stderr : process.stdout).write(data);
       else (stream === 2 ? stderr : stdout).write(prefix(data));
+      await (stream === 2 ? stderr : stdout).drained();
     }
   } finally {
     stdout.endLine();
@@ -103,11 +106,12 @@ interface Message {
 
 /** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
 export class LineWriter {
-  readonly #target: NodeJS.WritableStream;
+  readonly #target: NodeJS.WriteStream;
+  #draining: Promise<void> | undefined;
   /** The id of the task that has an unfinished line in the output. */
   #unfinished: string | undefined;
 
-  constructor(target: NodeJS.WritableStream) {
+  constructor(target: NodeJS.WriteStream) {
     this.#target = target;
   }
 
@@ -115,6 +119,14 @@ export class LineWriter {
     if (this.#unfinished !== taskId) this.endLine();
     this.#target.write(this.#unfinished === undefined ? Buffer.concat([Buffer.from(prefix), text]) : text);
     this.#unfinished = text.at(-1) === 0x0a ? undefined : taskId;
+  }
+
+  /** Waits for a slow reader such as a pager, so that lines don't pile up in memory. */
+  async drained(): Promise<void> {
+    if (!this.#target.writableNeedDrain) return;
+    this.#draining ??= waitForDrain(this.#target);
+    await this.#draining;
+    this.#draining = undefined;
   }
 
   endLine(): void {

@@ -5,6 +5,7 @@ import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
+import { readInOrder } from '../../logs/replica-order.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { apiVersion, looseFlag, managedCluster, pathParameter, query } from '../http/request.ts';
@@ -45,7 +46,11 @@ async function sendLogs(
   await streamResponse(response, async ({ signal, begin, send }) => {
     begin(outputType(isRaw || apiVersion(request) < typedStreamMinor));
     try {
-      for await (const line of cluster.logs(logQuery, signal)) {
+      const read = (selected: LogQuery) => cluster.logs(selected, signal);
+      const lines = looseFlag(request, 'ordered')
+        ? readInOrder(read, cluster.store, logQuery, looseFlag(request, 'replica-tail'))
+        : read(logQuery);
+      for await (const line of lines) {
         await send(encode(line.stream, lineBytes(line, options)));
       }
     } catch (error) {
