@@ -1,6 +1,7 @@
 /** Converts the engine's response to GET /containers/{id}/json to the container's state. Pure. */
 import type { ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
+import type { LogConfig } from '../log-limit.ts';
 
 const healthOutputLength = 300;
 const defaultRetries = 3;
@@ -16,7 +17,7 @@ export interface InspectAnswer {
     ExposedPorts?: Record<string, unknown> | null;
   };
   HostConfig?: {
-    LogConfig?: { Config?: Record<string, string> | null };
+    LogConfig?: LogConfig;
     Memory?: number;
     Privileged?: boolean;
     CapAdd?: string[] | null;

@@ -25,6 +25,7 @@ import type {
   PullResult,
 } from '../engine.ts';
 import { ImagePuller } from '../image-puller.ts';
+import { type LogConfig, withLogLimit } from '../log-limit.ts';
 import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, parseContainerState } from './container-state.ts';
@@ -78,6 +79,8 @@ export class DockerEngine implements Engine {
   readonly #log: Log;
   readonly #images: DockerImages;
   readonly #puller: ImagePuller;
+  /** The engine's default log driver and options. They change only when the engine restarts. */
+  #logDefaults: Promise<LogConfig> | undefined;
 
   constructor(options: DockerEngineOptions) {
     this.#address = options.address;
@@ -169,10 +172,16 @@ export class DockerEngine implements Engine {
       | { EndpointsConfig?: Record<string, unknown> }
       | undefined;
     const [first, ...others] = Object.entries(networking?.EndpointsConfig ?? {});
+    // A probe may fail because of its own request's image, so the next request probes again.
+    const probe = () => this.#probeLogDefaults(request);
+    this.#logDefaults = this.#logDefaults?.catch(probe) ?? probe();
+    const host = request.config.HostConfig as { LogConfig?: LogConfig } | undefined;
+    const LogConfig = withLogLimit(host?.LogConfig, await this.#logDefaults);
     const { Id: id } = await this.#api.post<{ Id: string }>(
       '/containers/create',
       {
         ...request.config,
+        HostConfig: { ...host, LogConfig },
         Image: request.image,
         Labels: request.labels,
         NetworkingConfig: { EndpointsConfig: first === undefined ? {} : Object.fromEntries([first]) },
@@ -194,6 +203,16 @@ export class DockerEngine implements Engine {
       throw error;
     }
     return { id };
+  }
+
+  /** The engine shows its log options only in a container that was created without any. That container never starts. */
+  async #probeLogDefaults(request: ContainerRequest): Promise<LogConfig> {
+    const name = `${request.name}.log-probe`;
+    // A daemon that was killed may have left the container behind.
+    await this.remove(name);
+    await this.#api.post('/containers/create', { Image: request.image, Entrypoint: ['true'] }, { name });
+    const { HostConfig } = await this.#inspect(name).finally(() => this.remove(name));
+    return HostConfig?.LogConfig ?? {};
   }
 
   async start(containerId: string): Promise<void> {
@@ -335,7 +354,11 @@ export class DockerEngine implements Engine {
   }
 
   watch(listener: (event: EngineEvent) => void, signal: AbortSignal): void {
-    void followEvents({ api: this.#api, address: this.#address, random: this.#random }, listener, signal);
+    const onEvent = (event: EngineEvent) => {
+      if (event.kind === 'engine-lost' || event.kind === 'engine-back') this.#logDefaults = undefined;
+      listener(event);
+    };
+    void followEvents({ api: this.#api, address: this.#address, random: this.#random }, onEvent, signal);
   }
 
   connect(): Promise<Duplex> {

@@ -41,7 +41,43 @@ describe('lab: our agent’s client of Docker Engine', function () {
   }));
 
   describe('images in the classic store', () => imageTests(() => lab));
+
+  it('limits a log unless the engine or the request has a setting, also after the engine’s setting has changed', async () => {
+    const host = lab.host(1);
+    const engine = engineOf(host);
+    const watching = new AbortController();
+    engine.watch(() => {}, watching.signal);
+    const logConfigOf = async (LogConfig?: object) => {
+      const config = { Cmd: ['true'], HostConfig: { ...HostConfig, LogConfig } };
+      const { id } = await engine.create({ name: 'logged', labels: {}, image, config });
+      const { stdout } = await host.engine('inspect', '--format', '{{json .HostConfig.LogConfig}}', id);
+      await engine.remove(id);
+      return JSON.parse(stdout);
+    };
+    const limited = { Type: 'json-file', Config: { 'max-size': '20m', 'max-file': '5' } };
+    const own = { Type: 'json-file', Config: { 'max-size': '500m' } };
+    try {
+      for (const [settings, byDefault, withJsonFile] of [
+        [undefined, limited, limited],
+        [{ 'log-opts': own.Config }, own, own],
+        [{ 'log-driver': 'journald' }, { Type: 'journald', Config: {} }, limited],
+      ]) {
+        if (settings) await restartEngine(lab, host, settings);
+        assert.deepEqual(await logConfigOf(), byDefault);
+        assert.deepEqual(await logConfigOf({ Type: 'json-file' }), withJsonFile);
+      }
+      assert.doesNotMatch((await host.engine('ps', '-a')).stdout, /log-probe/);
+    } finally {
+      watching.abort();
+    }
+  });
 });
+
+async function restartEngine(lab: Lab, host: LabHost, settings: object): Promise<void> {
+  const stop = 'pid=$(cat /run/docker.pid); kill $pid; while kill -0 $pid; do sleep 0.1; done';
+  await host.exec('sh', '-c', `echo "$0" >/etc/docker/daemon.json; ${stop}`, JSON.stringify(settings));
+  await lab.script('start', host.name);
+}
 
 describe('lab: images in the containerd store', function () {
   this.timeout(60_000);
