@@ -21,9 +21,10 @@ import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type Context, type WaitFlags, waitOptions } from '../client/command-context.ts';
+import { type Context, collect, type WaitFlags, waitOptions } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
+import { checkLogDriver, type LogFlags, taskDefaultsOf } from '../flags/log-flags.ts';
 import {
   addRouteSettingFlags,
   agreementNote,
@@ -354,8 +355,10 @@ function addUpdate(swarm: Command, context: Context): void {
     .option(
       '--entry-address <address>',
       'unused address that one serving node on its LAN holds, for routes and published ports; one each for IPv4 and IPv6 (empty: remove those not given)',
-      (value: string, before: string[] = []) => [...before, value],
+      collect,
     )
+    .option('--log-driver <driver>', 'logging driver for services that name none (empty: each engine’s own)')
+    .option('--log-opt <key=value>', 'options of that driver; max-size=-1 turns off the size limit', collect)
     .option(
       '--dry-run',
       'show what the cleanup policy would remove or what --encrypt would do, and change nothing',
@@ -367,7 +370,7 @@ function addUpdate(swarm: Command, context: Context): void {
   refuseFlags(command, ['--external-ca <specification>']);
 }
 
-interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags {
+interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags, LogFlags {
   autolock?: string | boolean;
   allowPrivileges?: string;
   returnWithin?: string;
@@ -406,6 +409,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(encrypt !== undefined && { [encryptLabel]: String(encrypt) }),
     ...backupLabelsOf(flags),
   };
+  if (flags.logDriver) checkLogDriver(flags.logDriver, await context.client().get<ClusterNode[]>('/nodes'));
   const changes = specOf(flags);
   const routeSettings = readRouteSettings(flags);
   if (routeSettings) await context.client().requireShoal();
@@ -416,6 +420,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     CAConfig: { ...spec.CAConfig, ...changes.CAConfig },
     Dispatcher: { ...spec.Dispatcher, ...changes.Dispatcher },
     Raft: { ...spec.Raft, ...changes.Raft },
+    TaskDefaults: taskDefaultsOf(spec, flags),
     ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
   }));
   print('Swarm updated.');
