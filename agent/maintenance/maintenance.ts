@@ -14,7 +14,7 @@ import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { type FaultyKernel, kernelFaultLabelValue } from '../../proto/volumes/drbd-kernel.ts';
-import { readDiskUse } from '../engine/disk-use.ts';
+import { findLargestLog, readDiskUse } from '../engine/disk-use.ts';
 import type { Engine, EngineDirectories } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { runProbe } from '../network/probe/probe.ts';
@@ -147,6 +147,10 @@ export class HostMaintenance {
       const { path, usedShare: used_share, usedInodeShare: used_inode_share = 0 } = use;
       byDevice.set((await stat(path)).dev, { path, has_images, used_share, used_inode_share });
     }
+    // The daemon may lack access to the engine's files.
+    const log = root && (await findLargestLog(root).catch(() => undefined));
+    const disk = log && byDevice.get((await stat(root)).dev);
+    if (disk) disk.largest_log_json = JSON.stringify(log);
     return [...byDevice.values()];
   }
 }

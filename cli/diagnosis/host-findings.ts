@@ -1,12 +1,21 @@
 /** Turns the measurements of ports, clocks, disks and certificates on the hosts into findings. Pure. */
 
 import type { ListedNode } from '../../proto/api/docker.ts';
+import type { Remedy } from '../../proto/api/problems.ts';
 import { isBehindNat } from '../../proto/networks/nat.ts';
-import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
+import type {
+  CheckedDisk,
+  HostCheck,
+  HostChecks,
+  LargestLog,
+  PortPath,
+} from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
+import { formatSize } from '../../proto/syntax/quantity.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { entryFindings } from './entry-findings.ts';
 import { type Finding, remedies } from './finding.ts';
@@ -158,13 +167,24 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
   const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
   const search = readOnly('to see what uses the disk', du, where);
-  if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(search) }];
+  const ofLog = disk.LargestLog && !lacksInodes ? logRemedies(disk.LargestLog, where) : [];
+  if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(...ofLog, search) }];
   const policy = {
     Text: 'to remove unused images and stopped containers from now on',
     Command: 'shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
   };
   const fix = { action: 'prune-images', nodeId: node.ID } as const;
-  return [{ where, what, kind: 'disk-full', ...remedies(pruneRemedy, hasPolicy ? search : policy), fix }];
+  const advice = remedies(...ofLog, pruneRemedy, hasPolicy ? search : policy);
+  return [{ where, what, kind: 'disk-full', ...advice, fix }];
+}
+
+/** The log is emptied first, because a replaced container keeps its log, and a new container needs free space. */
+function logRemedies({ Path, Bytes, Container, Service }: LargestLog, Host: string): Remedy[] {
+  const file = shellLine([Path]);
+  const Text = `to delete the largest log, ${formatSize(Bytes, 1)} of container ${Container}`;
+  const empty = { Text, Command: `truncate -s 0 ${file} && rm -f ${file}.*`, Host };
+  const replace = 'then, to replace the container with one that has the current log limit';
+  return Service ? [empty, { Text: replace, Command: `shoal service update --force ${Service}` }] : [empty];
 }
 
 function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostCheck): Finding[] {

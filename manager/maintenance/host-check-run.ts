@@ -107,6 +107,7 @@ export class HostCheckRun {
         HasImages: disk.has_images ?? false,
         UsedShare: disk.used_share ?? 0,
         UsedInodeShare: disk.used_inode_share ?? 0,
+        ...(disk.largest_log_json ? { LargestLog: JSON.parse(disk.largest_log_json) } : {}),
       })),
     };
   }

@@ -57,6 +57,16 @@ export interface CheckedDisk {
   readonly HasImages: boolean;
   readonly UsedShare: number;
   readonly UsedInodeShare: number;
+  readonly LargestLog?: LargestLog;
+}
+
+/** The largest container log on a disk. Bytes includes the rotated files, whose names are Path with a suffix. */
+export interface LargestLog {
+  readonly Path: string;
+  readonly Bytes: number;
+  readonly Container: string;
+  /** Present if the container is a running task. */
+  readonly Service?: string | undefined;
 }
 
 /** A port of one node that another node must reach. */

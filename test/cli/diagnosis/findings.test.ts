@@ -213,6 +213,10 @@ describe('shoal doctor', () => {
     const disk = (UsedShare: number, UsedInodeShare: number, HasImages: boolean) => ({
       Disks: [{ Path: '/d', HasImages, UsedShare, UsedInodeShare }],
     });
+    const withLog = (UsedShare: number, UsedInodeShare: number, Service?: string) => {
+      const LargestLog = { Path: '/my disk/c.log', Bytes: 3 * 2 ** 30, Container: 'web.1.a', Service };
+      return { Disks: [{ Path: '/d', HasImages: false, UsedShare, UsedInodeShare, LargestLog }] };
+    };
     const daysLeft = (days: number) => ({
       Certificate: { IssuedMs: (days - 90) * dayMs, ExpiresMs: days * dayMs },
     });
@@ -223,6 +227,13 @@ describe('shoal doctor', () => {
       [[disk(0.85, 0.85, true), daysLeft(18)], /^$/],
       [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after/],
       [[disk(0.1, 0.99, false)], /99 % of its inodes → .*du -xh --inodes.*$/],
+      [
+        [withLog(0.9, 0, 'web')],
+        /largest log, 3 GiB of container web.1.a, on m1: truncate -s 0 '\/my disk\/c.log' .*\n.*update --force web\n/,
+      ],
+      [[withLog(0.9, 0)], /truncate .*\n.*du -xh.*$/],
+      [[withLog(0.1, 0.99)], /inodes → .*du -xh --inodes.*$/],
+      [[withLog(0.5, 0)], /^$/],
       [[{ UnmeasuredDisk: '/d' }], /^m1: --cleanup-min-free has no effect: .* of \/d → .* -v \/d:\/d:ro/],
       [[daysLeft(10)], /expires in 10 days .* → to renew it: shoal doctor --fix/],
       [[daysLeft(-3)], /expired 3 days ago/],

@@ -212,4 +212,21 @@ describe('lab: shoal doctor', function () {
     assert.match(stdout, /^nothing found on 3 nodes/);
     await h2.engine('image', 'inspect', needed, 'tagged:1');
   });
+
+  it('names the log that fills a disk, with commands that free the space', async () => {
+    await h2.exec('rm', `${engineDirectory(h2)}/ballast`);
+    // The program prints on request, so that its replacement doesn't fill the disk again.
+    const script = 'trap "exit 0" TERM; echo started; while :; do sleep 1000000 & wait; done';
+    const flags = ['--constraint', 'node.hostname==h2', '--network', 'host'];
+    await create(h1, 'loud', ...flags, 'busybox:lab', 'sh', '-c', script);
+    const [task] = await waitForRunning(h1, 'loud', 1);
+    const flood = 'yes $(printf %08000d 0) | head -c 110000000 >/proc/1/fd/1';
+    await h2.engine('exec', task!.Status.ContainerStatus!.ContainerID!, 'sh', '-c', flood);
+    const [finding] = await finds([/^h2: .* 100 % full → .*largest log, [\d.]+ MiB of container loud\.1\./]);
+    const [empty, replace] = finding!.advice;
+    await h2.exec('sh', '-c', empty!.Command!);
+    await h1.shoal(...replace!.Command!.split(' ').slice(1));
+    await finds([]);
+    assert.equal((await h1.shoal('service', 'logs', '--raw', 'loud')).stdout, 'started\n');
+  });
 });
