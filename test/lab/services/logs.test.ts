@@ -1,8 +1,17 @@
 /** Tests `shoal service logs` with real containers, and compares its output with the stock docker command's. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { composeProgram } from '../../cli/compose/plugin.ts';
+import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
-import { create, waitForReason } from '../requests.ts';
+import { create, idle, waitForReason, waitForRunning } from '../requests.ts';
+
+/** The default is enough for one rotation. */
+const printedMb = Number(process.env.SHOAL_LOG_MB ?? 25);
 
 describe('lab: service logs', () => {
   let lab: Lab;
@@ -97,5 +106,105 @@ describe('lab: service logs', () => {
       );
     }
     assert.equal((await tasksOf(host, 'slow'))[0]?.Status.State, 'starting');
+  });
+
+  /** Runs a command of shoal until it prints the line `last`, and passes each line to `onLine`. */
+  async function follow(words: string[], last: string, onLine: (line: string) => void): Promise<void> {
+    const program = join(import.meta.dirname, '../../../cli/shoal.js');
+    const child = spawn(process.execPath, [program, '-H', `unix://${host.shoalSocket}`, ...words, '-f'], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    try {
+      for await (const line of createInterface(child.stdout)) {
+        onLine(line);
+        if (line === last) return;
+      }
+      assert.fail(`the logs ended before "${last}"`);
+    } finally {
+      child.kill();
+    }
+  }
+
+  const containerOf = async (service: string) =>
+    (await waitForRunning(host, service, 1))[0]!.Status.ContainerStatus!.ContainerID!;
+  const inspect = async (id: string, field: string) =>
+    JSON.parse((await host.engine('inspect', '--format', `{{json .${field}}}`, id)).stdout);
+
+  it('prints a replica’s containers in the order of time, and `compose logs --tail` counts across them', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const folder = join('/var/lib', lab.name, 'order');
+    const compose = async (line: string) => {
+      const { status, stdout, stderr } = await shoalCompose(host.shoalSocket, folder, line.split(' '));
+      assert.equal(status, 0, stderr);
+      return stdout.trim().split('\n');
+    };
+    const all: string[] = [];
+    for (const version of [1, 2, 3, 4]) {
+      const command = ['sh', '-c', `echo ${version}a; echo ${version}b; exec sleep 1000000`];
+      const a = { image: 'busybox:lab', init: true, network_mode: 'host', command };
+      writeFiles(folder, { 'compose.yaml': { services: { a } } });
+      await compose('up -d --no-resolve-image');
+      all.push(`${version}a`, `${version}b`);
+    }
+    const logs = (flags = '') => compose(`logs --no-log-prefix ${flags}`.trim());
+    await waitFor('the last line', 10_000, async () => (await logs()).includes('4b'));
+    assert.deepEqual(await logs(), all);
+    assert.deepEqual(await logs('--tail 1'), ['4b']);
+    const followed: string[] = [];
+    const words = ['compose', '-p', 'order', 'logs', '--no-log-prefix', '--tail', '5'];
+    await follow(words, '4b', (line) => followed.push(line));
+    assert.deepEqual(followed, all.slice(-5));
+    const { stdout } = await host.shoal('service', 'logs', '--raw', '--tail', '1', 'order_a');
+    assert.equal(stdout, '1b\n2b\n3b\n4b\n');
+  });
+
+  it(`keeps at most 110 MB of a task that prints ${printedMb} MB, and follows its log through the rotation`, async function () {
+    this.timeout(60_000 + 2_000 * printedMb);
+    await create(host, 'loud', '--network', 'host', ...idle);
+    const id = await containerOf('loud');
+    const print = (script: string) => host.engine('exec', id, 'sh', '-c', `(${script}) >/proc/1/fd/1`);
+    let count = 0;
+    const following = follow(['service', 'logs', '--raw', 'loud'], 'end', (line) => {
+      if (line === 'end') return;
+      const number = Number.parseInt(line, 10);
+      // The installed engine may be 20.10, which skips the lines that were unread at a rotation.
+      if (process.env.LAB_ENGINE_BIN !== '') assert.equal(number, count);
+      count = number + 1;
+    });
+    const printing = async () => {
+      // Waits for the reader after each 10 MB, because the engine skips files that are rotated away before they are read.
+      for (let next = 0; next < printedMb * 1000; ) {
+        const last = Math.min(next + 10_000, printedMb * 1000) - 1;
+        await print(`seq ${next} ${last} | sed "s/$/ $(printf %0994d 0)/"`);
+        next = last + 1;
+        await waitFor(`line ${last}`, 60_000, () => count === next);
+      }
+      await print('echo end');
+    };
+    await Promise.all([following, printing()]);
+    const folder = dirname(await inspect(id, 'LogPath'));
+    const files = readdirSync(folder).filter((name) => name.includes('-json.log'));
+    const sizes = files.map((name) => statSync(join(folder, name)).size);
+    assert.ok(sizes.length > 1 && sizes.reduce((sum, size) => sum + size) <= 110e6, `sizes: ${sizes}`);
+  });
+
+  it('`swarm update` sets the log driver of new containers, turns the limit off, and restarts nothing', async () => {
+    await create(host, 'quiet', '--network', 'host', ...idle);
+    const configWith = async (...flags: string[]) => {
+      const before = await containerOf('quiet');
+      await host.shoal('swarm', 'update', ...flags);
+      assert.equal(await containerOf('quiet'), before);
+      await host.shoal('service', 'update', '--detach', '--force', 'quiet');
+      await waitFor('a new container', 30_000, async () => (await containerOf('quiet')) !== before);
+      return inspect(await containerOf('quiet'), 'HostConfig.LogConfig');
+    };
+    await assert.rejects(
+      configWith('--log-driver', 'jsonfile'),
+      /node h1 has no log driver jsonfile: .*json-file/,
+    );
+    assert.deepEqual(await configWith('--log-driver', 'local'), { Type: 'local', Config: {} });
+    const unlimited = await configWith('--log-driver', 'json-file', '--log-opt', 'max-size=-1');
+    assert.deepEqual(unlimited.Config, { 'max-size': '1000t' });
+    assert.deepEqual((await configWith('--log-driver', '')).Config, { 'max-size': '20m', 'max-file': '5' });
   });
 });
