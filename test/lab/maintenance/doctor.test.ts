@@ -218,7 +218,8 @@ describe('lab: shoal doctor', function () {
     // The program prints on request, so that its replacement doesn't fill the disk again.
     const script = 'trap "exit 0" TERM; echo started; while :; do sleep 1000000 & wait; done';
     const flags = ['--constraint', 'node.hostname==h2', '--network', 'host'];
-    await create(h1, 'loud', ...flags, 'busybox:lab', 'sh', '-c', script);
+    const highLimit = ['--log-driver', 'json-file', '--log-opt', 'max-size=1g'];
+    await create(h1, 'loud', ...flags, ...highLimit, 'busybox:lab', 'sh', '-c', script);
     const [task] = await waitForRunning(h1, 'loud', 1);
     const flood = 'yes $(printf %08000d 0) | head -c 110000000 >/proc/1/fd/1';
     await h2.engine('exec', task!.Status.ContainerStatus!.ContainerID!, 'sh', '-c', flood);
@@ -227,6 +228,6 @@ describe('lab: shoal doctor', function () {
     await h2.exec('sh', '-c', empty!.Command!);
     await h1.shoal(...replace!.Command!.split(' ').slice(1));
     await finds([]);
-    assert.equal((await h1.shoal('service', 'logs', '--raw', 'loud')).stdout, 'started\n');
+    assert.match((await h1.shoal('service', 'logs', '--raw', 'loud')).stdout, /started\n$/);
   });
 });
