@@ -13,7 +13,7 @@ import {
 } from '../../proto/options/placement-constraint.ts';
 import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
-import { hasDeviceRequests, type Privileges } from '../../proto/options/privileges.ts';
+import { hasDeviceRequests, missingDevice } from '../../proto/options/privileges.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
@@ -119,33 +119,12 @@ function devices({ spec }: PlacementRequest): NodeFilter | undefined {
   if (!asked || !hasDeviceRequests(asked)) return undefined;
   return {
     isStatic: true,
-    passes: (entry) => missingDevice(entry, asked) === undefined,
+    passes: (entry) => missingDevice(entry.node.Description, asked) === undefined,
     explain: (failed) =>
-      [...groupBy(failed, (entry) => missingDevice(entry, asked))].map(
+      [...groupBy(failed, (entry) => missingDevice(entry.node.Description, asked))].map(
         ([missing, entries]) => `${nodes(entries.length)} without ${missing}`,
       ),
   };
-}
-
-/** Returns the runtime, CDI device or shared GPU that a node lacks, and what to do about it. */
-function missingDevice({ node }: NodeEntry, asked: Privileges): string | undefined {
-  const { Engine, Resources } = node.Description;
-  const has = (type: string, test: (name: string) => boolean) =>
-    Engine.Plugins.some(({ Type, Name }) => Type === type && test(Name));
-  const listsGpus = has('Device', (name) => name.startsWith('nvidia.com/gpu='));
-  // The ids of GPUs can be checked only on a node that lists its GPUs.
-  const named = listsGpus ? (asked.gpus?.DeviceIDs ?? []).map((id) => `nvidia.com/gpu=${id}`) : [];
-  const device = [...(asked.cdiDevices ?? []), ...named].find(
-    (one) => !has('Device', (name) => name === one),
-  );
-  if (device) return `the device ${device}: add its CDI file to /etc/cdi, on Docker Engine 28.2 or newer`;
-  // An engine can serve GPUs without showing them, so a declared resource counts too.
-  const kinds = Resources.GenericResources?.map(
-    (one) => (one.NamedResourceSpec ?? one.DiscreteResourceSpec)?.Kind,
-  );
-  const lacksGpus = asked.gpus && !asked.gpu && !listsGpus && !/gpu/i.test(kinds?.join() ?? '');
-  if (!(asked.runtime || lacksGpus) || has('Runtime', (name) => name === 'nvidia')) return undefined;
-  return `${lacksGpus ? 'GPUs' : 'the runtime nvidia'}: install the NVIDIA Container Toolkit, run \`nvidia-ctk runtime configure --runtime=docker\`, and restart Docker`;
 }
 
 function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {

@@ -4,6 +4,8 @@
  * nothing.
  */
 
+import type { ClusterNode } from '../objects/objects.ts';
+
 /** Label of a task with its Privileges as JSON. */
 export const privilegesLabel = 'shoal.privileges';
 
@@ -55,6 +57,29 @@ export function parseGpus(text: string) {
     ...(DeviceIDs.length > 0 && { DeviceIDs }),
     Capabilities: [[...new Set([...valuesOf('capabilities'), 'gpu'])]],
   };
+}
+
+/** Returns the runtime, CDI device or shared GPU that a node lacks, and what to do about it. */
+export function missingDevice(
+  { Engine, Resources }: ClusterNode['Description'],
+  asked: Privileges,
+): string | undefined {
+  const has = (type: string, test: (name: string) => boolean) =>
+    Engine.Plugins?.some(({ Type, Name }) => Type === type && test(Name));
+  const listsGpus = has('Device', (name) => name.startsWith('nvidia.com/gpu='));
+  // The ids of GPUs can be checked only on a node that lists its GPUs.
+  const named = listsGpus ? (asked.gpus?.DeviceIDs ?? []).map((id) => `nvidia.com/gpu=${id}`) : [];
+  const device = [...(asked.cdiDevices ?? []), ...named].find(
+    (one) => !has('Device', (name) => name === one),
+  );
+  if (device) return `the device ${device}: add its CDI file to /etc/cdi, on Docker Engine 28.2 or newer`;
+  // An engine can serve GPUs without showing them, so a declared resource counts too.
+  const kinds = Resources.GenericResources?.map(
+    (one) => (one.NamedResourceSpec ?? one.DiscreteResourceSpec)?.Kind,
+  );
+  const lacksGpus = asked.gpus && !asked.gpu && !listsGpus && !/gpu/i.test(kinds?.join() ?? '');
+  if (!(asked.runtime || lacksGpus) || has('Runtime', (name) => name === 'nvidia')) return undefined;
+  return `${lacksGpus ? 'GPUs' : 'the runtime nvidia'}: install the NVIDIA Container Toolkit, run \`nvidia-ctk runtime configure --runtime=docker\`, and restart Docker`;
 }
 
 const pathForm = /^\/dev(?:\/(?!\.{1,2}(?:\/|$))[\w.+@-]+)+$/;

@@ -1,8 +1,9 @@
 /** Decides which services are tied to which node, so that all of them find the data that they share. */
 
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { cdiName, missingDevice, type Privileges } from '../../../proto/options/privileges.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
-import { anonymousVolumePrefix, hashOf } from '../project/project.ts';
+import { anonymousVolumePrefix, hashOf, type ProjectService } from '../project/project.ts';
 import { replicasOf, runsAnywhere } from './project.ts';
 import { type Use, usesOf } from './sources.ts';
 import {
@@ -183,9 +184,12 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
   ];
   const missing = ties.filter(({ isMissing }) => isMissing).map(({ what }) => quoted(what));
   const canCreate = (one: Host) => missing.length === 0 || !isEngineBefore(one, firstEngineThatCreates);
+  const asked = services.flatMap((key) => devicesOf(serviceOf(survey, key)));
+  const equipped = fitting.filter(({ node }) => !asked.some((one) => missingDevice(node.Description, one)));
+  const best = equipped.length > 0 ? equipped : fitting;
   const host =
     earlier.flatMap((id) => fitting.filter((one) => one.id === id))[0] ??
-    newHost(fitting.some(canCreate) ? fitting.filter(canCreate) : fitting, services);
+    newHost(best.some(canCreate) ? best.filter(canCreate) : best, services);
   if (!canCreate(host) && !host.report.Problem)
     refuse(
       `the Docker Engine of node ${host.name} is too old to create directories for tasks. Run \`mkdir -p ${missing.join(' ')}\` there`,
@@ -201,6 +205,19 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
       `has to run on node ${host.name}, but had its data on node ${stale[0]!.Node}. To use the data on ${host.name} instead, run \`${commands.join(' && ')}\``,
     );
   return { host, services, sticky };
+}
+
+/** What a service needs of its node's engine. A count of GPUs is treated as a request for any GPU. */
+function devicesOf({ deploy, devices = [], gpus = [], runtime }: ProjectService): Privileges[] {
+  const names = devices.map((one) => (typeof one === 'string' ? one : one.source));
+  return [
+    { cdiDevices: names.filter((name) => cdiName.test(name)), ...(runtime === 'nvidia' && { runtime }) },
+    ...gpus
+      .concat(deploy?.resources?.reservations?.devices ?? [])
+      .map(({ driver, device_ids: ids = [] }) =>
+        driver === 'cdi' ? { cdiDevices: ids } : { gpus: { DeviceIDs: ids, Capabilities: [] } },
+      ),
+  ];
 }
 
 /** Picks a host deterministically, so that the plan and the deploy agree. A hash of the service names spreads the services over the hosts. */

@@ -61,6 +61,7 @@ export interface ProjectService extends Section {
   readonly environment?: Readonly<Record<string, string | null>>;
   readonly expose?: readonly (string | number)[];
   readonly gpus?: readonly DeviceRequest[];
+  readonly runtime?: string;
   readonly group_add?: string[];
   readonly healthcheck?: Section;
   readonly image?: string;
@@ -120,6 +121,7 @@ export interface ProjectDeploy extends Section {
 
 interface DeviceRequest extends Section {
   readonly count?: number;
+  readonly device_ids?: string[];
 }
 
 export { hashOf, projectServiceLabel };

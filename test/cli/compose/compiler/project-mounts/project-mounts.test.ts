@@ -22,6 +22,8 @@ interface Situation {
   readonly stock?: string;
   /** The node with Engine 20.10. */
   readonly old?: string;
+  /** The node with a GPU. */
+  readonly gpu?: string;
   readonly records?: Record<string, string>;
   /** The volumes that a user has removed. */
   readonly removed?: string[];
@@ -71,7 +73,12 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
       Spec: { Role: name === 'h1' ? 'manager' : 'worker', Availability: 'active', Labels: {} },
       Description: {
         Hostname: name,
-        Engine: { EngineVersion: name === old ? '20.10.24' : '28.5.2', Labels },
+        Engine: {
+          EngineVersion: name === old ? '20.10.24' : '28.5.2',
+          Labels,
+          Plugins: name === situation.gpu ? [{ Type: 'Device', Name: 'nvidia.com/gpu=all' }] : [],
+        },
+        Resources: {},
       },
       Status: { State: name === down ? 'down' : 'ready' },
     } as Host['node'];
@@ -301,6 +308,17 @@ describe('mounts of a Compose project: absolute paths', () => {
   it('keeps the node and the options of a deployed mount when other nodes get the path too', () => {
     const { node, mount } = decide({ app }, { deployed, paths: { h1: data, h2: data } });
     assert.deepEqual([node, mount?.bind?.create_host_path], ['h2', true]);
+  });
+
+  it('creates a missing path on the node that has the service’s GPU', () => {
+    for (const gpu of ['h1', 'h2', 'h3'])
+      for (const device of [{ count: -1 }, { driver: 'cdi', device_ids: ['nvidia.com/gpu=all'] }]) {
+        const deploy = { resources: { reservations: { devices: [device] } } };
+        assert.match(
+          JSON.stringify(decide({ app: ['/srv/models:/data', deploy] }, { gpu })),
+          new RegExp(`node.id==${gpu}`),
+        );
+      }
   });
 
   it('creates a missing path only on an engine that supports it', () => {
