@@ -1,4 +1,5 @@
 /** Interprets the engine's reason for a failed pull, and turns it into a message for users. Pure. */
+import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { dockerHub, fullImageName, registryOf } from '../../proto/images/references.ts';
 
 /** The engine's information about a local image. */
@@ -48,12 +49,19 @@ export function fallbackWarning({ reference, reason }: PullFailure): string {
 }
 
 /** Returns the error for a task whose image can't be pulled. A name without a registry host or digest may refer to a local build. */
-export function missingImageError({ reference, reason }: PullFailure): string {
-  const mayBeLocal = registryOf(reference) === dockerHub && !reference.includes('@');
-  const remedy = mayBeLocal
-    ? `. If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`
-    : '';
-  return `No such image: ${reference} (${reason})${remedy}`;
+export function missingImageError(failure: PullFailure): string {
+  const remedy = remedyOf(failure);
+  return `No such image: ${failure.reference} (${failure.reason})${remedy && `. ${remedy}`}`;
+}
+
+function remedyOf({ reference, reason, hasCredentials }: PullFailure): string {
+  if (registryOf(reference) === dockerHub && !reference.includes('@'))
+    return `If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`;
+  if (!reference.includes('@') || isClusterImage(reference)) return '';
+  if (/manifest unknown|not found/.test(reason))
+    return "The registry no longer has this digest: deploy the tag's current image, in a Compose project with `shoal compose up --pull always`";
+  const needsLogin = !hasCredentials && /unauthorized|denied|credentials/i.test(reason);
+  return needsLogin ? 'If the image is private, deploy again with --with-registry-auth' : '';
 }
 
 /** Returns the error for a task whose pull was rate-limited. `waitMs` is the time until the node's next request to the registry. */

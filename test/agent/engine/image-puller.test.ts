@@ -199,6 +199,17 @@ describe('the image puller', () => {
     await assert.rejects(registry.ensure('web:1'), (error) => isShoalError(error, 'unavailable'));
   });
 
+  for (const [reason, advice] of [
+    ['manifest unknown', /no longer has this digest.*`shoal compose up --pull always`$/],
+    ['no basic auth credentials', /--with-registry-auth$/],
+    ['connection refused', /\(connection refused\)$/],
+  ] as const)
+    it(`gives fitting advice when the pull of a digest fails with "${reason}"`, async () => {
+      const registry = new Registry();
+      registry.refusal = new ShoalError('not-found', reason);
+      await assert.rejects(registry.ensure(`web:1@sha256:${'1'.repeat(64)}`), advice);
+    });
+
   it('cancels one request without aborting the pull that other requests share', async () => {
     const registry = new Registry();
     registry.lastsMs = 1_000;
