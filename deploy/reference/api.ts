@@ -10,6 +10,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'PUT /stacks/:name': 'Deploys a compiled stack, completely or not at all.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
     'GET /stacks/:name/history': 'Lists the deployments.',
+    'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
+    'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',
     'POST /stacks/:name/rollback': 'Rolls back to the deployment `?to=N`.',
     'POST /stacks/:name/rollback/plan': 'Plans that rollback.',
     'DELETE /stacks/:name': 'Removes a stack.',

@@ -54,6 +54,7 @@ import {
 } from './extensions/execs.ts';
 import { historyHandlers } from './extensions/history.ts';
 import { imageHandlers } from './extensions/images/images.ts';
+import { projectImageHandlers } from './extensions/images/project-images.ts';
 import { blobUploadHandlers } from './extensions/images/push.ts';
 import { importHandlers } from './extensions/imports.ts';
 import { maintenanceHandlers } from './extensions/maintenance.ts';
@@ -238,6 +239,7 @@ export function createApp(
     historyHandlers,
     secretAndConfigHandlers,
     stackHandlers,
+    projectImageHandlers,
     volumeHandlers,
     imageHandlers,
     notificationHandlers,

@@ -20,6 +20,7 @@ import { Maintenance } from '../maintenance/maintenance.ts';
 import type { Change, Propose } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import { imageExpiry } from '../model/images/image-changes.ts';
+import { projectImages } from '../model/images/project-images.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { inquiries } from '../model/volumes/pairs.ts';
@@ -90,6 +91,7 @@ export function decisions(usage: UsageOf): Decisions {
       schedulerReconciler(),
       backupScheduler,
       imageExpiry,
+      projectImages,
       certificateRecords,
       routeStatusExpiry,
       rebalancer(),

@@ -10,6 +10,7 @@ import { type Service, type ServiceRevision, stackLabel, type Task } from '../..
 import { isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
+import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import { isAttempt } from '../model/services/update-progress.ts';
 import type { StoreEvent } from '../model/store-event.ts';
@@ -97,9 +98,9 @@ function servicesOfRevisions(event: Extract<StoreEvent, { kind: 'stack' }>, view
 
 /** Removes the stack object once the stack is empty, because `docker stack rm` removes only the stack's contents. */
 function cleanStack(view: View, name: string): Change[] {
-  const [stack] = view.find('stack', 'name', name);
+  const stack = deployedStack(view, name);
   const isEmpty = stackParts.every((kind) => view.find(kind, 'stack', name).length === 0);
-  return stack && isEmpty ? [{ op: 'remove', kind: 'stack', id: stack.ID }] : [];
+  return stack && isEmpty ? [stackRemoval(stack)] : [];
 }
 
 /** When an update ends or a new update starts, the tasks that were kept for the update's decisions can be removed. */

@@ -2,6 +2,7 @@
 import type { HistoryEntry } from '../../proto/api/services.ts';
 import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, Stack, StackDeployment } from '../../proto/objects/objects.ts';
+import { hasOnlyImages } from '../model/images/project-images.ts';
 
 /** The number of earlier deployments that are kept. */
 const maximumDeployments = 10;
@@ -16,7 +17,7 @@ export interface NewDeployment {
 
 /** Returns the new or existing stack with a deployment of `source` added. */
 export function withDeployment(stack: Stack, source: string, deployment: NewDeployment): Stack {
-  const before = stack.Version.Index === 0 ? undefined : currentDeployment(stack);
+  const before = stack.Version.Index === 0 || hasOnlyImages(stack) ? undefined : currentDeployment(stack);
   const Deployment = {
     Number: (before?.Number ?? 0) + 1,
     DeployedAt: new Date(deployment.now).toISOString(),

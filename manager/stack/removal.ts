@@ -3,6 +3,7 @@
 import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
+import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import type { View } from '../model/view.ts';
 
 /**
@@ -10,7 +11,7 @@ import type { View } from '../model/view.ts';
  * there is no such stack, and 'in-use' when a service outside the stack uses one of the stack's objects.
  */
 export function removeStack(view: View, stackName: string): { changes: Change[]; summary: StackSummary } {
-  const stack = view.find('stack', 'name', stackName)[0];
+  const stack = deployedStack(view, stackName);
   const services = view.find('service', 'stack', stackName);
   const own = new Set<string>(services.map((service) => service.ID));
   const kinds = ['secret', 'config', 'network'] as const;
@@ -36,7 +37,7 @@ export function removeStack(view: View, stackName: string): { changes: Change[];
   const changes: Change[] = [
     ...services.map((service): Change => ({ op: 'remove', kind: 'service', id: service.ID })),
     ...objects.map(({ kind, id }) => ({ op: 'remove', kind, id }) as Change),
-    ...(stack ? [{ op: 'remove', kind: 'stack', id: stack.ID } as const] : []),
+    ...(stack ? [stackRemoval(stack)] : []),
   ];
   return { changes, summary: { created: [], updated: [], removed, unchanged: [], warnings: [] } };
 }

@@ -10,6 +10,7 @@ import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts
 import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
+import { deployedStack } from '../model/images/project-images.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
@@ -35,7 +36,7 @@ export function rollBackStack(
   to: number,
   options: RollbackOptions,
 ): { changes: Change[]; summary: StackSummary } {
-  const stack = view.find('stack', 'name', name)[0];
+  const stack = deployedStack(view, name);
   if (!stack)
     throw new ShoalError(
       'not-found',

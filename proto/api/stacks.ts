@@ -4,6 +4,7 @@ import {
   type ConfigSpec,
   type Labels,
   type NetworkSpec,
+  type PinnedImage,
   type SecretSpec,
   type ServiceSpec,
   stackLabel,
@@ -84,6 +85,9 @@ export interface ObjectName {
   Kind: string;
   Name: string;
 }
+
+/** An entry of `GET /stacks/NAME/images`. An image of the cluster is usable while it exists, if the caller or an admin sent it. */
+export type RememberedImage = PinnedImage & { readonly IsUsable: boolean };
 
 /** Returns the `filters` value that makes /services list the services of a stack. */
 export function servicesFilter(stack: string): string {

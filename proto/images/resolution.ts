@@ -4,7 +4,7 @@
  * image that was pushed to the cluster takes precedence over a registry's image.
  */
 import type { ListedImage } from '../api/images.ts';
-import { type Platform, type ServiceSpec, stackLabel } from '../objects/objects.ts';
+import { type PinnedImage, type Platform, type ServiceSpec, stackLabel } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
 import { clusterNameOf, isClusterImage } from './cluster-images.ts';
 import { familiarName, fullImageName, isImageId } from './references.ts';
@@ -122,7 +122,7 @@ function isSettled(spec: ServiceSpec): boolean {
  * Treats errors as an empty list. Docker and older managers forward the request to the engine, which the user may not be allowed
  * to query.
  */
-function noneIfUnknown(error: unknown): ListedImage[] {
+export function noneIfUnknown(error: unknown): never[] {
   if (
     (['not-found', 'not-supported', 'permission-denied'] as const).some((code) => isShoalError(error, code))
   )
@@ -146,6 +146,10 @@ export function withoutDigest(image: string): string {
 
 export function imageOf(spec: ServiceSpec): string {
   return spec.TaskTemplate.ContainerSpec.Image;
+}
+
+export function pinnedImageOf(spec: ServiceSpec): PinnedImage {
+  return { Image: imageOf(spec), Platforms: spec.TaskTemplate.Placement?.Platforms ?? [] };
 }
 
 /** The result of a look-up. If neither field is set, no look-up was needed and there is no warning. */

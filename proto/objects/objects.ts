@@ -8,7 +8,7 @@ import type { User } from './access.ts';
 import type { ClusterId, ConfigId, NetworkId, RevisionId, SecretId, StackId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
-import type { Driver, Labels } from './service-spec.ts';
+import type { Driver, Labels, Platform } from './service-spec.ts';
 import type { BackupState, RequestedCheck } from './volume.ts';
 
 export type * from './image.ts';
@@ -120,6 +120,14 @@ export interface Stack extends Meta<StackId> {
   History: StackDeployment[];
   /** The current deployment. Absent if only older releases, which don't store this field, have deployed the stack. */
   Deployment?: Omit<StackDeployment, 'Source'>;
+  /** The image for each tag of a Compose project, oldest tag first, and the last image of each service by its name. */
+  Images?: { Tags: PinnedImage[]; Deployed: Record<string, string> };
+}
+
+/** `Image` has a tag and a digest. */
+export interface PinnedImage {
+  Image: string;
+  Platforms: readonly Platform[];
 }
 
 export interface IPAMConfig {

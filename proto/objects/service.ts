@@ -30,7 +30,7 @@ export interface Service extends Meta<ServiceId> {
   JobStatus?: { JobIteration: Version; LastExecution?: string };
   /** Set while a user has stopped the service. It then has no tasks that run, whatever its spec says. Not part of Docker's API. */
   IsStopped?: true;
-  /** Set by `compose build` or `compose pull`, so that the next `compose up` doesn't keep the running image. Not part of Docker's API. */
+  /** Set by `compose build` or `compose pull` if the client or manager is 0.4.0, so that the next `compose up` doesn't keep the running image. Not part of Docker's API. */
   NextImage?: NextImage;
   Private: {
     /** The revision that tasks should have. */

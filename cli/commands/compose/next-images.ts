@@ -1,18 +1,26 @@
-/**
- * shoal compose build and pull. Under Compose, the next `up` uses the image that these commands leave in the engine. A cluster has many engines,
- * so they leave a mark on the deployed services instead. Neither command changes a container.
- */
+/** shoal compose build and pull. They change the images that the project's tags stand for, and no container. */
 import type { Command } from 'commander';
-import { answerOf, imageOf, resolveStackImages, withImage } from '../../../proto/images/resolution.ts';
-import type { NextImage } from '../../../proto/objects/service.ts';
-import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
+import { familiarName } from '../../../proto/images/references.ts';
+import {
+  answerOf,
+  imageOf,
+  pinnedImageOf,
+  resolveImage,
+  stackImageLabel,
+} from '../../../proto/images/resolution.ts';
+import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ImageAnswer, ImageQuestion } from '../../../proto/volumes/image-volumes.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
+import { serviceName } from '../../compose/project/project.ts';
 import { printNote } from '../../output/output.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { prepareStack } from './preparation.ts';
-import { fetchStack, type ServiceState } from './stack-state.ts';
+import { knownImages, rememberImages } from './project-images.ts';
+import { fetchStack } from './stack-state.ts';
 
 export function addBuildAndPull(compose: Command, context: Context): void {
   const command = compose
@@ -24,29 +32,21 @@ export function addBuildAndPull(compose: Command, context: Context): void {
     .option('-q, --quiet', 'do not show the output of builds')
     .action(async (names: string[], flags: { cache: boolean; pull?: boolean; quiet?: boolean }) => {
       const buildWords = [...(flags.cache ? [] : ['--no-cache']), ...(flags.pull ? ['--pull'] : [])];
-      const { before, project } = await prepareStack(context, compose.opts<ProjectFlags>(), names, {
+      await prepareStack(context, compose.opts<ProjectFlags>(), names, {
         build: true,
         buildWords,
         quietBuild: flags.quiet === true,
         recreate: true,
         deps: false,
         pull: 'missing',
+        resolveImage: false,
       });
-      await markImages(
-        context,
-        before.services.filter(({ name }) => project.services[name]?.build),
-        'build',
-      );
     });
-  refuseFlags(
-    command,
-    ['--build-arg <variable>'],
-    'is not supported, because `up` repeats the build: set build.args in the compose file',
-  );
+  refuseFlags(command, ['--build-arg <variable>'], 'is not supported: set build.args in the compose file');
   refuseFlags(command, ['--push'], 'is not supported: `docker compose build --push` pushes to a registry');
   compose
     .command('pull')
-    .description('look for newer images of the deployed services, which the next `up` deploys')
+    .description('pull the current image of each tag, for the next `up` or `run`')
     .argument('[service...]')
     .option('-q, --quiet', 'print only errors')
     .option('--ignore-pull-failures', 'exit with 0 even if an image is not found')
@@ -70,29 +70,44 @@ async function pull(
   const stack = await fetchStack(context, project.name);
   const say = flags.quiet ? () => {} : printNote;
   const failures: string[] = [];
-  for (const [name, { image, build, pull_policy = '' }] of Object.entries(project.services)) {
+  for (const [name, { image, build, deploy, pull_policy = '' }] of Object.entries(project.services)) {
     if (names.length > 0 && !names.includes(name)) continue;
     if (!image || ['never', 'build'].includes(pull_policy)) {
       say(`${name}: skipped, because its image doesn't come from a registry`);
       continue;
     }
-    const state = stack.services.find((one) => one.name === name);
-    if (!state) {
-      say(`${name}: not deployed yet; \`up\` pulls ${image}`);
+    const Name = serviceName(stack.name, name);
+    const Labels = { [stackLabel]: stack.name, [stackImageLabel]: image };
+    const tagged: ServiceSpec = {
+      Name,
+      Labels,
+      Mode: { Global: {} },
+      TaskTemplate: { ContainerSpec: { Image: image } },
+    };
+    // As in Compose, these policies still pull the tag `latest`.
+    const isKept =
+      ['missing', 'if_not_present'].includes(pull_policy) && !familiarName(image).endsWith(':latest');
+    if (isKept && (await knownImages(context, stack, [tagged])).length > 0) {
+      say(`${name}: skipped, because the project has ${image} and its pull_policy is ${pull_policy}`);
       continue;
     }
     const access = registryAccess(context.client(), flags.withRegistryAuth === true, [image], printNote);
-    const { specs } = await resolveStackImages(
-      [withImage(state.service.Spec, image, [])],
-      [],
-      'always',
-      access,
-    );
-    const found = imageOf(specs[0]!);
+    const { spec } = await resolveImage(tagged, access);
+    const found = imageOf(spec);
     if (found.includes('@')) {
-      const isNewer = found !== imageOf(state.service.Spec);
-      say(`${name}: ${isNewer ? `the next \`up\` deploys ${found}` : `${image} is up to date`}`);
-      if (isNewer) await markImages(context, [state], 'pull');
+      const isStored = await rememberImages(context, stack, [spec]);
+      const RegistryAuth = access.headersOf(image)['X-Registry-Auth'];
+      await download(context, {
+        ...pinnedImageOf(spec),
+        Service: Name,
+        Constraints: deploy?.placement?.constraints,
+        RegistryAuth,
+      });
+      const isDeployed = stack.services.some(
+        (one) => one.name === name && imageOf(one.service.Spec) === found,
+      );
+      const next = isStored ? `deploys ${found}` : `pulls ${image} again`;
+      say(`${name}: ${isDeployed ? `${image} is up to date` : `the next \`up\` ${next}`}`);
     } else if (!build) {
       const { reason = 'no registry has it' } = await answerOf(image, access.lookUp);
       failures.push(
@@ -105,16 +120,10 @@ async function pull(
   for (const failure of failures) printNote(failure);
 }
 
-/** Sets the services' NextImage, or removes it. */
-export async function markImages(
-  context: Context,
-  services: readonly ServiceState[],
-  step: NextImage | undefined,
-): Promise<void> {
-  // `up -V` may have replaced the service.
-  for (const { service } of services)
-    await context
-      .client()
-      .post(`/services/${service.ID}/next-image`, undefined, { step })
-      .catch(ignoring('not-found'));
+/** Has one node download the image, so that it outlasts the registry's copy. */
+async function download(context: Context, question: ImageQuestion): Promise<void> {
+  if (isClusterImage(question.Image)) return;
+  const path = '/swarm/volumes/of-images/pull';
+  const [answer] = await context.client().post<ImageAnswer[]>(path, { Images: [question] });
+  if (answer?.Problem) printNote(`No node has downloaded ${question.Image} yet: ${answer.Problem}`);
 }

@@ -1,15 +1,16 @@
 /**
- * Prepares what `compose up` deploys. In: the command's flags. Out: a compiled stack whose built images are already in the
- * cluster. No service is changed here.
+ * Prepares what `compose up` deploys. In: the command's flags. Out: a compiled stack with resolved images, which the project
+ * remembers from now on. No service is changed here.
  */
 
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
+import { fullImageName } from '../../../proto/images/references.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
-import { buildsOf } from '../../compose/project/builds.ts';
+import { buildsOf, imageNameOf } from '../../compose/project/builds.ts';
 import type { KnownVolume } from '../../compose/project/other-volumes.ts';
 import { type Project, serviceName } from '../../compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../compose/project/redeploy.ts';
@@ -22,6 +23,7 @@ import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
+import { knownImages, withResolvedImages } from './project-images.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags {
@@ -43,8 +45,8 @@ export interface PreparedStack {
   /** The project with the selected services and their original mounts. */
   readonly project: Project;
   readonly known: readonly KnownVolume[];
-  /** Whether to resolve an already deployed tag again. */
-  readonly pulls: boolean;
+  /** The cluster names of the services whose images were looked up and found. */
+  readonly resolved: readonly string[];
   readonly prune: boolean;
   /** Whether images were pushed to the cluster, or would be pushed without `--dry-run`. */
   readonly hasNewImages: boolean;
@@ -90,12 +92,8 @@ export async function prepareStack(
   const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
   const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
-  const deployedSpecs = [...deployed.values()].map(({ spec }) => spec);
-  // With --no-recreate, an existing service also keeps its image.
-  const isChanged = (name: string) => flags.recreate || !deployed.has(serviceName(stackName, name));
-  const builds = buildsOf(project, allServices, deployedSpecs).filter(({ services }) =>
-    services.some(isChanged),
-  );
+  const kept = await knownImages(context, before, compiled.services);
+  const builds = buildsOf(project, allServices, [...kept, ...[...deployed.values()].map(({ spec }) => spec)]);
   const request = {
     plugin,
     whole: largest,
@@ -105,7 +103,8 @@ export async function prepareStack(
     pulled,
     flags,
   };
-  const { specs, hasNewImages } = await withBuiltImages(context, request);
+  const { specs: built, hasNewImages } = await withBuiltImages(context, request);
+  const { specs, resolved } = await withResolvedImages(context, { ...request, specs: built }, kept);
   if (hasNewImages && !flags.dryRun) {
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
@@ -119,7 +118,6 @@ export async function prepareStack(
     deployed,
     {
       recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
-      keepsImage: (name) => pulled.size > 0 && !pulled.has(name),
       removes: (name) => orphans.includes(name),
     },
   );
@@ -130,7 +128,7 @@ export async function prepareStack(
     project: chosen,
     known,
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
-    pulls: pulled.size > 0,
+    resolved,
     prune: orphans.length > 0,
     hasNewImages,
     oneOffSpec,
@@ -177,12 +175,17 @@ function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): Serv
   return { ...spec, Labels: { ...spec.Labels, [label]: volumeCopies } };
 }
 
+/** A pull moves the tag for all services that use it. */
 function pulledServices({ services }: Project, stack: StackState, { pull }: PreparationFlags): string[] {
   const isMarked = (name: string) =>
     stack.services.some((one) => one.name === name && one.service.NextImage === 'pull');
-  return Object.keys(services).filter(
-    (name) => isPulled(pull, services[name]!.pull_policy) || lacksImage(stack, name) || isMarked(name),
-  );
+  const tagOf = (name: string) => fullImageName(imageNameOf(stack.name, name, services[name]!) ?? '');
+  const tags = Object.keys(services)
+    .filter(
+      (name) => isPulled(pull, services[name]!.pull_policy) || lacksImage(stack, name) || isMarked(name),
+    )
+    .map(tagOf);
+  return Object.keys(services).filter((name) => tags.includes(tagOf(name)));
 }
 
 /** The time of the last pull is not stored, so a policy such as `daily` pulls every time. */

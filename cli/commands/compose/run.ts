@@ -1,8 +1,7 @@
 /** shoal compose run: deploys a service's dependencies, and runs a one-off container from the service's current definition. */
 
 import type { Command } from 'commander';
-import { isClusterImage } from '../../../proto/images/cluster-images.ts';
-import { imageOf, resolveStackImages, withoutDigest } from '../../../proto/images/resolution.ts';
+import { imageOf } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -10,14 +9,12 @@ import { registryAccess } from '../../client/image-look-up.ts';
 import { isAnonymousVolumeOf } from '../../compose/project/project.ts';
 import { printNote } from '../../output/output.ts';
 import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
-import { printWarnings } from '../service/service-edit.ts';
 import { deployStack } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
-import { markImages } from './next-images.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
-import { deployOptions, resolutionOf, waitUntil } from './up.ts';
+import { deployOptions, waitUntil } from './up.ts';
 
 type Flags = RunFlags & Omit<PreparationFlags, 'recreate'>;
 
@@ -29,12 +26,11 @@ export function addRun(compose: Command, context: Context): void {
     const selected = prepared.selected.filter((one) => one !== name);
     const { [name]: _, ...services } = prepared.project.services;
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
-    const resolveImage = resolutionOf(prepared, flags);
     // Standard output belongs to the container, so that it can be redirected to a file.
     await deployStack(context, before.name, compiled, {
       ...flags,
       prune,
-      resolveImage,
+      resolveImage: 'never',
       complete,
       detach: true,
       keepsStdoutFree: true,
@@ -53,20 +49,7 @@ export function addRun(compose: Command, context: Context): void {
       [imageOf(oneOffSpec!)],
       printNote,
     );
-    const deployed = before.services.map(({ service }) => service.Spec);
-    const { specs, warnings } = await resolveStackImages([oneOffSpec!], deployed, resolveImage, access);
-    printWarnings(warnings);
-    // As with Compose, the next `up` deploys the new image. A migration would otherwise be followed by the old code.
-    const nameOf = (spec: ServiceSpec) => withoutDigest(imageOf(spec));
-    const outdated = before.services.filter(
-      ({ name, service: { Spec } }) =>
-        !selected.includes(name) &&
-        nameOf(Spec) === nameOf(specs[0]!) &&
-        imageOf(Spec) !== imageOf(specs[0]!),
-    );
-    if (prepared.hasNewImages || prepared.pulls)
-      await markImages(context, outdated, isClusterImage(imageOf(specs[0]!)) ? 'build' : 'pull');
-    const Spec = withNewAnonymousVolumes(specs[0]!, before.name, name);
+    const Spec = withNewAnonymousVolumes(oneOffSpec!, before.name, name);
     await runOneOff(
       context,
       { Spec },

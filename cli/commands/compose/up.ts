@@ -1,7 +1,6 @@
 /** shoal compose up: deploys a project as a stack, and waits for it or follows its logs. */
 
 import { type Command, Option } from 'commander';
-import type { ResolveImage } from '../../../proto/images/resolution.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -19,8 +18,8 @@ import { removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
-import { markImages } from './next-images.ts';
-import { type PreparationFlags, type PreparedStack, prepareStack } from './preparation.ts';
+import { type PreparationFlags, prepareStack } from './preparation.ts';
+import { markImages } from './project-images.ts';
 import { type Goal, readinessOf } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
@@ -93,7 +92,7 @@ export function deployOptions(command: Command): Command {
     .addOption(
       new Option(
         '--pull <policy>',
-        'pull policy: always (deploy the current image of each tag) or missing (keep the images that are running)',
+        'pull policy: always (deploy the current image of each tag) or missing (keep the images that the project has used)',
       )
         .choices(['always', 'missing', 'policy'])
         .default('policy')
@@ -101,10 +100,6 @@ export function deployOptions(command: Command): Command {
     )
     .option('--no-resolve-image', 'do not ask registries for the digests of images')
     .option('--with-registry-auth', 'send registry authentication details to the nodes');
-}
-
-export function resolutionOf({ pulls }: PreparedStack, { resolveImage }: PreparationFlags): ResolveImage {
-  return !resolveImage ? 'never' : pulls ? 'always' : 'changed';
 }
 
 function refuseUnsupported(command: Command): void {
@@ -137,9 +132,8 @@ async function up(
   }
   const prepared = await prepareStack(context, projectFlags, services, flags);
   const { compiled, before, selected, attached, prune, hasNewImages } = prepared;
-  const resolveImage = resolutionOf(prepared, flags);
   const complete = imageVolumeStep(context, before, prepared.project.services, prepared.known, flags);
-  const request = { ...flags, prune, resolveImage, complete } as const;
+  const request = { ...flags, prune, resolveImage: 'never', complete } as const;
   if (flags.renewAnonVolumes)
     await removeAnonymousVolumes(
       context,
@@ -154,16 +148,16 @@ async function up(
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
   }
-  const { routes, unresolved } = await deployStack(context, before.name, compiled, {
+  const { routes } = await deployStack(context, before.name, compiled, {
     ...request,
     detach: true,
   });
   // After a failed look-up the service keeps its old image, so the next `up` must look again.
   const isDone = ({ NextImage, Spec }: Service) =>
-    NextImage === 'pull' ? !unresolved.includes(Spec.Name) : NextImage !== undefined;
+    NextImage === 'pull' ? prepared.resolved.includes(Spec.Name) : NextImage !== undefined;
   await markImages(
     context,
-    before.services.filter(
+    (await fetchStack(context, before.name)).services.filter(
       ({ name, service }) => selected.includes(name) && isDone(service) && flags.recreate,
     ),
     undefined,

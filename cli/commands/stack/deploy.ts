@@ -41,14 +41,14 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-/** Deploys the stack. Returns the names of its new routes, and of the services for whose images no digest was found. */
+/** Deploys the stack. Returns the names of its new routes. */
 export async function deployStack(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: DeployFlags,
-): Promise<{ routes: string[]; unresolved: string[] }> {
-  const { body, routes, unresolved } = await requestOf(context, name, compiled, flags);
+): Promise<{ routes: string[] }> {
+  const { body, routes } = await requestOf(context, name, compiled, flags);
   const done = await context
     .client()
     .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
@@ -58,7 +58,7 @@ export async function deployStack(
   else report(done);
   await waitForStack(context, name, done, flags);
   await printNewRoutes(context, routes, flags);
-  return { routes, unresolved };
+  return { routes };
 }
 
 /** Throws if the managers would refuse the deploy. The deploy that follows prints the warnings. */
@@ -131,7 +131,6 @@ async function requestOf(
   const body = deployBody({ ...compiled, services }, prune);
   return {
     body: flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body,
-    unresolved: specs.filter((spec) => !imageOf(spec).includes('@')).map(({ Name }) => Name),
     routes: newRoutes(
       deployed.map(({ Spec }) => Spec),
       services,

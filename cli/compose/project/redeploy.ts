@@ -3,7 +3,6 @@
  * Out: the specs to deploy. Pure.
  */
 
-import { isPinnedFrom } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 
@@ -18,8 +17,6 @@ export interface DeployedService {
 export interface RedeployRules {
   /** `always` replaces the service's tasks. `never` keeps the service's spec unchanged. */
   recreate(name: string): 'always' | 'changed' | 'never';
-  /** Whether the service keeps its digest although the deploy resolves tags again. */
-  keepsImage(name: string): boolean;
   /** Whether the service is removed when the new specs lack it. */
   removes(name: string): boolean;
 }
@@ -34,8 +31,7 @@ export function specsToDeploy(
     const before = deployed.get(spec.Name);
     if (!before) return spec;
     const recreate = rules.recreate(spec.Name);
-    const withImage = rules.keepsImage(spec.Name) ? withDeployedImage(spec, before.spec) : spec;
-    const next = recreate === 'never' ? { ...before.spec, Mode: spec.Mode } : withImage;
+    const next = recreate === 'never' ? { ...before.spec, Mode: spec.Mode } : spec;
     // Compose restarts exited containers. A scheduled job waits for its next run instead.
     const isDue = before.hasExited && !(optionLabel('cron') in next.Labels);
     if (recreate !== 'always' && !isDue) return next;
@@ -48,17 +44,4 @@ export function specsToDeploy(
     // Omit the replica count, so that the service keeps its current count, even if autoscaling set it.
     .map((spec) => (spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec));
   return [...selected, ...others];
-}
-
-/** Reuses the deployed digest and its platforms when the image tag is unchanged. */
-function withDeployedImage(spec: ServiceSpec, before: ServiceSpec): ServiceSpec {
-  const task = spec.TaskTemplate;
-  const { Image } = before.TaskTemplate.ContainerSpec;
-  if (!isPinnedFrom(Image, task.ContainerSpec.Image)) return spec;
-  const { Platforms } = before.TaskTemplate.Placement ?? {};
-  const placement = Platforms ? { Placement: { ...task.Placement, Platforms } } : {};
-  return {
-    ...spec,
-    TaskTemplate: { ...task, ...placement, ContainerSpec: { ...task.ContainerSpec, Image } },
-  };
 }

@@ -125,6 +125,8 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /stacks': 'view',
   'GET /stacks/:name': 'view',
   'GET /stacks/:name/history': 'view',
+  'GET /stacks/:name/images': 'view',
+  'POST /stacks/:name/images': 'deploy',
   'PUT /stacks/:name': 'deploy',
   'POST /stacks/:name/plan': 'deploy',
   'POST /stacks/:name/remove/plan': 'deploy',

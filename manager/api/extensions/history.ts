@@ -4,6 +4,7 @@ import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
 import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
@@ -54,12 +55,13 @@ export function historyHandlers(host: ApiHost): Router {
     const { store } = await managedCluster(host, request);
     const name = pathParameter(request, 'name');
     const services = store.find('service', 'stack', name);
-    if (store.find('stack', 'name', name).length === 0 && services.length > 0) {
+    if (!deployedStack(store, name) && services.length > 0) {
       const inferred = inferredDeployments(services);
       response.json(inferred.map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false })));
       return;
     }
     const stack = lookup(store, 'stack', name);
+    if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
     response.json(
       deploymentsOf(stack).map(
         (one): HistoryEntry => ({

@@ -8,9 +8,10 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
 import { type CompiledStack, checkStackName } from '../../../proto/api/stacks.ts';
-import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
+import { type Labels, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
+import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import type { View } from '../../model/view.ts';
@@ -97,7 +98,7 @@ async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
   // The user confirmed a plan, and objects that were added later are not part of that plan.
   if (query(request, 'planVersion') !== '') return first;
   const { summary: rest } = await commitPlanned(host, request, ({ store }) =>
-    !stackObject(store, name) && hasParts(store, name)
+    !deployedStack(store, name) && hasParts(store, name)
       ? removeStack(store, name)
       : { changes: [], summary: undefined },
   );
@@ -223,12 +224,12 @@ function stackNames(view: View): string[] {
   const labelled = parts.flatMap((kind) =>
     view.list(kind).map((object) => (object.Spec.Labels as Labels)[stackLabel] ?? ''),
   );
-  const withObject = view.list('stack').map((stack) => stack.Spec.Name);
+  const withObject = view.list('stack').flatMap((stack) => (hasOnlyImages(stack) ? [] : [stack.Spec.Name]));
   return [...new Set([...withObject, ...labelled])].filter((name) => name !== '').sort();
 }
 
 function requireStack(view: View, name: string): string {
-  if (stackObject(view, name) || hasParts(view, name)) return name;
+  if (deployedStack(view, name) || hasParts(view, name)) return name;
   throw new ShoalError('not-found', `stack ${name} not found`);
 }
 
@@ -236,14 +237,16 @@ function hasParts(view: View, name: string): boolean {
   return parts.some((kind) => view.find(kind, 'stack', name).length > 0);
 }
 
-function stackObject(view: View, name: string): Stack | undefined {
-  return view.find('stack', 'name', name)[0];
-}
-
 /** Returns one row of the list of stacks. A stack without an ID was deployed by the docker CLI. */
 function summary(view: View, name: string): Record<string, unknown> {
-  const stack = stackObject(view, name);
-  const { Source: _source, History: _history, Deployment: _present, ...withObject } = stack ?? {};
+  const stack = deployedStack(view, name);
+  const {
+    Source: _source,
+    History: _history,
+    Deployment: _present,
+    Images: _images,
+    ...withObject
+  } = stack ?? {};
   return {
     ...withObject,
     Name: name,
@@ -257,7 +260,7 @@ function summary(view: View, name: string): Record<string, unknown> {
 
 /** The objects of a stack by id and name, with the stack's source and history. */
 function contents(view: View, name: string): Record<string, unknown> {
-  const stack = stackObject(view, name);
+  const stack = deployedStack(view, name);
   const named = (kind: (typeof parts)[number]) =>
     view.find(kind, 'stack', name).map((object) => ({ ID: object.ID, Name: object.Spec.Name }));
   return {
@@ -273,7 +276,7 @@ function contents(view: View, name: string): Record<string, unknown> {
  * Runs `plan` for the stack in the request's path, commits the result and returns it. After a conflict with another writer, `plan` runs again. There is
  * no retry if the request names a plan version, because the user then wants to confirm each plan. Errors of `plan` are not retried.
  */
-async function commitPlanned<Planned extends { readonly changes: readonly Change[] }>(
+export async function commitPlanned<Planned extends { readonly changes: readonly Change[] }>(
   host: ApiHost,
   request: Request,
   plan: (cluster: ManagedCluster) => Planned,

@@ -14,9 +14,12 @@ import type { StoreEvent } from '../store-event.ts';
 import { beganAt } from '../stored-time.ts';
 import type { View } from '../view.ts';
 import { imagesFor, referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
+import { hasOnlyImages } from './project-images.ts';
 
 /** How long a pushed image is kept while it waits to be deployed. */
 export const pushGraceMs = 3_600_000;
+/** How long a project's images are kept after `down`. Without a limit, short-lived projects would fill the managers' disks. */
+export const downGraceMs = 30 * 24 * 3_600_000;
 /** Engines can't run an image with more layers than this. */
 const maxLayers = 128;
 
@@ -128,11 +131,13 @@ export function imageRefusal(
   return undefined;
 }
 
-/** Removes the image records that no tag or revision refers to. Each manager then removes the blobs that no record lists. */
+/** Removes the image records that no tag, revision or project refers to. Each manager then removes the blobs that no record lists. */
 export const imageExpiry: Reconciler = {
   name: 'images',
   keysFor(event) {
     if (event.kind === 'image') return [referenceOf(event.object)];
+    if (event.kind === 'stack')
+      return (event.previous?.Images?.Tags ?? []).flatMap(({ Image }) => storedReferenceOf(Image) ?? []);
     if (event.kind !== 'revision' || event.op !== 'remove') return [];
     return [storedReferenceOf(event.object.Spec.TaskTemplate.ContainerSpec?.Image ?? '') ?? []].flat();
   },
@@ -142,9 +147,13 @@ export const imageExpiry: Reconciler = {
       .find('image', 'reference', reference)
       .filter((image) => !image.IsTagged && revisionsWith(view, image).length === 0);
     if (unused.length === 0) return nothing;
-    const endOf = ({ UpdatedAt }: Image) =>
-      beganAt(Date.parse(UpdatedAt), { now, steadySince }) + pushGraceMs;
-    const later = unused.map(endOf).filter((endMs) => endMs > now);
+    const since = ({ UpdatedAt }: { UpdatedAt: string }) =>
+      beganAt(Date.parse(UpdatedAt), { now, steadySince });
+    const projectEnds = view
+      .find('stack', 'image', reference)
+      .map((stack) => (hasOnlyImages(stack) ? since(stack) + downGraceMs : Infinity));
+    const endOf = (image: Image) => Math.max(since(image) + pushGraceMs, ...projectEnds);
+    const later = unused.map(endOf).filter((endMs) => endMs > now && endMs < Infinity);
     const due = unused.filter((image) => endOf(image) <= now);
     return reconciliation(due.map(remove), later.length > 0 ? Math.min(...later) : undefined);
   },

@@ -1,4 +1,5 @@
 /** Declares how the store handles stacks and the objects that their services use: networks, secrets and configs. */
+import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import type { Config, Network, Secret, Stack } from '../../../proto/objects/objects.ts';
 import { by, partOfStack, type StoredKind, specDifferences, stackByLabel, unique } from './kind.ts';
 
@@ -9,6 +10,9 @@ export const stack: StoredKind<Stack> = {
     /** Indexes stacks by the service revisions in their deployments. */
     revision: by(['Deployment', 'History'], ({ Deployment, History }) =>
       unique([Deployment, ...History].flatMap((one) => one?.Revisions ?? [])),
+    ),
+    image: by(['Images'], ({ Images }) =>
+      (Images?.Tags ?? []).flatMap(({ Image }) => storedReferenceOf(Image) ?? []),
     ),
   },
   uniqueName: true,

@@ -4,8 +4,6 @@ import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { compileProject } from '../../../cli/compose/project/compile-project.ts';
 import type { Project } from '../../../cli/compose/project/project.ts';
-import { specsToDeploy } from '../../../cli/compose/project/redeploy.ts';
-import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isPlatform } from '../../../proto/options/platforms.ts';
 import { exampleValues, expand } from '../../../proto/syntax/template.ts';
@@ -262,24 +260,6 @@ describe('the translation of a Compose project', () => {
       },
     );
     assert.throws(() => compile({ 'a.b': {}, 'a-b': {} }), /a-b and a\.b both become a-b in the cluster/);
-  });
-
-  it('keeps a service’s image digest when the image is not to be pulled, unless the tag has changed', () => {
-    const { services } = compile({ db: { image: 'db:1' }, new: { image: 'new:2' }, web: { image: 'web:1' } });
-    const pinned = (spec: ServiceSpec): ServiceSpec => {
-      const Image = `${spec.TaskTemplate.ContainerSpec.Image.replace(':2', ':1')}@sha256:0`;
-      return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { Image } } };
-    };
-    const deployed = new Map(services.map((spec) => [spec.Name, { spec: pinned(spec), hasExited: false }]));
-    const specs = specsToDeploy(services, deployed, {
-      recreate: () => 'changed',
-      keepsImage: (name) => name !== 'shop_web',
-      removes: () => false,
-    });
-    assert.deepEqual(
-      specs.map((spec) => spec.TaskTemplate.ContainerSpec.Image),
-      ['db:1@sha256:0', 'new:2', 'web:1'],
-    );
   });
 
   if (process.env.SHOAL_COMPOSE_CORPUS) {

@@ -165,10 +165,13 @@ describe('lab: builds without a registry', () => {
     assert.equal((await version('exec', '-T')).stdout, '\n');
     await notes('compose', 'up', '--wait');
     assert.equal((await version('exec', '-T')).stdout, '2\n');
-    assert.equal((await serviceOf(lab.host(1), 'notes_app')).NextImage, undefined);
     appendFileSync(join(laptop.home, 'notes', 'Dockerfile'), 'ENV VERSION=3\n');
     assert.equal((await version('run', '--build')).stdout, '3\n');
-    assert.equal((await serviceOf(lab.host(1), 'notes_app')).NextImage, 'build');
+    // Without --build, the last built image stays although the Dockerfile has changed.
+    appendFileSync(join(laptop.home, 'notes', 'Dockerfile'), 'ENV VERSION=4\n');
+    await notes('compose', 'down');
+    await notes('compose', 'up', '-d');
+    assert.equal((await version('exec', '-T')).stdout, '3\n');
     await notes('compose', 'down', '-v', '--yes');
   });
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
-import { formCluster, tasksOf } from '../cluster.ts';
+import { clientOf, formCluster, tasksOf } from '../cluster.ts';
 import { type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { idle, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
@@ -227,6 +227,72 @@ describe('lab: a tag that is pushed again', () => {
     assert.equal(await versions(), '1\n2\n2\n');
     await compose('up', '-d', auth);
     assert.equal(await versions(), '1\n2\n2\n3\n');
+  });
+
+  it('a Compose project keeps the image of a tag until the tag is pulled or deployed again', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const folder = join(registry.users[0]!.dockerConfig, 'blog');
+
+    async function compose(line: string): Promise<string> {
+      const env = { DOCKER_CONFIG: process.env.DOCKER_CONFIG };
+      const { status, stdout, stderr } = await shoalCompose(host.shoalSocket, folder, line.split(' '), env);
+      assert.equal(status, 0, stderr);
+      assert.doesNotMatch(stderr, /could not be accessed/);
+      return stdout.trim();
+    }
+    const versionIn = async (words: string) => /^VERSION=(\d+)/m.exec(await compose(`${words} env`))?.[1];
+    const ofRun = (name: string) => versionIn(`run ${name}`);
+    const running = (...names: string[]) => Promise.all(names.map((name) => versionIn(`exec -T ${name}`)));
+
+    // All services use one node, which then needs no registry for an image that it has pulled.
+    const web = {
+      image,
+      network_mode: 'none',
+      stop_signal: 'SIGKILL',
+      deploy: { placement: { constraints: ['node.role == worker'] } },
+    };
+    const services = {
+      web,
+      worker: { ...web, profiles: ['more'] },
+      migrate: { ...web, profiles: ['tools'] },
+    };
+    writeFiles(folder, { 'compose.yaml': { services } });
+
+    // `run` and an added service get the deployed image after the tag has moved.
+    const first = String(await push());
+    await compose(`up -d ${auth}`);
+    await push();
+    assert.deepEqual([await ofRun('web'), await ofRun(`${auth} migrate`)], [first, first]);
+    await compose(`up -d ${auth} worker`);
+    assert.deepEqual(await running('web', 'worker'), [first, first]);
+
+    // `down` and `up` keep the image, and need no registry.
+    await compose('--profile more down');
+    await registry.whileFrozen(() => compose(`--profile more up -d ${auth}`));
+    assert.deepEqual(await running('web', 'worker'), [first, first]);
+
+    // `run` and `up` get the image of the last `pull`, and other services keep theirs.
+    const pulled = String(pushed);
+    await compose(`pull ${auth} web`);
+    await push();
+    assert.equal(await registry.whileFrozen(() => ofRun('migrate')), pulled);
+    await compose('up -d worker');
+    assert.deepEqual(await running('web', 'worker'), [first, pulled]);
+
+    // `up` keeps the image of a `service update`, also after `down`.
+    await host.shoal('service', 'update', '-d', auth, '--image', image, 'blog_web');
+    await compose('--profile more down');
+    await compose(`up -d ${auth}`);
+    assert.deepEqual(await running('web'), [String(pushed)]);
+
+    // The error for a digest that the registry has deleted names the command that helps.
+    const Image = `${image}@sha256:${'0'.repeat(64)}`;
+    await compose('down');
+    await clientOf(host).post('/stacks/blog/images', [{ Image, Platforms: [] }]);
+    await assert.rejects(compose(`up -d ${auth}`), /no longer has this digest.*compose up --pull always/);
+    await compose(`up -d ${auth} --pull always`);
+    assert.deepEqual(await running('web'), [String(pushed)]);
+    await compose('down');
   });
 
   it('when the registry refuses to resolve the tag, the client warns and the service keeps its digest', async () => {

@@ -82,7 +82,7 @@ function nameIn(text: string): string {
 }
 
 /** Whether an admin or the caller pushed the image. */
-function isTrusted({ Role, Name }: Caller, { PushedBy }: Image): boolean {
+export function isTrusted({ Role, Name }: Caller, { PushedBy }: Image): boolean {
   return PushedBy === '' || (Role !== 'admin' && PushedBy === Name);
 }
 

@@ -1,0 +1,121 @@
+/** Gives services the images that the cluster remembers for the project's tags, and stores the images that were pulled or built. */
+import type { RememberedImage } from '../../../proto/api/stacks.ts';
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
+import {
+  imageOf,
+  isPinnedFrom,
+  noneIfUnknown,
+  pinnedImageOf,
+  resolveStackImages,
+  stackImageLabel,
+  withImage,
+} from '../../../proto/images/resolution.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { NextImage } from '../../../proto/objects/service.ts';
+import { ignoring } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { registryAccess } from '../../client/image-look-up.ts';
+import { printNote } from '../../output/output.ts';
+import { printWarnings } from '../service/service-edit.ts';
+import { stackPath } from '../stack/deploy.ts';
+import type { BuildRequest } from './builds.ts';
+import type { ServiceState, StackState } from './stack-state.ts';
+
+/** Returns those of `specs` whose tags the project already has an image for, with that image. */
+export async function knownImages(
+  context: Context,
+  stack: StackState,
+  specs: readonly ServiceSpec[],
+): Promise<ServiceSpec[]> {
+  const remembered = await context
+    .client()
+    .get<RememberedImage[]>(`${stackPath(stack.name)}/images`)
+    .catch(noneIfUnknown);
+  const deployed = stack.services.map(({ service }) => service.Spec);
+  return specs.flatMap((spec) => {
+    // Managers of 0.4.0 remember nothing.
+    const running = [
+      ...deployed.filter(({ Name }) => Name === spec.Name),
+      ...deployed.filter(
+        (one) => !isClusterImage(imageOf(one)) && !one.Labels[stackImageLabel]?.includes('@'),
+      ),
+    ].map(pinnedImageOf);
+    const isOfTag = ({ Image }: { Image: string }) => isPinnedFrom(Image, imageOf(spec));
+    const last = remembered.find(isOfTag);
+    const known = last?.IsUsable ? last : running.find(isOfTag);
+    if (last && last.Image !== known?.Image)
+      printWarnings([
+        `${spec.Name} may get another image than the project's last ${imageOf(spec)}, which was removed from the cluster or sent by another user`,
+      ]);
+    return known ? [withImage(spec, known.Image, known.Platforms)] : [];
+  });
+}
+
+/** Resolves and remembers the tags that are pulled or not `known`. `resolved` names the services that got a digest without `known`. */
+export async function withResolvedImages(
+  context: Context,
+  { stack, specs, pulled, flags }: BuildRequest,
+  known: readonly ServiceSpec[],
+): Promise<{ specs: ServiceSpec[]; resolved: string[] }> {
+  const knownOf = (spec: ServiceSpec) =>
+    known.find((one) => one.Name === spec.Name && isPinnedFrom(imageOf(one), imageOf(spec)));
+  const open = specs.filter((spec) => pulled.has(spec.Name) || !knownOf(spec));
+  // The deploy step warns about a missing login.
+  const access = registryAccess(
+    context.client(),
+    flags.withRegistryAuth === true,
+    open.map(imageOf),
+    () => {},
+  );
+  const when = flags.resolveImage === false ? 'never' : pulled.size > 0 ? 'always' : 'changed';
+  const deployed = [...known, ...stack.services.map(({ service }) => service.Spec)];
+  const answer = await resolveStackImages(open, deployed, when, access);
+  for (const note of answer.notes) printNote(note);
+  printWarnings(answer.warnings);
+  const resolved = answer.specs.filter((spec) => imageOf(spec).includes('@'));
+  const isNew = (spec: ServiceSpec) => !known.some((one) => imageOf(one) === imageOf(spec));
+  // A plan that is out of date must change nothing. The leader records the images of a plan that is deployed.
+  if (!flags.dryRun && flags.planVersion === undefined)
+    await rememberImages(context, stack, resolved.filter(isNew), specs);
+  return {
+    specs: specs.map((spec) => resolved.find(({ Name }) => Name === spec.Name) ?? knownOf(spec) ?? spec),
+    resolved: resolved.map(({ Name }) => Name),
+  };
+}
+
+/** Stores the images of `specs` for their tags. Managers of 0.4.0 can only mark the outdated services, so that `up` pulls or builds again. The result is then false. */
+export async function rememberImages(
+  context: Context,
+  stack: StackState,
+  specs: readonly ServiceSpec[],
+  built: readonly ServiceSpec[] = [],
+): Promise<boolean> {
+  const tagged = specs.filter((spec) => isPinnedFrom(imageOf(spec), spec.Labels[stackImageLabel] ?? ''));
+  try {
+    if (tagged.length > 0)
+      await context.client().post(`${stackPath(stack.name)}/images`, tagged.map(pinnedImageOf));
+    return true;
+  } catch (error) {
+    noneIfUnknown(error);
+    for (const spec of tagged) {
+      const isOutdated = ({ service: { Spec } }: ServiceState) =>
+        Spec.Labels[stackImageLabel] === spec.Labels[stackImageLabel] && imageOf(Spec) !== imageOf(spec);
+      await markImages(context, stack.services.filter(isOutdated), built.includes(spec) ? 'build' : 'pull');
+    }
+    return false;
+  }
+}
+
+/** Sets the services' NextImage, or removes it. */
+export async function markImages(
+  context: Context,
+  services: readonly ServiceState[],
+  step: NextImage | undefined,
+): Promise<void> {
+  // `up -V` may have replaced the service.
+  for (const { service } of services)
+    await context
+      .client()
+      .post(`/services/${service.ID}/next-image`, undefined, { step })
+      .catch(ignoring('not-found'));
+}

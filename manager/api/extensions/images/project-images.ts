@@ -1,0 +1,57 @@
+/** Handlers for /stacks/NAME/images, the images that a Compose project's tags stand for. Not part of Docker's API. */
+import { type Request, Router } from 'express';
+import { z } from 'zod';
+import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
+import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
+import type { StackId } from '../../../../proto/objects/ids.ts';
+import type { PinnedImage, Stack } from '../../../../proto/objects/objects.ts';
+import { newMeta } from '../../../model/change.ts';
+import { imagesFor } from '../../../model/images/image-use.ts';
+import { withImages } from '../../../model/images/project-images.ts';
+import type { View } from '../../../model/view.ts';
+import type { ApiHost } from '../../api-host.ts';
+import { idMaker, jsonBody, managedCluster, pathParameter, scopeOf } from '../../http/request.ts';
+import { check } from '../../validation/fields.ts';
+import { commitPlanned } from '../stacks.ts';
+import { isTrusted } from './images.ts';
+
+const platform = z.object({
+  Architecture: z.string().max(50).default(''),
+  OS: z.string().max(50).default(''),
+});
+const image = z.string().regex(/^[\w.:/-]{1,400}@sha256:[0-9a-f]{64}$/, 'write NAME:TAG@DIGEST');
+const imagesSchema = z.array(z.object({ Image: image, Platforms: z.array(platform).max(50) })).max(500);
+
+export function projectImageHandlers(host: ApiHost): Router {
+  const router = Router();
+  const stackOf = (view: View, request: Request): Stack => {
+    const Name = pathParameter(request, 'name');
+    checkStackName(Name);
+    const empty = {
+      ...newMeta(idMaker(host)<StackId>()),
+      Spec: { Name, Labels: {} },
+      Source: '',
+      History: [],
+    };
+    return view.find('stack', 'name', Name)[0] ?? empty;
+  };
+  router.get('/stacks/:name/images', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    // Without the trust, a user could choose the code of a service that only an admin may deploy.
+    const isUsable = (name: string) =>
+      !isClusterImage(name) || imagesFor(store, name).some((one) => isTrusted(scopeOf(request).caller, one));
+    const { Tags = [] } = withImages(store, stackOf(store, request)).Images ?? {};
+    response.json(Tags.map((one): RememberedImage => ({ ...one, IsUsable: isUsable(one.Image) })));
+  });
+  router.post('/stacks/:name/images', async (request, response) => {
+    const given = check<PinnedImage[]>(imagesSchema, jsonBody(request), 'the request');
+    await commitPlanned(host, request, ({ store }) => {
+      const stack = stackOf(store, request);
+      const object = withImages(store, stack, given);
+      const op = stack.Version.Index === 0 ? 'create' : 'update';
+      return { changes: object === stack ? [] : [{ op, kind: 'stack', object } as const] };
+    });
+    response.json({});
+  });
+  return router;
+}
