@@ -7,7 +7,8 @@ export const extensions: Record<string, Record<string, string>> = {
   Stacks: {
     'GET /stacks': 'Lists the stacks.',
     'GET /stacks/:name': 'Returns a stack with its objects.',
-    'PUT /stacks/:name': 'Deploys a compiled stack, completely or not at all.',
+    'PUT /stacks/:name':
+      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
     'GET /stacks/:name/history': 'Lists the deployments.',
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",

@@ -52,6 +52,8 @@ export interface SpecChecks {
 export interface PlanOptions {
   /** Whether services that are no longer in the files are removed. */
   readonly prune: boolean;
+  /** Whether only some services of the files were selected. Such a deploy is recorded only if it changes a service. */
+  readonly isPartial?: boolean;
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
@@ -254,6 +256,7 @@ class Plan {
 
   /** Stores the source and the new deployment. */
   stack(source: string): void {
+    if (this.#options.isPartial && !this.#changes.some(({ kind }) => kind === 'service')) return;
     const existing = this.#view.find('stack', 'name', this.#stackName)[0];
     const deployment = {
       by: this.#options.by ?? '',

@@ -8,7 +8,7 @@ import { fullImageName } from '../../../proto/images/references.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { buildsOf, imageNameOf } from '../../compose/project/builds.ts';
 import type { KnownVolume } from '../../compose/project/other-volumes.ts';
@@ -19,6 +19,7 @@ import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
+import { stackPath } from '../stack/deploy.ts';
 import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
@@ -121,8 +122,11 @@ export async function prepareStack(
       removes: (name) => orphans.includes(name),
     },
   );
+  const isApplied = (name: string) =>
+    name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
+  const source = await sourceOf(context, stackName, compiled, services, isApplied);
   return {
-    compiled: { ...compiled, services },
+    compiled: { ...compiled, services, source },
     before,
     selected,
     project: chosen,
@@ -133,6 +137,27 @@ export async function prepareStack(
     hasNewImages,
     oneOffSpec,
   };
+}
+
+/** The stored source must describe all `services`, because a rollback restores it and the dashboard edits it. */
+async function sourceOf(
+  context: Context,
+  stack: string,
+  compiled: CompiledStack,
+  services: readonly ServiceSpec[],
+  isApplied: (name: string) => boolean,
+): Promise<string> {
+  if ([...compiled.services, ...services].every(({ Name }) => isApplied(Name))) return compiled.source;
+  const stored = await context
+    .client()
+    .get<{ Source?: string }>(stackPath(stack))
+    .catch(ignoring('not-found'));
+  const keysOf = (applied: boolean) =>
+    services
+      .filter(({ Name }) => isApplied(Name) === applied)
+      .map(({ Name }) => Name.slice(stack.length + 1));
+  const { mergedSource } = await import('../../compose/project/compile-project.ts');
+  return mergedSource(compiled.source, stored?.Source ?? '', keysOf(true), keysOf(false));
 }
 
 /** Applies `--no-deps` and `--scale`. */

@@ -32,6 +32,7 @@ export function addRun(compose: Command, context: Context): void {
       prune,
       resolveImage: 'never',
       complete,
+      isPartial: true,
       detach: true,
       keepsStdoutFree: true,
     });

@@ -150,6 +150,7 @@ async function up(
   }
   const { routes } = await deployStack(context, before.name, compiled, {
     ...request,
+    isPartial: services.length > 0,
     detach: true,
   });
   // After a failed look-up the service keeps its old image, so the next `up` must look again.

@@ -32,6 +32,8 @@ interface RequestFlags {
 export type DeployFlags = RequestFlags &
   WaitFlags & {
     readonly planVersion?: string;
+    /** Whether only some services of the files were selected. */
+    readonly isPartial?: boolean;
     /** Print the changes on standard error, and nothing if there are none. */
     readonly keepsStdoutFree?: boolean;
   };
@@ -49,9 +51,10 @@ export async function deployStack(
   flags: DeployFlags,
 ): Promise<{ routes: string[] }> {
   const { body, routes } = await requestOf(context, name, compiled, flags);
-  const done = await context
-    .client()
-    .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
+  const done = await context.client().put<DeployAnswer>(stackPath(name), body, {
+    planVersion: flags.planVersion,
+    partial: flags.isPartial ? 'true' : undefined,
+  });
   printWarnings(done.Warnings);
   await warnOfUnsavedImageVolumes(context.client(), compiled.services);
   if (flags.keepsStdoutFree) printChanges(done, printNote);

@@ -5,6 +5,7 @@
  * source. The compiler of `stack deploy` then compiles that file. Pure.
  */
 
+import { parseDocument, stringify } from 'yaml';
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { compileTree } from '../compose.ts';
@@ -50,6 +51,25 @@ export function compileProject(input: ProjectInput): CompiledStack {
     ...compiled,
     services: compiled.services.map((spec) => withProjectOnlySettings(spec, byName.get(spec.Name)!)),
   };
+}
+
+/** Returns the source of a stack whose `applied` services come from `source`, and whose `kept` services stay as `stored` has them. */
+export function mergedSource(
+  source: string,
+  stored: string,
+  applied: readonly string[],
+  kept: readonly string[],
+): string {
+  type Sections = Record<string, Section | undefined>;
+  const [next = {}, old = {}] = [source, stored].map((text): Sections => parseDocument(text).toJS() ?? {});
+  const services = [...applied, ...kept]
+    .sort()
+    .map((key) => [key, (kept.includes(key) ? old : next).services?.[key]]);
+  const sections = Object.entries(next).map(([name, section]) => [name, { ...old[name], ...section }]);
+  return stringify(
+    { ...Object.fromEntries(sections), services: Object.fromEntries(services) },
+    { lineWidth: 0 },
+  );
 }
 
 function stackFileOf(translation: Translation): Section {

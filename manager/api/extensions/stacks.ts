@@ -28,6 +28,7 @@ import {
   pathParameter,
   query,
   scopeOf,
+  strictFlag,
 } from '../http/request.ts';
 import {
   readConfigSpec,
@@ -160,6 +161,7 @@ function deployPlanner(
       body.Source,
       {
         prune: body.Prune === true,
+        isPartial: strictFlag(request, 'partial'),
         by: authorOf(request, cluster),
         limitedUser: caller.Stacks.length > 0 ? caller.Name : undefined,
         now: host.clock.now(),

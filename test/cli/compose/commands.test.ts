@@ -160,6 +160,36 @@ describe('shoal compose', function () {
     assert.match(await out('-p parts down'), /Removing network parts_default/);
   });
 
+  it('adds a history entry for selected services only if one changes, and stores the source of all services', async () => {
+    const services = (version: string) => ({
+      backup: { image: 'missing:1', profiles: ['tools'], networks: ['own'] },
+      db: { image: 'db', environment: { VERSION: version } },
+      web: { image: 'missing:1', scale: 0, environment: { VERSION: version }, depends_on: ['db'] },
+    });
+    const file = (version: string) => ({ services: services(version), networks: { own: {} } });
+    const entries = async () => (await client.get<unknown[]>('/stacks/hist/history')).length;
+    const source = async () => (await client.get<{ Source: string }>('/stacks/hist')).Source;
+    project = new ProjectFolder('hist', { 'compose.yaml': file('one') });
+    await out('up -d');
+    const first = await source();
+    // The deploy comes before the container, which fails here because a simulated one can't be attached to.
+    for (const line of ['run backup', 'run web']) assert.match(await failure(line), /can't start/);
+    for (const line of ['up -d db', 'up -d --no-deps web', 'up -d']) await out(line);
+    assert.deepEqual([await entries(), await source()], [1, first]);
+
+    project.write('compose.yaml', file('two'));
+    await failure('run web');
+    assert.deepEqual([await entries(), await source()], [2, first.replace('VERSION: one', 'VERSION: two')]);
+    await out('up -d --no-deps web');
+    await out('up -d');
+    assert.deepEqual(
+      [await entries(), await source()],
+      [3, first.replaceAll('VERSION: one', 'VERSION: two')],
+    );
+    await daemon.out('stack', 'rollback', '-d', '--to', '1', 'hist');
+    assert.equal(await source(), first);
+  });
+
   it('starts exited services again, and shows replicas in ps and exec', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
     project = new ProjectFolder('runs', {
