@@ -239,7 +239,10 @@ function hostConfig(
     ...privilegedConfig(task, securityOptions(spec.privileges)),
     ...(spec.init === undefined ? {} : { Init: spec.init.value === true }),
     ...(spec.oom_score_adj === undefined ? {} : { OomScoreAdj: Number(spec.oom_score_adj) }),
-    ...(logDriver?.name ? { LogConfig: { Type: logDriver.name, Config: logDriver.options ?? {} } } : {}),
+    // Options without a driver apply to the engine's default driver.
+    ...(logDriver?.name || Object.keys(logDriver?.options ?? {}).length > 0
+      ? { LogConfig: { Type: logDriver?.name ?? '', Config: logDriver?.options ?? {} } }
+      : {}),
   };
 }
 

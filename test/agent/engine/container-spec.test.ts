@@ -193,6 +193,12 @@ describe('container spec', () => {
       { LogConfig: { Type: 'syslog', Config: { tag: 'x' } } },
     ],
     [
+      "log options without a driver, which apply to the engine's default driver",
+      { image: 'web:1' },
+      { spec: { log_driver: { name: '', options: { 'max-size': '1g' } } } },
+      { LogConfig: { Type: '', Config: { 'max-size': '1g' } } },
+    ],
+    [
       'only ports in host mode are bound',
       { image: 'web:1' },
       {
