@@ -216,7 +216,7 @@ function startDelayReason(view: View, task: Task, now: number): string | undefin
     .some(
       (other) => other.ID !== task.ID && other.Status.State === 'running' && isOnDrainedNode(view, other),
     );
-  return (isMove ? startingDependencies(view, service) : describeUnmetDependencies(view, service))[0];
+  return (isMove ? startingDependencies(view, service) : unmetDependencies(view, service))[0];
 }
 
 function isOnDrainedNode(view: View, task: Task): boolean {
@@ -250,11 +250,6 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
       ? `its turn: the service moves ${Parallelism} of its tasks at a time`
       : 'the managers to replace the task';
   return `${drained}; waiting for ${turn}`;
-}
-
-/** Describes a service's unmet dependencies, by the same rules that the orchestrators use. */
-export function describeUnmetDependencies(view: View, service: Service): string[] {
-  return unmetDependencies(view, service, (service.JobStatus?.JobIteration.Index ?? 0) > 0);
 }
 
 function isStopping(task: Task): boolean {

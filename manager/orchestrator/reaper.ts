@@ -7,7 +7,7 @@
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
-import { isRollingOut } from '../../proto/objects/service.ts';
+import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
@@ -22,7 +22,7 @@ import { lastStartedTask, mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
-import { isAssigned, isOfIteration, isPaused } from './slot/slot.ts';
+import { isAssigned, isOfIteration } from './slot/slot.ts';
 
 const defaultTaskHistory = 5;
 const keptRevisions = 10;

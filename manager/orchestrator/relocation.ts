@@ -6,7 +6,7 @@
  */
 
 import type { Task } from '../../proto/objects/objects.ts';
-import { isRollingOut } from '../../proto/objects/service.ts';
+import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { pendingReboot } from '../../proto/options/reboot.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
@@ -16,7 +16,7 @@ import { endedByItself } from '../model/services/failures.ts';
 import { slotsAtATime } from './batching.ts';
 import { drainReason, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isPaused, isServing } from './slot/slot.ts';
+import { createdAtMs, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 /**

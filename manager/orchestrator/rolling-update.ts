@@ -12,7 +12,7 @@
  */
 
 import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
-import { isRollingOut } from '../../proto/objects/service.ts';
+import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
@@ -31,7 +31,7 @@ import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isAssigned, isPaused, isServing } from './slot/slot.ts';
+import { createdAtMs, isAssigned, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {
@@ -82,7 +82,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   if (blocked.changes.length > 0) return blocked;
   const failed = failureToActOn(slots, settings);
   if (failed) return { changes: [actOnFailure(context, failed, settings)] };
-  const unmet = slots.some(isUntried) ? unmetDependencies(view, service, true) : [];
+  const unmet = slots.some(isUntried) ? unmetDependencies(view, service, 'update') : [];
   const message = unmet[0] ?? updatingMessage;
   if (service.UpdateStatus && service.UpdateStatus.Message !== message && mayChangeMessage(service)) {
     return { changes: [setStatus(service, service.UpdateStatus.State, message)] };

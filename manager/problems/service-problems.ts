@@ -344,7 +344,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   });
   const slot = earliest(waiting, waitsSince);
   if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot), slot);
-  const [dependency] = unmetDependencies(view, service, true);
+  const [dependency] = unmetDependencies(view, service, 'update');
   // Allow a grace period. The same deploy may still be starting the dependency, and its downtime is unknown.
   const isLate = !isRecent(Date.parse(StartedAt), longestStartMs, now);
   return dependency && isLate ? stuck(dependency, now) : undefined;

@@ -7,9 +7,8 @@ import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
-import { dependentsOf } from '../model/services/dependencies.ts';
+import { dependentsOf, unmetDependencies } from '../model/services/dependencies.ts';
 import type { StoreEvent } from '../model/store-event.ts';
-import { describeUnmetDependencies } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import type { NodeTable } from './node-table.ts';
 
@@ -20,7 +19,7 @@ export function heldTest(view: View): (task: Task) => boolean {
     if (DesiredState !== 'ready') return false;
     if (!known.has(ServiceID)) {
       const service = view.get('service', ServiceID);
-      known.set(ServiceID, service !== undefined && describeUnmetDependencies(view, service).length > 0);
+      known.set(ServiceID, service !== undefined && unmetDependencies(view, service).length > 0);
     }
     return known.get(ServiceID)!;
   };

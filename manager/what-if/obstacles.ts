@@ -1,4 +1,5 @@
 /** Explains why a rehearsal has not replaced a lost task, and which commands would change that. Pure. */
+
 import type { Remedy } from '../../proto/api/problems.ts';
 import { mirrorText } from '../../proto/api/volumes.ts';
 import type { Obstacle } from '../../proto/api/what-if.ts';
@@ -9,9 +10,10 @@ import { optionLabel, serviceOption } from '../../proto/options/service-options.
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { namedNodes } from '../model/named-nodes.ts';
+import { unmetDependencies } from '../model/services/dependencies.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
-import { describeUnmetDependencies, explainTask } from '../model/task-reason.ts';
+import { explainTask } from '../model/task-reason.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
@@ -52,7 +54,7 @@ export function obstaclesOf(
   const found = [...policyObstacles(context, slot, task), ...dataObstacles(scene, service, task)];
   if (found.length > 0) return found;
   if (image && last.Status.State !== 'pending') return [image];
-  const [unmet] = last.DesiredState === 'ready' ? describeUnmetDependencies(view, service) : [];
+  const [unmet] = last.DesiredState === 'ready' ? unmetDependencies(view, service) : [];
   if (unmet) return [{ Cause: 'dependency', Reason: unmet, Advice: [whyRemedy(service)] }];
   const Reason = task.Slot === undefined ? 'it runs on no other node' : explainTask(view, last, now);
   const owner = claimsOfTask(view, task).map((name) => volumeNamed(view, name)?.NodeID)[0];

@@ -133,6 +133,12 @@ export function isRollingOut(service: Service): boolean {
   return state === 'updating' || state === 'rollback_started';
 }
 
+/** Whether an update or rollback of the service was paused because of failures. */
+export function isPaused(service: Service): boolean {
+  const state = service.UpdateStatus?.State;
+  return state === 'paused' || state === 'rollback_paused';
+}
+
 export type NextImage = 'build' | 'pull';
 
 export function stoppedText({ Spec }: Service): string {

@@ -8,13 +8,9 @@ import { stoppedText } from '../../../proto/objects/service.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
+import { unmetDependencies } from '../../model/services/dependencies.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
-import {
-  describeUnmetDependencies,
-  explainLimit,
-  explainTask,
-  problemsWith,
-} from '../../model/task-reason.ts';
+import { explainLimit, explainTask, problemsWith } from '../../model/task-reason.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupTask } from '../http/lookup.ts';
@@ -66,7 +62,7 @@ export function waitingReasons(view: View, service: Service, now: number): strin
       ? [`${state}${status.Message}${detail}${wayOut(service)}`]
       : [];
   const limit = explainLimit(view, service);
-  return [...update, ...(limit === undefined ? [] : [limit]), ...describeUnmetDependencies(view, service)];
+  return [...update, ...(limit === undefined ? [] : [limit]), ...unmetDependencies(view, service)];
 }
 
 /** Returns advice for an update that won't continue by itself. */

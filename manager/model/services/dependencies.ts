@@ -4,7 +4,7 @@
  *
  * A dependency is met under these conditions:
  *
- * - service_started: one of its tasks has a container that was started, or has completed
+ * - service_started: one of its tasks has a container that was started, or has completed; or its program has failed for good or again
  * - service_healthy: one of its tasks runs; a task with a health check runs only once the check has passed
  * - service_completed_successfully: as many tasks completed as the service asks for; for a job, only the current run counts
  *
@@ -12,33 +12,46 @@
  * that is meant to stop doesn't count, because a lost node that returns reports its own status before the status of its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
+import { isPaused } from '../../../proto/objects/service.ts';
+import {
+  compareTaskStates,
+  currentTask,
+  hasRunningContainer,
+  isActive,
+} from '../../../proto/objects/task-state.ts';
 import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
 
 /**
- * Why dependencies are checked: to start a task, to update a service, or to move a task to another node. An update may need the dependencies to be
- * updated first. A move needs dependencies that are not being moved too.
+ * Why dependencies are checked: to start a task, to start a service that doesn't run, to update a service, or to move a task to another node.
+ * `first-start` and `update` may need the dependencies to be updated first. A move needs dependencies that are not being moved too.
  */
-type Occasion = 'start' | 'update' | 'move';
+type Occasion = 'start' | 'first-start' | 'update' | 'move';
 
 /** The services that depend on `service`. */
 export function dependentsOf(view: View, service: Pick<Service, 'Spec'>): Service[] {
   return view.find('service', 'dependency', service.Spec.Name);
 }
 
-/**
- * Returns one line for each unmet dependency of a service. With `isUpdate`, only tasks of the dependencies' current revisions
- * count, because an update of the service may need updated dependencies.
- */
-export function unmetDependencies(view: View, service: Pick<Service, 'Spec'>, isUpdate = false): string[] {
+/** Returns one line for each unmet dependency of a service, by default for the start of its waiting tasks. */
+export function unmetDependencies(view: View, service: Service, occasion?: Occasion): string[] {
   return serviceOption(service.Spec.Labels, 'dependsOn').flatMap((dependency) => {
-    const reason = unmetReason(view, service.Spec, dependency, isUpdate ? 'update' : 'start');
+    const reason = unmetReason(view, service.Spec, dependency, occasion ?? startOccasion(view, service));
     return reason === undefined ? [] : [describeUnmet(dependency, reason)];
   });
+}
+
+/** A job that runs again, and a service that is new or was stopped, may have been deployed together with changed dependencies. */
+function startOccasion(view: View, service: Service): Occasion {
+  if ((service.JobStatus?.JobIteration.Index ?? 0) > 0) return 'update';
+  const hasRun = (task: Task) =>
+    isActive(task) && (task.DesiredState !== 'ready' || task.Private.Cause !== undefined);
+  return view.find('task', 'service', service.ID).some(hasRun) ? 'start' : 'first-start';
 }
 
 function describeUnmet({ service, condition }: Dependency, reason: string): string {
@@ -88,18 +101,24 @@ function unmetReason(
   switch (condition) {
     case 'service_started':
     case 'service_healthy': {
-      const isDirty = occasion === 'update' ? dirtyTest(view, service) : () => false;
+      const needsUpdate = occasion === 'update' || (occasion === 'first-start' && !isPaused(service));
+      const isDirty = needsUpdate ? dirtyTest(view, service) : () => false;
       const willStay = (task: Task) =>
         occasion !== 'move' || view.get('node', task.NodeID)?.Spec.Availability !== 'drain';
       const isMet = condition === 'service_started' ? hasStarted : isHealthy;
       const counts = (task: Task) =>
         isMet(task) && isStatusValid(view, task) && !isDirty(task) && willStay(task);
       if (tasks.some(counts)) return undefined;
+      const isScaledToZero = service.Spec.Mode.Replicated?.Replicas === 0;
+      // Compose doesn't wait for such a dependency.
+      if (isScaledToZero && projectServiceLabel in spec.Labels) return undefined;
       if (service.IsStopped) return 'it is stopped';
-      if (service.Spec.Mode.Replicated?.Replicas === 0) return 'it has 0 replicas';
+      if (isScaledToZero) return 'it has 0 replicas';
+      if (condition === 'service_started' && hasCrashed(tasks, isDirty)) return undefined;
       const what = condition === 'service_started' ? 'has started' : 'is running and healthy';
-      const which = { start: 'tasks', update: 'updated tasks', move: 'tasks on nodes that are not drained' };
-      return `none of its ${which[occasion]} ${what}${lastError(tasks)}`;
+      const updated = occasion === 'update' || tasks.some(isDirty) ? 'updated tasks' : 'tasks';
+      const which = occasion === 'move' ? 'tasks on nodes that are not drained' : updated;
+      return `none of its ${which} ${what}${lastError(tasks)}`;
     }
     case 'service_completed_successfully':
       return missingCompletions(view, service, tasks);
@@ -125,6 +144,18 @@ function relevantTasks(view: View, service: Service): readonly Task[] {
 
 function hasStarted(task: Task): boolean {
   return isHealthy(task) || hasRunningContainer(task);
+}
+
+/** Whether a replica's program has started, but won't stay: it is not restarted, or has failed twice in a row. One failure may be a power outage. */
+function hasCrashed(tasks: readonly Task[], isDirty: (task: Task) => boolean): boolean {
+  return [...groupBy(tasks, slotKey).values()].some((slot) => {
+    const task = currentTask(slot);
+    if (!task || isDirty(task) || task.Private.IsRestartRequested) return false;
+    const { Status, Private } = task;
+    if (!isActive(task)) return Status.State === 'failed' && !Status.IsStartFailure;
+    const { Count = 0, Last } = Private.Failures ?? {};
+    return Count >= 2 && Last?.State === 'failed' && Private.RunningSince === undefined;
+  });
 }
 
 function isHealthy(task: Task): boolean {

@@ -62,7 +62,7 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
     );
   if (outdated.length === 0 && lastMs + monitorMs > now)
     return cause(`${far}; monitoring for failures until ${time(lastMs + monitorMs)}`);
-  if (outdated.length > 0 && unmetDependencies(view, service, true).length > 0)
+  if (outdated.length > 0 && unmetDependencies(view, service, 'update').length > 0)
     return cause(`${far}; the next task will be updated when the service's dependencies are met`);
   // A task that ended before its restart delay was over is replaced only after that delay.
   const failed = tasks.find(

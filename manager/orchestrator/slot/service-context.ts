@@ -53,9 +53,7 @@ export function makeContext(
     // The client of a one-off container starts the task, once it is attached.
     if (!hasDependencies) return isOneOff(service.Spec);
     if (!task || !isAssigned(task)) return true;
-    // A job that runs again has to wait for dependencies that were changed together with it.
-    const isUpdate = (service.JobStatus?.JobIteration.Index ?? 0) > 0;
-    isWaiting ??= unmetDependencies(view, service, isUpdate).length > 0;
+    isWaiting ??= unmetDependencies(view, service).length > 0;
     return isWaiting;
   };
   let mustHoldMoves: boolean | undefined;

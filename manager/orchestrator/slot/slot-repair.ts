@@ -4,7 +4,7 @@
  */
 
 import type { Task } from '../../../proto/objects/objects.ts';
-import { isRollingOut } from '../../../proto/objects/service.ts';
+import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
@@ -16,7 +16,7 @@ import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, graceMsOf, stopDeadline, toleratedUntil } from './partition-policy.ts';
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
-import { createdAtMs, goalState, isAssigned, isPaused, isServing, type Slot } from './slot.ts';
+import { createdAtMs, goalState, isAssigned, isServing, type Slot } from './slot.ts';
 
 export interface SlotRepair {
   readonly slot: Slot;

@@ -38,12 +38,6 @@ export function createdAtMs(task: Task): number {
   return Date.parse(task.CreatedAt);
 }
 
-/** Whether an update or rollback of the service was paused because of failures. */
-export function isPaused(service: Service): boolean {
-  const state = service.UpdateStatus?.State;
-  return state === 'paused' || state === 'rollback_paused';
-}
-
 /** The slots of a replicated service's tasks, in the order of their numbers. */
 export function slotsOf(tasks: readonly Task[]): Slot[] {
   const slots = new Map<number, { key: string; place: { Slot: number }; tasks: Task[] }>();

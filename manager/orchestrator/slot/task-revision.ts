@@ -2,7 +2,9 @@
  * Chooses the revision of a slot's next task, normally the service's current revision. While an update is paused, slots that are not updated yet keep
  * their revision, because the new revision is known to fail.
  */
+
 import type { Service, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
+import { isPaused } from '../../../proto/objects/service.ts';
 import { currentTask } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { differenceTest } from '../../model/services/dirty-task.ts';
@@ -10,7 +12,7 @@ import { firstMissing, referencesOf } from '../../model/services/object-referenc
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { lastStartedTask } from '../../model/volumes/last-use.ts';
-import { isPaused, type Slot } from './slot.ts';
+import type { Slot } from './slot.ts';
 
 export type TaskRevision = Pick<ServiceRevision, 'ID' | 'Spec'>;
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { dependencyCycle } from '../../../manager/model/services/dependencies.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { makeSpec } from './world/objects.ts';
 import { World } from './world/world.ts';
 
@@ -94,6 +95,43 @@ describe('manager/orchestrator/dependency-wakeup', () => {
       [...world.running('db'), ...world.running('web')].map((task) => world.image(task)),
       ['x:2', 'x:2'],
     );
+  });
+
+  it('starts a new service only after a dependency that was changed with it is updated', () => {
+    const world = new World(2).createService('db', spec('db')).run();
+    world.updateService('db', (one) => ({ ...one, TaskTemplate: { ContainerSpec: { Image: 'x:2' } } }));
+    world.createService('web', spec('web', 'db')).settle().schedule().settle();
+    assert.equal(world.active('web')[0]?.DesiredState, 'ready');
+    assert.equal(world.runFor(20_000).running('web').length, 1);
+  });
+
+  for (const [Condition, failures] of [
+    ['none', 1],
+    ['any', 2],
+  ] as const) {
+    it(`treats service_started as met when the dependency has exited too soon to be seen running (restart: ${Condition})`, () => {
+      const db = spec('db');
+      const world = new World(1)
+        .createService('web', spec('web', 'db'))
+        .createService('db', { ...db, TaskTemplate: { ...db.TaskTemplate, RestartPolicy: { Condition } } });
+      for (let count = 0; count < failures; count += 1) {
+        assert.equal(world.pass(60_000).schedule().settle().active('web')[0]?.DesiredState, 'ready');
+        world.report(world.active('db')[0]!.ID, 'failed').settle();
+      }
+      assert.equal(world.pass(60_000).settle().active('web')[0]?.DesiredState, 'running');
+    });
+  }
+
+  it('waits for a dependency with 0 replicas, except in a Compose project', () => {
+    const world = new World(1)
+      .createService('db', spec('db', undefined, { Mode: { Replicated: { Replicas: 0 } } }))
+      .createService('web', spec('web', 'db'))
+      .createService(
+        'app',
+        spec('app', 'db', { Labels: { ...dependsOn('db'), [projectServiceLabel]: 'app' } }),
+      )
+      .run();
+    assert.deepEqual([world.running('web').length, world.running('app').length], [0, 1]);
   });
 
   it('keeps the start order after a power failure of all hosts, whichever node comes back first', () => {
