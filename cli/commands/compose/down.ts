@@ -52,7 +52,7 @@ export function addDown(compose: Command, context: Context): void {
   refuseFlags(
     command,
     ['--rmi <type>'],
-    'is not supported: nodes remove unused images by the cleanup policy (docs/operations.md)',
+    'is not supported: nodes remove unused images by the cleanup policy (docs/operations.md). To get new images, use `up --pull always` or `up --build`',
   );
   command.action((names: string[], flags: DownFlags) =>
     down(context, compose.opts<ProjectFlags>(), names, flags),
@@ -69,7 +69,7 @@ async function down(
   const name = flags.volumes ? undefined : givenName(context, projectFlags);
   const plugin = name === undefined ? new ComposePlugin(context, projectFlags) : undefined;
   const project = plugin?.project(names);
-  const stack = await fetchStack(context, name ?? project!.name);
+  const stack = await fetchStack(context, name ?? project!.name, project);
   const known = flags.removeOrphans ? plugin?.withAllProfiles()?.services : undefined;
   if (flags.removeOrphans && plugin && !known) throw unknownOrphans();
   const isSelected = (one: ServiceState) =>

@@ -1,17 +1,19 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { optionLabel } from '../../../proto/options/service-options.ts';
+import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import { refuseFlags } from '../../usage-error.ts';
+import { fetchServices } from '../service/service.ts';
 import { changeService } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
-import type { ProjectFlags } from './compose-plugin.ts';
+import { warnOfChangedFiles } from './changed-files.ts';
+import type { ComposePlugin, ProjectFlags } from './compose-plugin.ts';
 import type { Goal } from './readiness.ts';
 import {
-  dependsOn,
+  needsNewRun,
   replicasOf,
   type ServiceState,
   type StackState,
@@ -20,22 +22,32 @@ import {
 } from './stack-state.ts';
 import { waitUntil } from './up.ts';
 
+interface Selection {
+  readonly plugin: ComposePlugin | undefined;
+  readonly stack: StackState;
+  readonly named: readonly ServiceState[];
+}
+
 export function addLifecycleCommands(compose: Command, context: Context): void {
   const add = <Flags>(
     name: string,
     description: string,
-    action: (stack: StackState, named: readonly ServiceState[], flags: Flags) => Promise<void>,
+    action: (selection: Selection, flags: Flags) => Promise<void>,
   ) =>
     compose
       .command(name)
       .description(description)
       .argument('[service...]')
       .action(async (names: string[], flags: Flags) => {
-        const { project, stack, named } = await selectServices(context, compose.opts<ProjectFlags>(), names);
+        const { plugin, project, stack, named } = await selectServices(
+          context,
+          compose.opts<ProjectFlags>(),
+          names,
+        );
         // As with Compose, orphans and the services of inactive profiles must be named.
         const isActive = ({ name }: ServiceState) =>
           names.length > 0 || !project || Object.hasOwn(project.services, name);
-        await action(stack, named.filter(isActive), flags);
+        await action({ plugin, stack, named: named.filter(isActive) }, flags);
       });
   const withoutTimeout = (command: Command) =>
     refuseFlags(
@@ -45,35 +57,26 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
     );
 
   withoutTimeout(
-    add('stop', 'stop services, and keep their settings and volumes', (_, named) => stop(context, named)),
+    add('stop', 'stop services, and keep their settings and volumes', ({ named }) => stop(context, named)),
   );
-  add<{ wait?: boolean }>(
-    'start',
-    'start stopped services and their dependencies',
-    (stack, named, { wait }) => {
-      if (named.length === 0)
-        throw new ShoalError(
-          'not-found',
-          `stack ${stack.name} has no service to start: deploy it with \`shoal compose up\``,
-        );
-      return start(context, stack, withDependencies(stack, named), wait ? 'healthy' : 'started');
-    },
+  add<{ wait?: boolean }>('start', 'start stopped services and their dependencies', (selection, { wait }) =>
+    start(context, selection, wait ? 'healthy' : 'started'),
   ).option('--wait', 'exit when the services are running and healthy');
   withoutTimeout(
     add(
       'restart',
       "replace the containers of services, following each service's update_config",
-      (stack, named) => restart(context, stack, named),
+      (selection) => restart(context, selection),
     ).option('--no-deps', 'do not restart the services that depend on these, which is also the default'),
   );
-  add<{ signal: string }>('kill', 'send a signal to the containers of services', (_, named, { signal }) =>
+  add<{ signal: string }>('kill', 'send a signal to the containers of services', ({ named }, { signal }) =>
     kill(context, named, signal),
   ).option('-s, --signal <signal>', 'the signal; SIGKILL also stops the services', 'SIGKILL');
 }
 
 function withDependencies({ services }: StackState, named: readonly ServiceState[]): ServiceState[] {
   const all = new Set(named);
-  for (const one of all) for (const other of services) if (dependsOn(one, other)) all.add(other);
+  for (const one of all) for (const other of services) if (one.needs.includes(other.name)) all.add(other);
   return [...all];
 }
 
@@ -85,39 +88,82 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
   }
 }
 
-async function start(
-  context: Context,
-  before: StackState,
-  services: readonly ServiceState[],
-  goal: Goal,
-): Promise<void> {
-  for (const { service } of services) {
-    if (service.IsStopped) print(`Starting service ${service.Spec.Name}`);
-    await startService(context, service.ID);
-  }
-  const selected = services.map(({ name }) => name);
-  await waitUntil(context, goal, { before, selected, routes: [], signal: new AbortController().signal });
+function start(context: Context, selection: Selection, goal: Goal): Promise<void> {
+  const { stack, named } = selection;
+  if (named.length === 0)
+    throw new ShoalError(
+      'not-found',
+      `stack ${stack.name} has no service to start: deploy it with \`shoal compose up\``,
+    );
+  const started = withDependencies(stack, named);
+  // As with Compose, a job that has ended runs again.
+  const renewed = started.filter((one) => one.progress.isJob && needsNewRun(one));
+  return startServices(context, selection, { started, renewed, goal });
 }
 
-async function restart(
+function restart(context: Context, selection: Selection): Promise<void> {
+  const { stack, named } = selection;
+  // A task would wait forever for a stopped dependency.
+  const started = withDependencies(stack, named).filter(
+    (one) => named.includes(one) || one.service.IsStopped,
+  );
+  return startServices(context, selection, { started, renewed: named, goal: 'started' });
+}
+
+interface Start {
+  readonly started: readonly ServiceState[];
+  /** The services among them that get new tasks even if they run or have completed. */
+  readonly renewed: readonly ServiceState[];
+  readonly goal: Goal;
+}
+
+async function startServices(
   context: Context,
-  before: StackState,
-  services: readonly ServiceState[],
+  { plugin, stack }: Selection,
+  { started, renewed, goal }: Start,
 ): Promise<void> {
+  await requireDependencies(context, started);
   const change = (spec: ServiceSpec) => ({
     ...spec,
     TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: (spec.TaskTemplate.ForceUpdate ?? 0) + 1 },
   });
-  // A scheduled job waits for its next run.
-  for (const { service } of services.filter(({ service }) => !(optionLabel('cron') in service.Spec.Labels))) {
-    print(`Restarting service ${service.Spec.Name}`);
-    await changeService(context, service.ID, { change });
+  // Dependencies come first, because their dependents would otherwise not wait for their new tasks.
+  for (const state of stopOrder(started).reverse().flat()) {
+    const { ID, Spec, IsStopped } = state.service;
+    // A scheduled job waits for its next run.
+    if (renewed.includes(state) && !(optionLabel('cron') in Spec.Labels)) {
+      print(`Restarting service ${Spec.Name}`);
+      await changeService(context, ID, { change });
+    } else if (IsStopped) print(`Starting service ${Spec.Name}`);
+    await startService(context, ID);
   }
-  // A task would wait forever for a stopped dependency.
-  const needed = withDependencies(before, services).filter(
-    (one) => services.includes(one) || one.service.IsStopped,
-  );
-  await start(context, before, needed, 'started');
+  const isNew = (one: ServiceState) =>
+    renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');
+  await warnOfChangedFiles(context, plugin, stack, started.filter(isNew));
+  // The command fails instead of waiting for a dependency that is broken.
+  const selected = withDependencies(stack, started).map(({ name }) => name);
+  await waitUntil(context, goal, {
+    before: stack,
+    selected,
+    routes: [],
+    signal: new AbortController().signal,
+  });
+}
+
+/** The services would wait forever for a dependency that `down` has removed. */
+async function requireDependencies(context: Context, services: readonly ServiceState[]): Promise<void> {
+  const deployed = (await fetchServices(context, [])).map(({ Spec }) => Spec.Name);
+  for (const { name, service } of services) {
+    const { Labels } = service.Spec;
+    const missing = serviceOption(Labels, 'dependsOn').find((dependency) =>
+      namesOfDependency(Labels, dependency).every((one) => !deployed.includes(one)),
+    );
+    if (missing)
+      throw new ShoalError(
+        'failed-precondition',
+        `service ${name} depends on ${missing.service}, which is not deployed: run \`shoal compose up -d ${name}\``,
+      );
+  }
 }
 
 async function kill(context: Context, services: readonly ServiceState[], signal: string): Promise<void> {

@@ -66,24 +66,12 @@ export async function prepareStack(
   const plugin = new ComposePlugin(context, projectFlags);
   const chosen = withFlags(plugin.project(named), named, flags);
   const whole = plugin.withAllProfiles();
-  const directory = plugin.directory();
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
-  let deployed = await deployedServices(context, before);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
-  const { project, notes, known } = await resolveMounts(context, chosen, {
-    whole: largest,
-    stackName,
-    directory,
-    unresolved: plugin.withPathsAsWritten(named),
-  });
-  const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
-  const variables = data.flatMap(({ environment }) => environment ?? []);
-  // The compiler is imported on demand, so that other commands start faster.
-  const { compileProject } = await import('../../compose/project/compile-project.ts');
-  const allServices = { ...largest.services, ...chosen.services };
-  const environment = plugin.variables(directory, variables);
-  const compiled = compileProject({ project, allServices, deployed, environment, readFile });
+  const translated = await compileServices(context, plugin, before, chosen, largest, named);
+  const { project, notes, known, compiled, allServices } = translated;
+  let { deployed } = translated;
   await checkExternalVolumes(context, project, compiled.services);
   printWarnings([...compiled.warnings, ...notes]);
 
@@ -137,6 +125,30 @@ export async function prepareStack(
     hasNewImages,
     oneOffSpec,
   };
+}
+
+/** Compiles the services of `chosen`, which is the part of the project `whole` that `named` selects. */
+export async function compileServices(
+  context: Context,
+  plugin: ComposePlugin,
+  stack: StackState,
+  chosen: Project,
+  whole: Project,
+  named: readonly string[] = Object.keys(chosen.services),
+) {
+  const directory = plugin.directory();
+  const deployed = await deployedServices(context, stack);
+  const unresolved = plugin.withPathsAsWritten(named);
+  const options = { whole, stackName: stack.name, directory, unresolved };
+  const { project, notes, known } = await resolveMounts(context, chosen, options);
+  const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
+  const variables = data.flatMap(({ environment }) => environment ?? []);
+  // The compiler is imported on demand, so that other commands start faster.
+  const { compileProject } = await import('../../compose/project/compile-project.ts');
+  const allServices = { ...whole.services, ...chosen.services };
+  const environment = plugin.variables(directory, variables);
+  const compiled = compileProject({ project, allServices, deployed, environment, readFile });
+  return { project, notes, known, compiled, allServices, deployed };
 }
 
 /** The stored source must describe all `services`, because a rollback restores it and the dashboard edits it. */
@@ -251,7 +263,8 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
-      return [Spec.Name, { spec, hasExited: needsNewRun({ progress }) && (progress.isJob || !IsStopped) }];
+      const hasExited = needsNewRun({ progress }) && (progress.isJob || !IsStopped);
+      return [Spec.Name, { spec, hasExited, isUnready: IsStopped === true || progress.done === 0 }];
     }),
   );
 }

@@ -1,4 +1,5 @@
 /** Decides whether `compose up` can stop waiting. In: the stack before the deploy and now. Out: each service's readiness. Pure. */
+import { isPaused } from '../../../proto/objects/service.ts';
 import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { lostReason, type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
@@ -91,7 +92,9 @@ function failureOf(
   const status = service.UpdateStatus;
   const isOfThisDeploy = status?.StartedAt !== before?.service.UpdateStatus?.StartedAt;
   if (progress.rollback?.isOver && isOfThisDeploy) return `rolled back: ${progress.rollback.message}`;
-  return goal === 'healthy' || status?.State.endsWith('paused') ? progress.failure : undefined;
+  if (!isPaused(service)) return goal === 'healthy' ? progress.failure : undefined;
+  // A crash soon after an earlier update has paused it, although that update has reached every replica.
+  return !isOfThisDeploy && progress.slots.every(({ task }) => task) ? undefined : progress.failure;
 }
 
 /** As with Compose, only the exit code of a job counts, because its image may have a health check for a server. */

@@ -5,7 +5,7 @@ import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/obj
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
-import { projectServiceLabel } from '../../compose/project/project.ts';
+import { type Project, projectServiceLabel } from '../../compose/project/project.ts';
 import { lostReason, type ServiceProgress, serviceProgress, tasksBySlot } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
@@ -20,6 +20,8 @@ export interface ServiceState {
   readonly tasks: readonly ListedTask[];
   readonly progress: ServiceProgress;
   readonly nodes: readonly ClusterNode[];
+  /** The names of the services that it depends on, as deployed or in the files. A deploy with --no-deps may have left some out. */
+  readonly needs: readonly string[];
 }
 
 export interface StackState {
@@ -29,7 +31,7 @@ export interface StackState {
 }
 
 /** A stack that does not exist has no services. */
-export async function fetchStack(context: Context, name: string): Promise<StackState> {
+export async function fetchStack(context: Context, name: string, project?: Project): Promise<StackState> {
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
   const services = (await fetchServices(context, [label])).filter(({ Spec }) => !isOneOff(Spec));
@@ -40,11 +42,18 @@ export async function fetchStack(context: Context, name: string): Promise<StackS
     client.get<ClusterNode[]>('/nodes'),
   ]);
   const currentIds = new Set(upToDate.map(({ ID }) => ID));
+  const nameOf = ({ Spec }: Service) => Spec.Labels[projectServiceLabel] ?? Spec.Name.slice(name.length + 1);
   const stateOf = (service: Service): ServiceState => {
     const tasks = all.filter(({ ServiceID }) => ServiceID === service.ID);
     const current = tasks.filter(({ ID }) => currentIds.has(ID));
+    const key = nameOf(service);
+    const deployed = serviceOption(service.Spec.Labels, 'dependsOn').map((one) => `${name}_${one.service}`);
     return {
-      name: service.Spec.Labels[projectServiceLabel] ?? service.Spec.Name.slice(name.length + 1),
+      name: key,
+      needs: [
+        ...services.filter(({ Spec }) => deployed.includes(Spec.Name)).map(nameOf),
+        ...Object.keys(project?.services[key]?.depends_on ?? {}),
+      ],
       service,
       tasks,
       nodes,
@@ -71,11 +80,12 @@ export async function selectServices(context: Context, flags: ProjectFlags, name
   const given = givenName(context, flags);
   const plugin = given === undefined ? new ComposePlugin(context, flags) : undefined;
   const project = plugin?.project();
-  const stack = await fetchStack(context, given ?? project!.name);
+  const stack = await fetchStack(context, given ?? project!.name, project);
   const missing = names.filter((name) => !stack.services.some((one) => one.name === name));
   const inFiles = (missing.length > 0 && plugin?.withAllProfiles()?.services) || {};
   const wanted = names.filter((name) => !missing.includes(name) || !Object.hasOwn(inFiles, name));
   return {
+    plugin,
     project,
     stack,
     named: wanted.length === 0 && names.length > 0 ? [] : servicesNamed(stack, wanted),
@@ -161,13 +171,9 @@ export function notRunning({ name, service }: ServiceState): ShoalError {
   return new ShoalError('conflict', `service ${name} is not running: ${advice}`);
 }
 
-export function dependsOn({ service }: ServiceState, { name }: ServiceState): boolean {
-  return serviceOption(service.Spec.Labels, 'dependsOn').some((dependency) => dependency.service === name);
-}
-
 /** Groups the services that can stop together. As with Compose, a service stops only after the services that depend on it. */
 export function stopOrder(services: readonly ServiceState[]): ServiceState[][] {
-  const first = services.filter((one) => !services.some((other) => dependsOn(other, one)));
+  const first = services.filter((one) => !services.some((other) => other.needs.includes(one.name)));
   if (first.length === 0) return services.length > 0 ? [[...services]] : [];
   return [first, ...stopOrder(services.filter((one) => !first.includes(one)))];
 }

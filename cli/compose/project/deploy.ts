@@ -92,7 +92,9 @@ function restartOf({ deploy, restart = 'no' }: ProjectService): Section & { cond
 function dependencyLabel(translation: Translation, name: string, service: ProjectService): Section {
   const { project, allServices, deployed } = translation;
   const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
-    const isThere = Object.hasOwn(project.services, other) || deployed.has(serviceName(project.name, other));
+    // With --no-deps, a service starts even if a dependency is missing, stopped or broken.
+    const running = deployed.get(serviceName(project.name, other));
+    const isThere = Object.hasOwn(project.services, other) || (running && !running.isUnready);
     if (!isThere || replicasOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
     // Compose sets `restart` implicitly for links. Links need no restart here, because their names keep working.
     if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {

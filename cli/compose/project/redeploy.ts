@@ -11,6 +11,8 @@ export interface DeployedService {
   readonly spec: ServiceSpec;
   /** Whether all replicas have exited without being replaced. For a job, one such replica is enough. */
   readonly hasExited: boolean;
+  /** Whether it is stopped, or has no replica that is healthy or has completed. */
+  readonly isUnready?: boolean;
 }
 
 /** The rules for a redeploy. Each function receives a service's name in the cluster. */

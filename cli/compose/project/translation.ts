@@ -9,7 +9,7 @@ export interface Translation {
   /** All services, including those outside this deploy. Their links and dependencies affect the deployed services. */
   readonly allServices: Readonly<Record<string, ProjectService>>;
   /** The stack's deployed services, keyed by their names in the cluster. */
-  readonly deployed: ReadonlyMap<string, { readonly spec: ServiceSpec }>;
+  readonly deployed: ReadonlyMap<string, { readonly spec: ServiceSpec; readonly isUnready?: boolean }>;
   warn(path: Path, message: string): void;
   /** `message` says what to do instead. */
   refuse(path: Path, message: string): void;

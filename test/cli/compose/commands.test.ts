@@ -221,6 +221,42 @@ describe('shoal compose', function () {
     );
   });
 
+  it('start repeats a job, and no command waits for a dependency that is stopped or removed', async () => {
+    const depends_on = {
+      migrate: { condition: 'service_completed_successfully' },
+      db: { condition: 'service_started' },
+    };
+    const services = {
+      db: { image: 'web' },
+      migrate: { image: 'job:exit-0' },
+      app: { image: 'web', depends_on },
+    };
+    project = new ProjectFolder('needs', { 'compose.yaml': { services } });
+    for (const line of ['up -d', 'stop', 'start']) await out(line);
+    assert.equal(await starts('needs_migrate'), 2);
+    await out('down db');
+    assert.match(await failure('restart app'), /app depends on db, which is not deployed.*up -d app/);
+    for (const line of ['up -d app', 'stop', 'up -d --no-deps app']) await out(line);
+    assert.equal(await out('ps --services'), 'app');
+    await out('start db');
+    assert.match(await out('stop app db'), /needs_app\n.*needs_db$/);
+  });
+
+  it('restart and start say that only up sends a changed file', async () => {
+    const services = { app: { image: 'web', volumes: ['./app.conf:/app.conf:ro'] }, other: { image: 'web' } };
+    project = new ProjectFolder('edited', { 'compose.yaml': { services }, 'app.conf': 'one' });
+    const warning = /mounted files of app have changed.*: shoal compose up -d app$/m;
+    const warns = async (line: string) => warning.test((await compose(line)).stderr);
+    await out('up -d');
+    assert.equal(await warns('restart'), false);
+    project.write('app.conf', 'two');
+    assert.deepEqual([await warns('restart'), await warns('restart other')], [true, false]);
+    await out('stop');
+    assert.equal(await warns('start'), true);
+    await out('up -d app');
+    assert.equal(await warns('restart'), false);
+  });
+
   it('fails instead of waiting for a service that will never start', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
     project = new ProjectFolder('fails', {

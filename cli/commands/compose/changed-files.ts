@@ -1,0 +1,51 @@
+/** Under Compose, a container that starts again sees the current content of its mounted files. In a cluster, only `up` sends them. */
+import { type DeployAnswer, deployBody } from '../../../proto/api/stacks.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { printWarnings } from '../service/service-edit.ts';
+import { stackPath } from '../stack/deploy.ts';
+import type { ComposePlugin } from './compose-plugin.ts';
+import { compileServices } from './preparation.ts';
+import type { ServiceState, StackState } from './stack-state.ts';
+
+function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): string[] {
+  const { Configs = [], Secrets = [] } = ContainerSpec;
+  return [...Configs.map(({ ConfigName }) => ConfigName), ...Secrets.map(({ SecretName }) => SecretName)];
+}
+
+export async function warnOfChangedFiles(
+  context: Context,
+  plugin: ComposePlugin | undefined,
+  stack: StackState,
+  started: readonly ServiceState[],
+): Promise<void> {
+  const mounting = started.filter(({ service }) => filesOf(service.Spec).length > 0);
+  const whole = mounting.length > 0 ? plugin?.withAllProfiles() : undefined;
+  const services = Object.entries(whole?.services ?? {}).filter(([key]) =>
+    mounting.some(({ name }) => name === key),
+  );
+  if (!plugin || !whole || services.length === 0) return;
+  try {
+    const chosen = { ...whole, services: Object.fromEntries(services) };
+    const { compiled } = await compileServices(context, plugin, stack, chosen, whole);
+    const { Created, Updated } = await context
+      .client()
+      .post<DeployAnswer>(`${stackPath(stack.name)}/plan`, deployBody(compiled, false));
+    const changed = [...Created, ...Updated].filter(({ Kind }) => Kind !== 'service').map(({ Name }) => Name);
+    const names = mounting
+      .filter(({ service }) =>
+        compiled.services.some(
+          (spec) => spec.Name === service.Spec.Name && filesOf(spec).some((file) => changed.includes(file)),
+        ),
+      )
+      .map(({ name }) => name);
+    if (names.length > 0)
+      printWarnings([
+        `the mounted files of ${names.join(', ')} have changed, but the containers get them only with: shoal compose up -d ${names.join(' ')}`,
+      ]);
+  } catch (error) {
+    // The deployed services can be started even if the project can't be deployed now, or not by this user.
+    if (!isShoalError(error)) throw error;
+  }
+}
