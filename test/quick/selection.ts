@@ -36,6 +36,7 @@ const quickFiles = [
   'agent/network/nftables/rule-sync',
   'cli/client/detach-keys',
   'cli/routes/flags',
+  'lab/compose/random-parts',
   'lab/setup/trait-choice',
   'manager/api/replacement',
   'proto/backup/backup-secret',

@@ -84,6 +84,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/compose': { seconds: 150 },
   'lab/compose/daily-commands': { seconds: 190 },
   'lab/compose/life': { seconds: 200, isCampaign: true },
+  'lab/compose/random': { seconds: 220 },
+  'lab/compose/random-parts': { seconds: 1 },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },
   'lab/dashboard/dashboard': { seconds: 70 },
   'lab/debian/debian-13': { seconds: 330, needsQuiet: true, isCampaign: true },

@@ -14,10 +14,11 @@ import { sshServerPackages } from '../images/real-images.ts';
 import { type Lab, type LabHost, labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
 import { Terminal } from './terminal.ts';
 
-const plugins = {
-  'docker-compose': composeProgram,
-  'docker-buildx': join(repositoryRoot, 'deploy/engine/buildx/usr/libexec/docker/cli-plugins/docker-buildx'),
-};
+export const buildxProgram = join(
+  repositoryRoot,
+  'deploy/engine/buildx/usr/libexec/docker/cli-plugins/docker-buildx',
+);
+const plugins = { 'docker-compose': composeProgram, 'docker-buildx': buildxProgram };
 const user = 'lab-user';
 
 /** Returns why a workstation can't run on this machine; undefined when it can. */

@@ -3,40 +3,21 @@
 import { linesOf, type Project, type Scenario } from './life-project.ts';
 
 const stops: Scenario = {
-  services: { db: { restart: 'always' }, web: { depends_on: ['db'], environment: { WORD: 'one' } } },
+  services: { db: { restart: 'always' }, web: {} },
   observations: [
-    ['`stop` of a service leaves its dependency running', (p) => p.effects('stop web'), 'stop web'],
-    ['a stopped container in `ps -a`', (p) => p.states(), 'db running, web exited 0'],
     [
       '`ls` of a partly stopped project',
-      (p) => p.sorted('ls -a', /(?<=^stops +)\S+( \S+\))?/gm),
+      (p) => p.call('stop web').then(() => p.sorted('ls -a', /(?<=^stops +)\S+( \S+\))?/gm)),
       'exited(1), running(1)',
     ],
-    ['a second `stop`', (p) => p.effects('stop web'), 'nothing'],
-    ['`start` starts only what is stopped', (p) => p.effects('start'), 'start web'],
-    ['`stop` stops dependents first', (p) => p.effects('stop', { isOrdered: true }), 'stop web, stop db'],
-    ['`ls` leaves out a stopped project', (p) => p.sorted('ls -q', /^stops$/gm), ''],
+    [
+      '`ls` leaves out a stopped project',
+      (p) => p.call('stop').then(() => p.sorted('ls -q', /^stops$/gm)),
+      '',
+    ],
     ['`ls -a` of a stopped project', (p) => p.sorted('ls -a', /(?<=^stops +)\S+/gm), 'exited(2)'],
-    ['`logs` of a stopped service', (p) => p.sorted('logs db', /out.*/g), 'out of db'],
-    ['`start` of a service starts its dependency', (p) => p.effects('start web'), 'start db, start web'],
-    [
-      '`restart` of a service',
-      (p) => p.change({ web: { environment: { WORD: 'two' } } }).effects('restart web', { isOrdered: true }),
-      'stop web, start web',
-    ],
-    ['`restart` does not apply a changed file', (p) => p.inside('web', 'echo $WORD'), 'one'],
-    [
-      '`restart` of a dependency leaves its dependent alone',
-      (p) => p.effects('restart db'),
-      'start db, stop db',
-    ],
-    [
-      '`restart` starts a stopped service',
-      (p) => p.call('stop web').then(() => p.effects('restart web')),
-      'start web',
-    ],
     ['`stop` of an unknown service', (p) => p.message('stop nobody', /nobody/), 'exit 1, nobody'],
-    ['`stop --timeout`', (p) => p.effects('stop -t 30 web'), 'stop web'],
+    ['`stop --timeout`', (p) => p.message('stop -t 30 web'), 'ok'],
   ],
 };
 
@@ -131,11 +112,6 @@ const reports: Scenario = {
     ['`ps` of an unknown service', (p) => p.message('ps nobody', /nobody/), 'exit 1, nobody'],
     ['`ps` of a service that was never started', (p) => p.output('ps -q tool'), ''],
     [
-      '`logs` names the replicas',
-      (p) => p.sorted('logs web', /.*out.*/g),
-      'web-1  | out of web, web-2  | out of web',
-    ],
-    [
       '`logs` prints both streams on standard output',
       (p) => p.sorted('logs --no-log-prefix db'),
       'error of db, out of db',
@@ -172,26 +148,10 @@ const reports: Scenario = {
       'db, tool, web',
     ],
     ['`config` warns of a variable without a value', (p) => p.message('config -q', /UNSET/), 'UNSET'],
-    ['`up` warns of a variable without a value', (p) => p.message('up -d', /UNSET/), 'UNSET'],
     [
       '`config` of a missing file',
       (p) => p.message('-f missing.yaml config', /missing.yaml/),
       'exit 1, missing.yaml',
-    ],
-    ['`up` of a service enables its profile', (p) => p.effects('up -d tool'), 'start tool'],
-    [
-      '`stop` leaves the services of other profiles running',
-      (p) => p.effects('stop'),
-      'stop db, stop web, stop web',
-    ],
-    [
-      '`down` leaves the services of other profiles running',
-      (p) =>
-        p
-          .call('up -d tool')
-          .then(() => p.call('down'))
-          .then(() => p.states()),
-      'tool running',
     ],
   ],
 };
@@ -297,20 +257,12 @@ const oneOffs: Scenario = {
     ],
     ['`run` of an unknown service', (p) => p.message('run --rm nobody true', /nobody/), 'exit 1, nobody'],
     [
-      '`run` uses the changed file',
-      (p) => p.change({ app: { environment: { WORD: 'new' } } }).output("run --rm app sh -c 'echo $WORD'"),
-      'new',
-    ],
-    ['`run` has left the services alone', async (p) => p.journal().sort().join(', '), 'start app, start db'],
-    [
-      '`run --no-deps` starts no dependency',
-      (p) => p.call('stop').then(() => p.effects('run --rm --no-deps app true')),
-      'nothing',
-    ],
-    ['`run` starts a stopped dependency', (p) => p.effects('run --rm app true'), 'start db'],
-    [
       '`run` without --rm',
-      (p) => p.call('run app true').then(() => p.states('app')),
+      (p) =>
+        p
+          .call('stop')
+          .then(() => p.call('run app true'))
+          .then(() => p.states('app')),
       'app exited 0, app exited 0',
     ],
     ['`run -d`', (p) => p.message('run -d --rm app true'), 'ok'],

@@ -21,18 +21,11 @@ const crashes: Scenario = {
     ['a crash without a restart policy', staysDown('plain', 3), 'plain exited 3'],
     ['`ps` leaves out a crashed container', (p) => p.sorted('ps --services'), 'always, failure'],
     [
-      '`logs` of a crashed container',
-      (p) => p.sorted('logs --no-log-prefix plain', /out.*/g),
-      'out of plain',
-    ],
-    [
       '`exec` in a crashed container',
       (p) => p.message('exec -T plain true', /not running/),
       'exit 1, not running',
     ],
-    ['a crash with `restart: on-failure`', comesBack('failure', 3), 'failure running'],
     ['a clean exit with `restart: on-failure`', staysDown('failure', 0), 'failure exited 0'],
-    ['`up` starts only the exited containers', (p) => p.effects('up -d'), 'start failure, start plain'],
     [
       'a crash with `restart: always`',
       async (p) => {
@@ -47,16 +40,7 @@ const crashes: Scenario = {
       'same',
     ],
     ['a file outside of volumes after a crash', (p) => p.inside('always', 'ls /file'), '/file'],
-    ['`logs` after a crash', (p) => p.sorted('logs always', /out.*/g), 'out of always, out of always'],
     ['a clean exit with `restart: always`', comesBack('always', 0), 'always running'],
-    [
-      '`start` starts a crashed container',
-      async (p) => {
-        await staysDown('plain', 3)(p);
-        return p.effects('start plain');
-      },
-      'start plain',
-    ],
   ],
 };
 
@@ -66,43 +50,8 @@ const needs = (service: string, condition: string) => ({
 });
 
 const exits: Scenario = {
-  services: {
-    unless: { restart: 'unless-stopped' },
-    limited: { restart: 'on-failure:2', ...script('echo try >>/data/journal; exit 4') },
-  },
+  services: { app: {} },
   observations: [
-    ['a crash with `restart: unless-stopped`', comesBack('unless', 3), 'unless running'],
-    [
-      '`restart: on-failure:2` gives up after two restarts',
-      async (p) => {
-        await p.hasNoted('try', 3);
-        return `${await p.reaches('limited', /exited/)} after ${p.count('try')} tries`;
-      },
-      'limited exited 4 after 3 tries',
-    ],
-    [
-      '`up` runs a migration before the service that waits for it',
-      (p) =>
-        p
-          .change({
-            limited: undefined,
-            job: script('echo migrate >>/data/journal'),
-            app: needs('job', 'completed_successfully'),
-          })
-          .effects('up -d --remove-orphans', { isOrdered: true }),
-      'migrate, start app',
-    ],
-    ['a finished migration in `ps`', (p) => p.states('job'), 'job exited 0'],
-    ['a second `up` runs the migration again', (p) => p.effects('up -d'), 'migrate'],
-    [
-      'a failed migration fails `up`, and its dependent does not start',
-      (p) =>
-        p
-          .change({ job: script('exit 5'), late: needs('job', 'completed_successfully') })
-          .effects('up -d late'),
-      'exit 1',
-    ],
-    ['a failed migration in `ps`', (p) => p.states('job late'), 'job exited 5, late created'],
     [
       '`up` of a program that does not exist',
       (p) => p.change({ typo: { command: ['/missing'] } }).message('up -d typo', /\/missing/),
@@ -184,33 +133,16 @@ const changes: Scenario = {
   services: { db: {}, web: { depends_on: ['db'], environment: { WORD: '${WORD}' } } },
   files: { '.env': 'WORD=one\n' },
   observations: [
-    ['a second `up` changes nothing', (p) => p.effects('up -d'), 'nothing'],
     [
       '`up --dry-run` changes nothing',
       (p) => p.write({ '.env': 'WORD=two\n' }).effects('up -d --dry-run'),
       'nothing',
     ],
-    ['`up --no-recreate` ignores a change', (p) => p.effects('up -d --no-recreate'), 'nothing'],
     [
-      'a changed `.env` replaces only its service, and stops it first',
-      (p) => p.effects('up -d', { isOrdered: true }),
-      'stop web, start web',
+      '`logs` after a container was replaced',
+      (p) => p.effects('up -d').then(() => p.sorted('logs web', /out.*/g)),
+      'out of web',
     ],
-    ['the new container has the new value', (p) => p.inside('web', 'echo $WORD'), 'two'],
-    ['`logs` after a container was replaced', (p) => p.sorted('logs web', /out.*/g), 'out of web'],
-    [
-      '`up --no-deps` leaves a changed dependency alone',
-      (p) => p.change({ db: { labels: { a: 'b' } } }).effects('up -d --no-deps web'),
-      'nothing',
-    ],
-    ['a changed dependency does not restart its dependent', (p) => p.effects('up -d'), 'start db, stop db'],
-    [
-      '`up --force-recreate` replaces only the named service',
-      (p) => p.effects('up -d --force-recreate web'),
-      'start web, stop web',
-    ],
-    ['`up --scale` adds a replica', (p) => p.effects('up -d --scale web=2'), 'start web'],
-    ['the next `up` returns to the scale of the file', (p) => p.effects('up -d'), 'stop web'],
     ['an invalid file changes nothing', (p) => p.change({ db: { wrong: 1 } }).effects('up -d'), 'exit 1'],
     [
       '`up` of an unknown service',
@@ -223,16 +155,9 @@ const changes: Scenario = {
 const withCache = { volumes: ['data:/data', '/cache', './app.conf:/app.conf:ro'] };
 
 const removal: Scenario = {
-  services: { app: withCache, old: {} },
+  services: { app: withCache },
   files: { 'app.conf': 'one\n' },
   observations: [
-    [
-      '`up` warns of a service that left the file',
-      (p) => p.change({ old: undefined }).message('up -d', /--remove-orphans/),
-      '--remove-orphans',
-    ],
-    ['an orphan keeps running', (p) => p.states(), 'app running, old running'],
-    ['`up --remove-orphans`', (p) => p.effects('up -d --remove-orphans'), 'stop old'],
     [
       '`up` after a mounted file has changed',
       (p) => p.write({ 'app.conf': 'two\n' }).effects('up -d'),
@@ -250,21 +175,9 @@ const removal: Scenario = {
       (p) => p.inside('app', 'ls /cache; ls /data; touch /cache/b'),
       'journal',
     ],
-    [
-      '`down` of one service',
-      (p) =>
-        p
-          .change({ more: {} })
-          .effects('up -d')
-          .then(() => p.effects('down more')),
-      'stop more',
-    ],
     ['`down` stops the containers and keeps named volumes', (p) => p.effects('down'), 'stop app'],
-    ['`ps` after `down`', (p) => p.output('ps -a -q'), ''],
-    ['`logs` after `down`', (p) => p.output('logs'), ''],
     ['`stop` after `down`', (p) => p.message('stop'), 'ok'],
     ['`start` after `down`', (p) => p.message('start'), 'exit 1'],
-    ['a second `down`', (p) => p.message('down'), 'ok'],
     [
       'an anonymous volume after `down` and `up`',
       (p) => p.call('up -d app').then(() => p.inside('app', 'ls /cache')),

@@ -1,5 +1,5 @@
 /**
- * Compares the whole life of projects under `docker compose` on one host and under `shoal compose` on another. Both use Compose 5,
+ * Compares what the random comparison leaves out, such as flags, formats, signals and a reboot, under `docker compose` on one host and under `shoal compose` on another. Both use Compose 5,
  * or the Compose in SHOAL_COMPOSE_BIN. SHOAL_OBSERVATIONS=1 prints each result as it arrives.
  */
 import assert from 'node:assert/strict';

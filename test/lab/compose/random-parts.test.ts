@@ -1,0 +1,46 @@
+/** Tests the pure parts of the random comparison with Compose. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { repositoryRoot } from '../lab.ts';
+import { allowed, faultOfCompose } from './random/allowed.ts';
+import { commandsPerSequence, sequenceOf } from './random/generator.ts';
+import { type Sequence, stepText } from './random/sequence.ts';
+import { shrink } from './random/shrink.ts';
+
+describe('the random comparison with Compose', () => {
+  it('allows only differences that docs/compose.md explains', () => {
+    const page = readFileSync(join(repositoryRoot, 'docs/compose.md'), 'utf8');
+    assert.deepEqual(
+      allowed.map(({ reason }) => reason).filter((reason) => !page.includes(reason)),
+      [faultOfCompose],
+    );
+  });
+
+  it('makes the same ten commands from the same seed', () => {
+    assert.deepEqual(sequenceOf(7), sequenceOf(7));
+    assert.notDeepEqual(sequenceOf(7), sequenceOf(8));
+    assert.equal(sequenceOf(7).steps.filter((step) => 'command' in step).length, commandsPerSequence);
+  });
+
+  it('shrinks a sequence to the steps and services that its failure needs', async () => {
+    const fault = /compose [^\n]*up.*\(tag latest\).*compose [^\n]*run[^\n]*$/s;
+    const upToFault = ({ steps, ...rest }: Sequence) => {
+      const end = steps.findIndex((_, at) =>
+        fault.test(
+          steps
+            .slice(0, at + 1)
+            .map(stepText)
+            .join('\n'),
+        ),
+      );
+      return end < 0 ? undefined : { ...rest, steps: steps.slice(0, end + 1) };
+    };
+    const failing = Array.from({ length: 100 }, (_, seed) => upToFault(sequenceOf(seed)) ?? []).flat();
+    assert.ok(failing.length > 10);
+    for (const sequence of failing) {
+      const { services, steps } = await shrink(sequence, async (candidate) => upToFault(candidate));
+      assert.ok(steps.length === 3 && services.length <= 2, steps.map(stepText).join('\n'));
+    }
+  });
+});

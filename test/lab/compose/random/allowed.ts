@@ -1,0 +1,111 @@
+/** The differences from Compose that the random comparison accepts. Pure. */
+import type { Difference, Observation, Outcome } from './outcome.ts';
+import type { Service } from './sequence.ts';
+
+export interface Allowed {
+  /** A phrase of the sentence in docs/compose.md that gives the reason. */
+  readonly reason: string;
+  /** What Shoal's command must tell the user. */
+  readonly note?: RegExp;
+  /** The products may have different data afterwards, or containers that `up` can't repair. */
+  readonly needsDown?: true;
+  explains(difference: Difference, outcome: Outcome): boolean;
+}
+
+const commandOf = ({ step }: Outcome) => ('command' in step ? step.command : step.change);
+const containersOf = ({ containers }: Observation, name: string) =>
+  containers.filter(({ service }) => service === name);
+
+/** Whether a difference is only about the containers of services that pass `test`. */
+function concerns({ aspect, compose, shoal }: Difference, test: (name: string) => boolean): boolean {
+  const nameOf = (entry: string) => entry.split(aspect === 'logs' ? /-\d+ / : ' ')[0]!;
+  return /^(programs|events|ps|logs)$/.test(aspect) && [...compose, ...shoal].map(nameOf).every(test);
+}
+
+/** Returns the direct and indirect dependencies of a service, including those that have left the files. */
+function needsOf(outcome: Outcome, name: string): [string, 'started' | 'ready'][] {
+  const needs: Service['needs'] = outcome.world.services.find((one) => one.name === name)?.needs;
+  return Object.entries(needs ?? {}).flatMap((need) => [need, ...needsOf(outcome, need[0])]);
+}
+
+function hasBrokenDependency(outcome: Outcome, name: string): boolean {
+  return needsOf(outcome, name).some(
+    ([other, need]) =>
+      !containersOf(outcome.compose, other).some(({ program, status, loops }) =>
+        program === 'exits'
+          ? status.startsWith('Exited (0)')
+          : status.startsWith('Up') && (need === 'started' || !(loops || status.includes('unhealthy'))),
+      ),
+  );
+}
+
+const withoutFile = (entries: readonly string[]) =>
+  String(entries.map((one) => one.replace(/file=\d+/g, '')));
+const isOldFile = ({ compose, shoal }: Difference) => withoutFile(compose) === withoutFile(shoal);
+
+/** The manual needn't explain this. */
+export const faultOfCompose = 'a fault of Compose';
+
+export const allowed: readonly Allowed[] = [
+  {
+    reason: 'only `up` sends the files',
+    note: /mounted files of .* have changed/,
+    explains: isOldFile,
+  },
+  {
+    reason: 'only `up` sends the files',
+    explains: (difference, outcome) => commandOf(outcome) === 'crash' && isOldFile(difference),
+  },
+  {
+    reason: 'also start stopped dependencies',
+    note: /Starting service/,
+    explains: (difference, outcome) =>
+      commandOf(outcome) === 'restart' &&
+      difference.compose.length === 0 &&
+      concerns(difference, (name) =>
+        outcome.world.services.some((one) => needsOf(outcome, one.name).some(([other]) => other === name)),
+      ),
+  },
+  {
+    reason: 'A container starts only while its dependencies are ready',
+    explains: (difference, outcome) =>
+      (commandOf(outcome) === 'crash' || outcome.shoal.result.status === 1) &&
+      concerns(difference, (name) => hasBrokenDependency(outcome, name)),
+  },
+  {
+    reason: 'starts by itself once they are',
+    explains: (difference, outcome) =>
+      concerns(difference, (name) =>
+        containersOf(outcome.compose, name).some(({ state }) => state === 'created'),
+      ),
+  },
+  {
+    reason: 'refuse a service whose dependency was removed',
+    note: /which is not deployed/,
+    explains: (_, outcome) => /^(re)?start$/.test(commandOf(outcome)),
+  },
+  {
+    reason: 'pauses the update',
+    note: /update paused/,
+    explains: (_, { shoal }) => [...shoal.events, ...shoal.containers].some(({ loops }) => loops),
+  },
+  {
+    reason: 'Any other node needs the registry',
+    note: /connection refused/,
+    needsDown: true,
+    explains: (_, { world, compose, shoal }) =>
+      world.isRegistryDown && compose.result.status === 0 && shoal.result.status === 1,
+  },
+  {
+    reason: "If the registry doesn't answer, `up` warns",
+    note: /connection refused/,
+    needsDown: true,
+    explains: (_, { world, compose }) => world.isRegistryDown && compose.result.status === 1,
+  },
+  {
+    // `down` removes the network of the stopped containers of other profiles, which then can't start.
+    reason: faultOfCompose,
+    needsDown: true,
+    explains: (_, { compose }) => /network \w+ not found/.test(compose.result.stderr),
+  },
+];
