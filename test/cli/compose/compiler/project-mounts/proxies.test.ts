@@ -29,7 +29,7 @@ function decide(given: Services, { only, deployed = {}, volumes = {}, drained, s
     const node = {
       ID: name,
       Spec: { Role: 'worker', Availability: drained?.includes(name) ? 'drain' : 'active', Labels: {} },
-      Description: { Hostname: name, Engine: { EngineVersion: '28.5.2', Labels } },
+      Description: { Hostname: name, Resources: {}, Engine: { EngineVersion: '28.5.2', Labels } },
       Status: { State: 'ready' },
     };
     const report = { NodeID: name, Volumes: [], VolumePaths: {}, Paths: {}, Containers: [] };
