@@ -3,6 +3,7 @@
  * It has nothing that would bring it traffic or act on the service's data, such as ports, aliases, routes and backups. Pure.
  */
 import type { OneOffOverrides } from '../../../proto/api/services.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Mount, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer } from '../../../proto/objects/task-state.ts';
@@ -71,6 +72,17 @@ function replicaToJoin(view: View, spec: ServiceSpec, { ID }: Service): Task | u
   const running = tasks.find((task) => hasRunningContainer(task) && isUp(task));
   const isUnrecorded = !isSingle(spec) || (hasBind && !(projectServiceLabel in spec.Labels));
   return running ?? (isUnrecorded ? currentTask(tasks) : undefined);
+}
+
+/** Returns a node that has run the job's image for its stack. The container then starts without a pull, also while the registry is down. */
+export function nodeWithImage(view: View, { Labels, TaskTemplate }: ServiceSpec): NodeId | undefined {
+  const hasImage = ({ RevisionID }: Task) =>
+    view.get('revision', RevisionID)?.Spec.TaskTemplate.ContainerSpec.Image ===
+    TaskTemplate.ContainerSpec.Image;
+  return view
+    .find('service', 'stack', Labels[stackLabel] ?? '')
+    .flatMap(({ ID }) => view.find('task', 'service', ID))
+    .findLast((task) => task.Status.ContainerStatus?.ContainerID && hasImage(task))?.NodeID;
 }
 
 /** Gives the container the volumes of one replica. A template would otherwise expand to the job's own name and slot. */

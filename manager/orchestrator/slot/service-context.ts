@@ -11,6 +11,7 @@ import { startingDependencies, unmetDependencies } from '../../model/services/de
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { notRunningSince } from '../../model/services/failures.ts';
 import { slotHostname } from '../../model/services/host-name.ts';
+import { nodeWithImage } from '../../model/services/one-off.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
@@ -121,6 +122,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const message = 'pending task scheduling';
   const before = view.get('task', replaces);
   const EmptySince = before && takesOver === undefined ? notRunningSince(view, before) : undefined;
+  const PreferredNode = isOneOff(Spec) ? nodeWithImage(view, Spec) : undefined;
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,
@@ -135,6 +137,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
     DesiredState: isHeld ? 'ready' : goalState(service),
     ...(service.JobStatus ? { JobIteration: service.JobStatus.JobIteration } : {}),
     Private: {
+      ...(PreferredNode && { PreferredNode }),
       ...dataNodesOf({ view, service: { ID: service.ID, Spec } }, place),
       ...slotHostname(view, { ID: service.ID, Spec }, place),
       ...(isDelayed ? { StartAt: startAt } : {}),

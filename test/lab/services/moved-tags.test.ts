@@ -266,6 +266,13 @@ describe('lab: a tag that is pushed again', () => {
     await compose(`up -d ${auth} worker`);
     assert.deepEqual(await running('web', 'worker'), [first, first]);
 
+    // Although the manager has fewer tasks, `run` takes the node that has the image.
+    writeFiles(folder, {
+      'compose.yaml': { services: { ...services, migrate: { ...services.migrate, deploy: {} } } },
+    });
+    assert.match(await compose('run migrate cat /proc/self/mountinfo'), /\/h2\/docker\//);
+    writeFiles(folder, { 'compose.yaml': { services } });
+
     // `down` and `up` keep the image, and need no registry.
     await compose('--profile more down');
     await registry.whileFrozen(() => compose(`--profile more up -d ${auth}`));
