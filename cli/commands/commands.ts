@@ -64,7 +64,7 @@ export function makeProgram(): Command {
   let purpose: Purpose | undefined;
   program.hook('preAction', (_program, command) => {
     purpose = purposeOf(command);
-    recommendWith('');
+    recommendWith({ cluster: '', project: '' });
   });
   const context: Context = {
     clock: realClock,
@@ -72,7 +72,7 @@ export function makeProgram(): Command {
       // All requests of a command share one client, so that they reuse its connection.
       if (client) return client;
       client = new ClusterClient(chooseTarget(program.opts()), printNote, purpose);
-      recommendWith(client.flags);
+      recommendWith({ cluster: client.flags });
       return client;
     },
   };

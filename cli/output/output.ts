@@ -5,7 +5,7 @@ import { UsageError } from '../usage-error.ts';
 import { alignColumns } from './aligned-columns.ts';
 import { parseTemplate } from './go-template.ts';
 import { htmlSafeJson, sortedEntries } from './go-value.ts';
-import { withFlags } from './recommended-commands.ts';
+import { withFlags, withProjectFlags } from './recommended-commands.ts';
 import { headingFunctions, ListRow } from './template-functions.ts';
 
 /** A column: its heading, its field in --format, and its value for a row. */
@@ -165,15 +165,15 @@ function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
-let clusterFlags = '';
+const recommended = { cluster: '', project: '' };
 
 /** Sets the flags that later messages insert into the commands that they recommend. */
-export function recommendWith(flags: string): void {
-  clusterFlags = flags;
+export function recommendWith(flags: Partial<typeof recommended>): void {
+  Object.assign(recommended, flags);
 }
 
 function forPeople(text: string): string {
-  return visible(withFlags(text, clusterFlags));
+  return visible(withFlags(withProjectFlags(text, recommended.project), recommended.cluster));
 }
 
 /** Prints an error on standard error. */

@@ -1,4 +1,4 @@
-/** Makes the commands that messages recommend reach the cluster that the message is about. Pure. */
+/** Makes the commands that messages recommend reach the cluster and the project that the message is about. Pure. */
 
 /** `info`, `setup`, `context` and the commands that act on one node are missing, because messages say where to run those. */
 const clusterCommand =
@@ -13,4 +13,10 @@ const recommendation = new RegExp(
 /** Inserts `flags`, such as `--context staging`, into each command in `text`. */
 export function withFlags(text: string, flags: string | undefined): string {
   return flags ? text.replace(recommendation, () => `shoal ${flags} `) : text;
+}
+
+/** Inserts `flags`, such as `-p shop`, into each command for a Compose project in `text`. */
+export function withProjectFlags(text: string, flags: string): string {
+  const command = /\bshoal compose (?=(up|down|ps|logs|exec|run|stop|start|restart|pull|build)\b)/g;
+  return flags ? text.replace(command, (start) => `${start}${flags} `) : text;
 }

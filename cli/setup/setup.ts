@@ -62,7 +62,8 @@ export async function setUp(run: Run, wishes: Wishes): Promise<void> {
 /** Also makes the commands in later messages reach this cluster, which may have no context yet. */
 export function contextOf({ fleet, contextName }: Run, { cluster }: Facts): ContextPlan {
   const plan = planContext(knownClusters(), fleet.urls, cluster?.id, contextName);
-  if (cluster && plan.savedOther) recommendWith(shellLine(['-H', fleet.host(cluster.manager).url]));
+  if (cluster && plan.savedOther)
+    recommendWith({ cluster: shellLine(['-H', fleet.host(cluster.manager).url]) });
   return plan;
 }
 
@@ -226,7 +227,7 @@ export async function finish(
     })),
   };
   const { faults, warning } = await saveConnection(context, cluster, run.replacesConnection, print);
-  if (warning && findContext(context.name)) recommendWith(`--context ${context.name}`);
+  if (warning && findContext(context.name)) recommendWith({ cluster: `--context ${context.name}` });
   const problems = [
     ...((await fleet.doctor(first, hasChanged)) ? [] : ['doctor found the problems above']),
     ...faults.map((fault) => `a manager can’t be used from this machine: ${fault}`),

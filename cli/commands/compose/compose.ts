@@ -1,8 +1,11 @@
 /** shoal compose: runs a Docker Compose project as a stack. */
 
 import type { Command } from 'commander';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { type Context, collect } from '../../client/command-context.ts';
+import { recommendWith } from '../../output/output.ts';
 import { addHints } from '../docker-command-hints.ts';
+import type { ProjectFlags } from './compose-plugin.ts';
 import { addCp } from './cp.ts';
 import { addDown } from './down.ts';
 import { addExec } from './exec.ts';
@@ -31,6 +34,9 @@ export function addComposeCommands(program: Command, context: Context): void {
       '--project-directory <path>',
       'base of relative paths (default: the directory of the first compose file)',
     );
+  compose.hook('preAction', () =>
+    recommendWith({ project: shellLine(wordsOf(compose.opts<ProjectFlags>())) }),
+  );
   addUp(compose, context);
   addDown(compose, context);
   addPs(compose, context);
@@ -45,5 +51,18 @@ export function addComposeCommands(program: Command, context: Context): void {
     compose,
     { rollback: '"shoal stack rollback --to NUMBER PROJECT" returns to an earlier deploy' },
     () => '"shoal stack history PROJECT" lists the numbers',
+  );
+}
+
+function wordsOf({ file, projectName, envFile, profile, projectDirectory }: ProjectFlags): string[] {
+  const flags = {
+    '-f': file,
+    '-p': projectName,
+    '--env-file': envFile,
+    '--profile': profile,
+    '--project-directory': projectDirectory,
+  };
+  return Object.entries(flags).flatMap(([flag, values = []]) =>
+    [values].flat().flatMap((value) => [flag, value]),
   );
 }

@@ -213,6 +213,10 @@ describe('shoal compose', function () {
     assert.equal(await out('-p runs exec -T --index 2 web.app echo -d --detach=maybe'), '-d --detach=maybe');
     assert.equal((await compose('-p runs exec -it web.app exit 7')).status, 7);
     assert.match(await failure('-p runs exec migrate echo'), /service migrate is not running/);
+    assert.match(
+      await failure('-f compose.yaml -p runs logs nope'),
+      /`shoal compose -f compose.yaml -p runs ps --all`/,
+    );
     assert.match(await failure('-p runs logs nope'), /stack runs has no service nope/);
     project.write('compose.yaml', { services: { migrate: { image: 'web', restart: 'always' } } });
     assert.match(
