@@ -140,8 +140,9 @@ async function startServices(
   const isNew = (one: ServiceState) =>
     renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');
   await warnOfChangedFiles(context, plugin, stack, started.filter(isNew));
-  // The command fails instead of waiting for a dependency that is broken.
-  const selected = withDependencies(stack, started).map(({ name }) => name);
+  // The command fails instead of waiting for a dependency that is broken. One that works hides those behind it.
+  const unready = stack.services.filter(({ progress }) => progress.done === 0);
+  const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);
   await waitUntil(context, goal, {
     before: stack,
     selected,

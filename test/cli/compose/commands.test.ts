@@ -246,6 +246,20 @@ describe('shoal compose', function () {
     assert.match(await out('stop app db'), /needs_app\n.*needs_db$/);
   });
 
+  it('restart fails for a broken dependency, but not for one behind a dependency that runs', async () => {
+    const services = {
+      migrate: { image: 'job:exit-0' },
+      api: { image: 'web', depends_on: { migrate: { condition: 'service_completed_successfully' } } },
+      web: { image: 'web', depends_on: ['api'] },
+    };
+    project = new ProjectFolder('behind', { 'compose.yaml': { services } });
+    await out('up -d');
+    project.write('compose.yaml', { services: { ...services, migrate: { image: 'job:exit-3' } } });
+    assert.match(await failure('up --wait migrate'), /exit \(3\)/);
+    await out('restart web');
+    assert.match(await failure('restart api'), /Error: service migrate: .*exit \(3\)/);
+  });
+
   it('restart and start say that only up sends a changed file', async () => {
     const services = { app: { image: 'web', volumes: ['./app.conf:/app.conf:ro'] }, other: { image: 'web' } };
     project = new ProjectFolder('edited', { 'compose.yaml': { services }, 'app.conf': 'one' });

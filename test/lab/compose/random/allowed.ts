@@ -73,6 +73,14 @@ export const allowed: readonly Allowed[] = [
       concerns(difference, (name) => hasBrokenDependency(outcome, name)),
   },
   {
+    reason: 'A container starts only while its dependencies are ready',
+    note: /Error: service /,
+    explains: ({ aspect }, outcome) =>
+      aspect === 'exit' &&
+      commandOf(outcome) === 'restart' &&
+      outcome.world.services.some(({ name }) => hasBrokenDependency(outcome, name)),
+  },
+  {
     reason: 'starts by itself once they are',
     explains: (difference, outcome) =>
       concerns(difference, (name) =>
