@@ -1,7 +1,12 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import {
+  dependencyNames,
+  namesOfDependency,
+  optionLabel,
+  serviceOption,
+} from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
@@ -140,7 +145,7 @@ async function startServices(
   const isNew = (one: ServiceState) =>
     renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');
   await warnOfChangedFiles(context, plugin, stack, started.filter(isNew));
-  // The command fails instead of waiting for a dependency that is broken. One that works hides those behind it.
+  // The command fails instead of waiting for a broken dependency. The dependencies of a working dependency don't matter.
   const unready = stack.services.filter(({ progress }) => progress.done === 0);
   const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);
   await waitUntil(context, goal, {
@@ -153,7 +158,11 @@ async function startServices(
 
 /** The services would wait forever for a dependency that `down` has removed. */
 async function requireDependencies(context: Context, services: readonly ServiceState[]): Promise<void> {
-  const deployed = (await fetchServices(context, [])).map(({ Spec }) => Spec.Name);
+  const filters = services.flatMap(({ service }) =>
+    dependencyNames(service.Spec.Labels).map((name) => `name=${name}`),
+  );
+  if (filters.length === 0) return;
+  const deployed = (await fetchServices(context, filters)).map(({ Spec }) => Spec.Name);
   for (const { name, service } of services) {
     const { Labels } = service.Spec;
     const missing = serviceOption(Labels, 'dependsOn').find((dependency) =>
