@@ -93,8 +93,8 @@ function dependencyLabel(translation: Translation, name: string, service: Projec
   const { project, allServices, deployed } = translation;
   const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
     // With --no-deps, a service starts even if a dependency is missing, stopped or broken.
-    const running = deployed.get(serviceName(project.name, other));
-    const isThere = Object.hasOwn(project.services, other) || (running && !running.isUnready);
+    const stored = deployed.get(serviceName(project.name, other));
+    const isThere = Object.hasOwn(project.services, other) || (stored && !stored.isUnready);
     if (!isThere || replicasOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
     // Compose sets `restart` implicitly for links. Links need no restart here, because their names keep working.
     if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {

@@ -4,7 +4,7 @@
  *
  * A dependency is met under these conditions:
  *
- * - service_started: one of its tasks has a container that was started, or has completed; or its program has failed for good or again
+ * - service_started: one of its tasks has a container that was started, or has completed; or it has failed and is not restarted, or has failed twice in a row
  * - service_healthy: one of its tasks runs; a task with a health check runs only once the check has passed
  * - service_completed_successfully: as many tasks completed as the service asks for; for a job, only the current run counts
  *
@@ -146,7 +146,7 @@ function hasStarted(task: Task): boolean {
   return isHealthy(task) || hasRunningContainer(task);
 }
 
-/** Whether a replica's program has started, but won't stay: it is not restarted, or has failed twice in a row. One failure may be a power outage. */
+/** Whether a replica's program has failed and is not restarted, or has failed twice in a row. One failure may be a power outage. */
 function hasCrashed(tasks: readonly Task[], isDirty: (task: Task) => boolean): boolean {
   return [...groupBy(tasks, slotKey).values()].some((slot) => {
     const task = currentTask(slot);
