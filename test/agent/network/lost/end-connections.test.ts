@@ -36,7 +36,8 @@ describe('ending connections in a kernel', function () {
     await kernel.ip([
       'link set lo up',
       'address add 10.1.0.1/32 dev lo',
-      'address add fd00::1/128 dev lo',
+      // Without `nodad`, a route can't use the address until a kernel thread has checked it.
+      'address add fd00::1/128 dev lo nodad',
       'route add local 10.1.0.0/24 dev lo src 10.1.0.1',
       'route add local fd00::/64 dev lo src fd00::1',
     ]);

@@ -35,7 +35,7 @@ describe('UDP flows', () => {
   });
 
   it('are deleted for a newly published host port, while flows to tasks, other hosts and other ports are kept', async () => {
-    await kernel.ip(['address add 192.0.2.1/24 dev lo', 'address add fd00::1/64 dev lo']);
+    await kernel.ip(['address add 192.0.2.1/24 dev lo', 'address add fd00::1/64 dev lo nodad']);
     const flows = [
       ['192.0.2.10', '192.0.2.1', 514, '192.0.2.1'],
       ['fd00::10', 'fd00::1', 514, 'fd00::1'],
