@@ -30,14 +30,22 @@ describeReleases('a live backup', (current) => {
     const [inside, outside] = [join(data, 'uploads'), join(root, 'outside')];
     writeFiles(inside, 'public', 20);
     writeFiles(outside, 'private', 20);
-    // These files sort first. They keep both of restic's readers busy after restic has listed the directory.
+    // These files sort first. They keep both of restic's readers busy after restic has listed the directory, until they are truncated.
     const large = ['a1', 'a2', 'a3', 'a4'].map((name) => join(inside, name));
-    execFileSync('truncate', ['--size', '200M', ...large]);
+    execFileSync('truncate', ['--size', '100G', ...large]);
     await repository.create();
     const saved = repository.restic().backup(root, '_data', facts, false);
-    await waitFor('restic to read the directory', 60_000, () => isOpen(large[0]!));
-    fs.renameSync(inside, join(root, 'moved'));
-    fs.symlinkSync(outside, inside);
+    const descriptors = large.map((path) => fs.openSync(path, 'r+'));
+    try {
+      await waitFor('restic to read the directory', 60_000, () => isOpen(large[0]!));
+      fs.renameSync(inside, join(root, 'moved'));
+      fs.symlinkSync(outside, inside);
+    } finally {
+      for (const descriptor of descriptors) {
+        fs.ftruncateSync(descriptor);
+        fs.closeSync(descriptor);
+      }
+    }
     const listed = execFileSync('restic', ['--no-cache', 'ls', await saved], { env: repository.environment });
     // restic reads a file's attributes by its path after it has opened the file, so each of the large files may be missing.
     assert.match(String(listed), /of \[\/proc\/self\/cwd\/_data\].*\n\/_data\/uploads\n/s);
