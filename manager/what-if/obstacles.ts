@@ -4,8 +4,15 @@ import type { Remedy } from '../../proto/api/problems.ts';
 import { mirrorText } from '../../proto/api/volumes.ts';
 import type { Obstacle } from '../../proto/api/what-if.ts';
 import { asId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
+import {
+  type ClusterNode,
+  type Service,
+  stackLabel,
+  type Task,
+  type Volume,
+} from '../../proto/objects/objects.ts';
 import { currentTask, isLive } from '../../proto/objects/task-state.ts';
+import { mountsDockerSocket } from '../../proto/options/docker-socket.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
@@ -17,6 +24,7 @@ import { explainTask } from '../model/task-reason.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
+import { pinOf } from '../model/volumes/directories.ts';
 import { hasData, volumesMovedWith } from '../model/volumes/operations.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';
@@ -51,7 +59,11 @@ export function obstaclesOf(
   const { service, view, now } = context;
   const slot = view.find('task', 'slot', slotKey(task));
   const last = currentTask(slot) ?? task;
-  const found = [...policyObstacles(context, slot, task), ...dataObstacles(scene, service, task)];
+  const stays = proxyObstacle(view, service);
+  const found = [
+    ...policyObstacles(context, slot, task),
+    ...(stays ? [stays] : dataObstacles(scene, service, task)),
+  ];
   if (found.length > 0) return found;
   if (image && last.Status.State !== 'pending') return [image];
   const [unmet] = last.DesiredState === 'ready' ? unmetDependencies(view, service) : [];
@@ -66,6 +78,18 @@ export function obstaclesOf(
   const Text = `copy ${path} to the other nodes, and then run`;
   const copy = Advice.map((remedy) => ({ ...remedy, Text }));
   return [{ Cause: 'directory', Reason: `it mounts ${path} of that node`, Advice: copy }];
+}
+
+/** `compose up` ties a proxy and its services to one node. Without the constraint, requests would get 404. */
+function proxyObstacle(view: View, { Spec }: Service): Obstacle | undefined {
+  const pin = pinOf(Spec);
+  const proxy = view
+    .find('service', 'stack', Spec.Labels[stackLabel] ?? '')
+    .find((one) => pinOf(one.Spec) === pin && mountsDockerSocket(one.Spec.TaskTemplate.ContainerSpec));
+  if (!pin || !proxy) return undefined;
+  const Reason = `it is tied to the node whose Docker socket ${proxy.Spec.Name} reads`;
+  const text = "replace the proxy with routes; to see them, run in the project's directory";
+  return { Cause: 'placement', Reason, Advice: [readOnly(text, 'shoal compose up --dry-run')] };
 }
 
 function policyObstacles(context: ServiceContext, slot: readonly Task[], task: Task): Obstacle[] {

@@ -27,6 +27,10 @@ function pinIndex({ Labels, TaskTemplate }: ServiceSpec): number {
   return constraints?.findLastIndex((one) => one.startsWith('node.id==')) ?? -1;
 }
 
+export function pinOf(spec: ServiceSpec): string | undefined {
+  return spec.TaskTemplate.Placement?.Constraints?.[pinIndex(spec)];
+}
+
 /** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
 export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {
   const { Mode, Labels } = spec;

@@ -179,6 +179,20 @@ describe('api: what-if', () => {
       );
     });
 
+    it('does not advise to separate a proxy from its services', async () => {
+      const labels = { [stackLabel]: 'shop', [projectServiceLabel]: 'web' };
+      const Constraints = [`node.id==${api.host.store.find('node', 'name', 'w1')[0]!.ID}`];
+      const Mounts = [{ Type: 'bind', Source: '/var/run/docker.sock', Target: '/var/run/docker.sock' }];
+      const proxy = serviceSpec('shop_proxy', 'shop', { Mounts }, { Placement: { Constraints } });
+      await succeeds(api.post('/services/create', { ...proxy, Labels: labels }));
+      const [obstacle] = (await outcomeOf({}, labels, Constraints)).Obstacles;
+      assert.match(obstacle!.Reason, /whose Docker socket shop_proxy reads/);
+      assert.deepEqual(
+        obstacle!.Advice.map(({ Command }) => Command),
+        ['shoal compose up --dry-run'],
+      );
+    });
+
     it('removes a constraint before it asks for a second copy', async () => {
       const { host } = api;
       const object = newVolume(
