@@ -24,7 +24,7 @@ import { endedByItself } from '../model/services/failures.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
-import { buildChangeRecord, withRecord } from '../model/services/service-changes.ts';
+import { buildChangeRecord, managersAsAuthor, withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import { beganAt } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
@@ -258,7 +258,7 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
         buildChangeRecord(
           view.get('revision', PreviousRevisionID)!,
           now,
-          { by: 'the managers' },
+          managersAsAuthor,
           `update rolled back ${cause}`,
         ),
       ),

@@ -4,7 +4,7 @@ import {
   type ConfigSpec,
   type Labels,
   type NetworkSpec,
-  type PinnedImage,
+  type ProjectImage,
   type SecretSpec,
   type ServiceSpec,
   stackLabel,
@@ -86,8 +86,8 @@ export interface ObjectName {
   Name: string;
 }
 
-/** An entry of `GET /stacks/NAME/images`. An image of the cluster is usable while it exists, if the caller or an admin sent it. */
-export type RememberedImage = PinnedImage & { readonly IsUsable: boolean };
+/** An entry of `GET /stacks/NAME/images`. An image of the cluster is usable while it exists, if the caller or an admin sent it. `ChosenBy` is never the caller. */
+export type RememberedImage = ProjectImage & { readonly IsUsable: boolean };
 
 /** Returns the `filters` value that makes /services list the services of a stack. */
 export function servicesFilter(stack: string): string {

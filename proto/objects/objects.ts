@@ -121,7 +121,7 @@ export interface Stack extends Meta<StackId> {
   /** The current deployment. Absent if only older releases, which don't store this field, have deployed the stack. */
   Deployment?: Omit<StackDeployment, 'Source'>;
   /** The image for each tag of a Compose project, oldest tag first, and the last image of each service by its name. */
-  Images?: { Tags: PinnedImage[]; Deployed: Record<string, string> };
+  Images?: { Tags: ProjectImage[]; Deployed: Record<string, string> };
 }
 
 /** `Image` has a tag and a digest. */
@@ -129,6 +129,9 @@ export interface PinnedImage {
   Image: string;
   Platforms: readonly Platform[];
 }
+
+/** `ChosenBy` is the user who gave the tag this image. It is absent for admins. */
+export type ProjectImage = PinnedImage & { ChosenBy?: string };
 
 export interface IPAMConfig {
   Subnet?: string;

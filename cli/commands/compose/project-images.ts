@@ -12,6 +12,7 @@ import {
 } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { NextImage } from '../../../proto/objects/service.ts';
+import { hostAccessOfContainers } from '../../../proto/options/host-access.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
@@ -33,19 +34,24 @@ export async function knownImages(
     .catch(noneIfUnknown);
   const deployed = stack.services.map(({ service }) => service.Spec);
   return specs.flatMap((spec) => {
+    // Another user must not choose the code of a service that this user may not be allowed to deploy.
+    const [access] = hostAccessOfContainers(spec);
     // Managers of 0.4.0 remember nothing.
     const running = [
       ...deployed.filter(({ Name }) => Name === spec.Name),
       ...deployed.filter(
-        (one) => !isClusterImage(imageOf(one)) && !one.Labels[stackImageLabel]?.includes('@'),
+        (one) => !access && !isClusterImage(imageOf(one)) && !one.Labels[stackImageLabel]?.includes('@'),
       ),
     ].map(pinnedImageOf);
     const isOfTag = ({ Image }: { Image: string }) => isPinnedFrom(Image, imageOf(spec));
     const last = remembered.find(isOfTag);
-    const known = last?.IsUsable ? last : running.find(isOfTag);
+    const known = last?.IsUsable && !(access && last.ChosenBy) ? last : running.find(isOfTag);
+    const reason = last?.IsUsable
+      ? `user ${last.ChosenBy} chose it, and the service ${access?.[1]}. For the registry's image, add --pull always`
+      : 'it was removed from the cluster or sent by another user';
     if (last && last.Image !== known?.Image)
       printWarnings([
-        `${spec.Name} may get another image than the project's last ${imageOf(spec)}, which was removed from the cluster or sent by another user`,
+        `${spec.Name} may get another image than the project's last ${imageOf(spec)}: ${reason}`,
       ]);
     return known ? [withImage(spec, known.Image, known.Platforms)] : [];
   });
@@ -73,7 +79,8 @@ export async function withResolvedImages(
   for (const note of answer.notes) printNote(note);
   printWarnings(answer.warnings);
   const resolved = answer.specs.filter((spec) => imageOf(spec).includes('@'));
-  const isNew = (spec: ServiceSpec) => !known.some((one) => imageOf(one) === imageOf(spec));
+  const isNew = (spec: ServiceSpec) =>
+    !known.some((one) => one.Name === spec.Name && imageOf(one) === imageOf(spec));
   // A plan that is out of date must change nothing. The leader records the images of a plan that is deployed.
   if (!flags.dryRun && flags.planVersion === undefined)
     await rememberImages(context, stack, resolved.filter(isNew), specs);

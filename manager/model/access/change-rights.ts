@@ -13,6 +13,7 @@ import {
   stackLabel,
   type Task,
 } from '../../../proto/objects/objects.ts';
+import { hostAccessOfNetwork, type Need } from '../../../proto/options/host-access.ts';
 import type { Change } from '../change.ts';
 import { imagesFor, revisionsWith } from '../images/image-use.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
@@ -21,7 +22,7 @@ import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
 import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
-import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';
+import { hostAccessOfService } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 import { refusalOfSharedHost, routeNeeds } from './route-grants.ts';
 import { refusalOfNames } from './service-names.ts';

@@ -1,12 +1,12 @@
 /** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and secrets. */
 import type { Caller } from '../../../proto/objects/access.ts';
 import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import type { Need } from '../../../proto/options/host-access.ts';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
 import { routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
-import type { Need } from './grants.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
 
 /** The grant `domain:example.com` covers that name and all its subdomains. `changes` are committed together with the spec. */

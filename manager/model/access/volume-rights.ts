@@ -2,6 +2,7 @@
 
 import type { Caller } from '../../../proto/objects/access.ts';
 import type { Service, ServiceSpec, VolumeCopy } from '../../../proto/objects/objects.ts';
+import type { Need } from '../../../proto/options/host-access.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
@@ -9,7 +10,6 @@ import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { copyOn } from '../volumes/copies.ts';
 import { usersOf } from '../volumes/users.ts';
-import type { Need } from './grants.ts';
 import { grantFor, hasStack, stackOf, stackOfName } from './ownership.ts';
 
 export function volumeNeeds(view: View, caller: Caller, spec: ServiceSpec): Need[] {

@@ -4,17 +4,21 @@
  */
 import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import { imageOf, isPinnedFrom, pinnedImageOf, stackImageLabel } from '../../../proto/images/resolution.ts';
-import type { PinnedImage, Stack } from '../../../proto/objects/objects.ts';
+import type { ProjectImage, Service, Stack } from '../../../proto/objects/objects.ts';
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { isOneOff } from '../../../proto/options/service-options.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { Change } from '../change.ts';
 import { stackByLabel } from '../kinds/kind.ts';
-import type { Reconciler } from '../reconciler-interface.ts';
+import { nothing, type Reconciler } from '../reconciler-interface.ts';
+import { managersAsAuthor } from '../services/service-changes.ts';
+import { beganAt } from '../stored-time.ts';
 import type { View } from '../view.ts';
 
 /** Limits the tags that no service has deployed last, because some projects have a new tag for each commit. */
 const maxOtherTags = 30;
+/** How long the tags outlast `down`. Without a limit, short-lived projects would pile up in the store. */
+export const keptTagsMs = 365 * 24 * 3_600_000;
 
 /** Whether the object holds only the images of a project that is not deployed. Clients don't see such a stack. */
 export function hasOnlyImages({ Images, Source, Deployment }: Stack): boolean {
@@ -32,21 +36,23 @@ export function stackRemoval(stack: Stack): Change {
 }
 
 /** Returns the stack with the images that its services got since the last call, and then with `given`. */
-export function withImages(view: View, stack: Stack, given: readonly PinnedImage[] = []): Stack {
+export function withImages(view: View, stack: Stack, given: readonly ProjectImage[] = []): Stack {
   const { Tags = [], Deployed: seen = {} } = stack.Images ?? {};
-  const changed = view
+  const services = view
     .find('service', 'stack', stack.Spec.Name)
-    .map(({ Spec }) => Spec)
-    .filter((spec) => (stack.Images || projectServiceLabel in spec.Labels) && !isOneOff(spec))
+    .filter(({ Spec }) => (stack.Images || projectServiceLabel in Spec.Labels) && !isOneOff(Spec))
     // A digest in the compose file says nothing about the tag.
-    .filter((spec) => isPinnedFrom(imageOf(spec), spec.Labels[stackImageLabel] ?? ''))
-    .filter((spec) => seen[spec.Name] !== imageOf(spec));
+    .filter(({ Spec }) => isPinnedFrom(imageOf(Spec), Spec.Labels[stackImageLabel] ?? ''));
+  const changed = services.filter(({ Spec }) => seen[Spec.Name] !== imageOf(Spec));
   if (changed.length + given.length === 0) return stack;
-  const Deployed = { ...seen, ...Object.fromEntries(changed.map((spec) => [spec.Name, imageOf(spec)])) };
+  const Deployed = Object.fromEntries(services.map(({ Spec }) => [Spec.Name, imageOf(Spec)]));
   const tagOf = (image: string) => clusterNameOf(image) ?? image.split('@')[0];
-  const deployed = changed.map(pinnedImageOf);
+  // An admin who deploys a tag's remembered image has not chosen it.
+  const deployed = changed.map(
+    (service) => Tags.find(({ Image }) => Image === imageOf(service.Spec)) ?? chosenImage(view, service),
+  );
   // A tag that got several images at once is forgotten, so each service keeps its own image.
-  const isAmbiguous = (one: PinnedImage) =>
+  const isAmbiguous = (one: ProjectImage) =>
     deployed.includes(one) &&
     deployed.some(({ Image }) => Image !== one.Image && tagOf(Image) === tagOf(one.Image));
   const newest = new Map([...Tags, ...deployed, ...given].map((one) => [tagOf(one.Image), one]));
@@ -57,17 +63,31 @@ export function withImages(view: View, stack: Stack, given: readonly PinnedImage
   return sameValue(Images, stack.Images) ? stack : { ...stack, Images };
 }
 
-/** Records the deployed images while their services exist. */
+function chosenImage(view: View, { Spec, Private }: Service): ProjectImage {
+  // An automatic rollback belongs to the update that caused it.
+  const { By = '' } = Private.History?.findLast((one) => one.By !== managersAsAuthor.by) ?? {};
+  const isLimited = view.find('user', 'name', By).some((user) => user.Spec.Role !== 'admin');
+  return { ...pinnedImageOf(Spec), ...(isLimited && { ChosenBy: By }) };
+}
+
+/** Records the deployed images while their services exist, and forgets a project that stays down. */
 export const projectImages: Reconciler = {
   name: 'project-images',
-  keysFor: (event) =>
-    event.kind === 'service' && event.object.Spec !== event.previous?.Spec
-      ? [stackByLabel(event.object) ?? []].flat()
-      : [],
+  keysFor(event) {
+    if (event.kind === 'stack') return hasOnlyImages(event.object) ? [event.object.Spec.Name] : [];
+    const isChanged = event.kind === 'service' && event.object.Spec !== event.previous?.Spec;
+    return isChanged ? [stackByLabel(event.object) ?? []].flat() : [];
+  },
   allKeys: (view) => view.list('stack').map(({ Spec }) => Spec.Name),
-  reconcile(view, name) {
+  reconcile(view, name, now, _newId, steadySince) {
     const [stack] = view.find('stack', 'name', name);
-    const object = stack && withImages(view, stack);
-    return { changes: object && object !== stack ? [{ op: 'update', kind: 'stack', object }] : [] };
+    if (!stack) return nothing;
+    const object = withImages(view, stack);
+    if (object !== stack) return { changes: [{ op: 'update', kind: 'stack', object }] };
+    if (!hasOnlyImages(stack)) return nothing;
+    const wakeAt = beganAt(Date.parse(stack.UpdatedAt), { now, steadySince }) + keptTagsMs;
+    return wakeAt > now
+      ? { changes: [], wakeAt }
+      : { changes: [{ op: 'remove', kind: 'stack', id: stack.ID }] };
   },
 };

@@ -37,6 +37,7 @@ export interface Author {
 }
 
 const unknownAuthor: Author = { by: '' };
+export const managersAsAuthor: Author = { by: 'the managers' };
 const keptRecords = 20;
 
 export interface ServiceChanges {

@@ -25,7 +25,7 @@ describe('lab: a tag that is pushed again', () => {
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-tags');
     host = lab.host(1);
-    await formCluster(lab, 1);
+    await formCluster(lab, 1, { flags: ['--host', 'tcp://0.0.0.0:2376'] });
     registry = await startLabRegistry(lab);
     await host.engine('create', '--name', 'base', ...idle);
     process.env.DOCKER_CONFIG = registry.users[0]!.dockerConfig;
@@ -299,6 +299,54 @@ describe('lab: a tag that is pushed again', () => {
     await assert.rejects(compose(`up -d ${auth}`), /no longer has this digest.*compose up --pull always/);
     await compose(`up -d ${auth} --pull always`);
     assert.deepEqual(await running('web'), [String(pushed)]);
+    await compose('down');
+  });
+
+  it('a limited user does not choose the image of a service that has access to the host', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const home = registry.users[0]!.dockerConfig;
+    const folder = join(home, 'vpn');
+    const compose = async (line: string) => {
+      const done = await shoalCompose(host.shoalSocket, folder, line.split(' '), { DOCKER_CONFIG: home });
+      assert.equal(done.status, 0, done.stderr);
+      return done.stderr;
+    };
+    const imageOf = async (name: string) =>
+      (await serviceOf(host, `vpn_${name}`)).Spec.TaskTemplate.ContainerSpec.Image;
+    const web = { image, network_mode: 'none', stop_signal: 'SIGKILL' };
+    writeFiles(folder, { 'compose.yaml': { services: { web, tunnel: { ...web, cap_add: ['NET_ADMIN'] } } } });
+    await push();
+    await compose(`up -d ${auth}`);
+    const old = await imageOf('tunnel');
+    await push();
+    await compose(`up -d ${auth} --pull always`);
+    const current = await imageOf('tunnel');
+
+    const file = join(home, 'ci.dockercontext');
+    await host.shoal('user', 'create', 'ci', '-o', file, '--role', 'deploy', '--stack', 'vpn');
+    await host.exec('tar', '-xf', file, '-C', folder, '--strip-components=2', 'tls');
+    const tls = ['--cacert', 'ca.pem', '--cert', 'cert.pem', '--key', 'key.pem'];
+    const body = ['--json', JSON.stringify([{ Image: old, Platforms: [] }])];
+    await host.exec(
+      'env',
+      '-C',
+      folder,
+      'curl',
+      '-fsS',
+      ...tls,
+      ...body,
+      `https://${host.address}:2376/stacks/vpn/images`,
+    );
+    // The second `up` shows that the first has not made the image an admin's choice.
+    for (const _ of [1, 2]) {
+      assert.match(
+        await compose(`up -d ${auth}`),
+        /vpn_tunnel may get another image .* user ci chose it.*NET_ADMIN/,
+      );
+      assert.deepEqual([await imageOf('web'), await imageOf('tunnel')], [old, current]);
+    }
+    await compose(`up -d ${auth} --pull always`);
+    assert.doesNotMatch(await compose('up -d'), /may get another image/);
     await compose('down');
   });
 

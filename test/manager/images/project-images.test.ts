@@ -1,7 +1,7 @@
 /** Tests the images that the managers remember for the tags of a Compose project. */
 import assert from 'node:assert/strict';
 import { downGraceMs, imageExpiry } from '../../../manager/model/images/image-changes.ts';
-import { projectImages } from '../../../manager/model/images/project-images.ts';
+import { keptTagsMs, projectImages } from '../../../manager/model/images/project-images.ts';
 import { reaper } from '../../../manager/orchestrator/reaper.ts';
 import type { RememberedImage } from '../../../proto/api/stacks.ts';
 import { stackImageLabel, withoutDigest } from '../../../proto/images/resolution.ts';
@@ -31,12 +31,19 @@ describe('images: the tags of a Compose project', () => {
   }
 
   /** `inFile` gives the image's name in the compose file. */
-  async function deploy(images: Record<string, string>, inFile = withoutDigest): Promise<void> {
+  async function deploy(images: Record<string, string>, inFile = withoutDigest, By?: string): Promise<void> {
     const Services = Object.entries(images).map(([name, Image]) => ({
       ...serviceSpec(`blog_${name}`, 'blog', { Image }),
       Labels: { ...labelsOf('blog'), [projectServiceLabel]: name, [stackImageLabel]: inFile(Image) },
     }));
     await succeeds(api.put('/stacks/blog', { Source: 'services: {}', Compiled: { Services } }));
+    // The API takes a change's author from TLS, which these clients don't use.
+    for (const { ID, Private } of By ? cluster.host.store.find('service', 'stack', 'blog') : []) {
+      const History = Private.History!.map((record) => ({ ...record, By: By! }));
+      cluster.host.apply([
+        { op: 'merge', kind: 'service', id: ID, fields: { Private: { ...Private, History } } },
+      ]);
+    }
     lead();
   }
 
@@ -90,7 +97,7 @@ describe('images: the tags of a Compose project', () => {
     assert.deepEqual([images.length, ...images.slice(0, 2)], [32, one, pinned('web:3', 1)]);
   });
 
-  it('keeps a built image while the project is deployed, and for 30 days after that', async () => {
+  it('keeps a built image while the project is deployed, and for 30 days after that; the tags last a year', async () => {
     const { Reference } = await push(api, 'tool', testImage('tool'), { Stack: 'blog', IsTagged: false });
     await succeeds(store(Reference));
     await deploy({ web: one });
@@ -103,6 +110,33 @@ describe('images: the tags of a Compose project', () => {
     await succeeds(api.delete('/stacks/blog'));
     assert.deepEqual(await usableAfter(downGraceMs - 1), [Reference, one]);
     assert.deepEqual(await usableAfter(1), [one]);
+    assert.deepEqual(await usableAfter(keptTagsMs - downGraceMs - 1), [one]);
+    await usableAfter(1);
+    assert.deepEqual(cluster.host.store.find('stack', 'name', 'blog'), []);
+  });
+
+  it('records the user who has stored or deployed a tag’s image, until an admin chooses one', async () => {
+    const user = await cluster.user({ Stacks: ['blog'] });
+    const choosers = async (client = api) =>
+      ((await client.get('/stacks/blog/images')).json as RememberedImage[]).map((one) => one.ChosenBy);
+    await deploy({ web: one }, withoutDigest, 'ci');
+    assert.deepEqual([await choosers(), await choosers(user)], [['ci'], [undefined]]);
+    await succeeds(store(one));
+    assert.deepEqual(await choosers(), [undefined]);
+    await succeeds(store(two, user));
+    await deploy({ web: two });
+    assert.deepEqual(await choosers(), ['ci']);
+    await deploy({ web: one });
+    assert.deepEqual(await choosers(), [undefined]);
+  });
+
+  it('forgets which images former services had', async () => {
+    await deploy({ old: one });
+    await succeeds(api.delete('/services/blog_old'));
+    await deploy({ web: one });
+    assert.deepEqual(cluster.host.store.find('stack', 'name', 'blog')[0]!.Images!.Deployed, {
+      blog_web: one,
+    });
   });
 
   it('a user stores images only for the user’s stacks, and an admin’s deploy doesn’t trust the user’s build', async () => {

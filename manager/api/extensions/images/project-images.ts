@@ -4,13 +4,20 @@ import { z } from 'zod';
 import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import type { StackId } from '../../../../proto/objects/ids.ts';
-import type { PinnedImage, Stack } from '../../../../proto/objects/objects.ts';
+import type { PinnedImage, ProjectImage, Stack } from '../../../../proto/objects/objects.ts';
 import { newMeta } from '../../../model/change.ts';
 import { imagesFor } from '../../../model/images/image-use.ts';
 import { withImages } from '../../../model/images/project-images.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
-import { idMaker, jsonBody, managedCluster, pathParameter, scopeOf } from '../../http/request.ts';
+import {
+  idMaker,
+  jsonBody,
+  managedCluster,
+  pathParameter,
+  scopeOf,
+  unrestrictedCluster,
+} from '../../http/request.ts';
 import { check } from '../../validation/fields.ts';
 import { commitPlanned } from '../stacks.ts';
 import { isTrusted } from './images.ts';
@@ -37,17 +44,27 @@ export function projectImageHandlers(host: ApiHost): Router {
   };
   router.get('/stacks/:name/images', async (request, response) => {
     const { store } = await managedCluster(host, request);
+    const { caller } = scopeOf(request);
     // Without the trust, a user could choose the code of a service that only an admin may deploy.
     const isUsable = (name: string) =>
-      !isClusterImage(name) || imagesFor(store, name).some((one) => isTrusted(scopeOf(request).caller, one));
+      !isClusterImage(name) || imagesFor(store, name).some((one) => isTrusted(caller, one));
     const { Tags = [] } = withImages(store, stackOf(store, request)).Images ?? {};
-    response.json(Tags.map((one): RememberedImage => ({ ...one, IsUsable: isUsable(one.Image) })));
+    const listed = ({ ChosenBy, ...one }: ProjectImage): RememberedImage => ({
+      ...one,
+      ...(ChosenBy && ChosenBy !== caller.Name && { ChosenBy }),
+      IsUsable: isUsable(one.Image),
+    });
+    response.json(Tags.map(listed));
   });
   router.post('/stacks/:name/images', async (request, response) => {
     const given = check<PinnedImage[]>(imagesSchema, jsonBody(request), 'the request');
+    const { Role, Name } = scopeOf(request).caller;
+    const chosen = given.map((one) => ({ ...one, ...(Role !== 'admin' && { ChosenBy: Name }) }));
+    // The caller may not see the users whose deploys are recorded along with these images.
+    const whole = await unrestrictedCluster(host);
     await commitPlanned(host, request, ({ store }) => {
       const stack = stackOf(store, request);
-      const object = withImages(store, stack, given);
+      const object = withImages(whole.store, stack, chosen);
       const op = stack.Version.Index === 0 ? 'create' : 'update';
       return { changes: object === stack ? [] : [{ op, kind: 'stack', object } as const] };
     });
