@@ -8,7 +8,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /stacks': 'Lists the stacks.',
     'GET /stacks/:name': 'Returns a stack with its objects.',
     'PUT /stacks/:name':
-      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history.',
+      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
     'GET /stacks/:name/history': 'Lists the deployments.',
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",

@@ -38,7 +38,7 @@ import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
 import { withDeployment } from './deployments.ts';
-import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
+import { dataIdsOf, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
 
 /** Additional checks of specs. They throw a ShoalError. */
@@ -169,7 +169,11 @@ class Plan {
     const { Name } = compiledSpec;
     const { now, newId, by, check } = this.#options;
     const existing = this.#existing('service', Name);
-    const referring = withIds(compiledSpec, (kind, name) => this.#idOf(kind, name));
+    const kept = existing && this.#compiled.kept?.includes(Name) ? dataIdsOf(existing.Spec) : undefined;
+    const referring = withIds(
+      compiledSpec,
+      (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),
+    );
     const resolved = withStoredValues(referring, existing);
     const spec = existing ? withAutoscaledReplicas(existing, resolved) : resolved;
     if (existing && sameServiceSpec(existing.Spec, spec)) {

@@ -22,3 +22,12 @@ export function withIds(spec: ServiceSpec, idOf: (kind: ReferenceKind, name: str
   const ContainerSpec = { ...container, ...(Secrets && { Secrets }), ...(Configs && { Configs }) };
   return { ...spec, TaskTemplate: { ...task, ContainerSpec, ...(Networks && { Networks }) } };
 }
+
+/** Returns the ids of a stored service's secrets and configs, keyed by `kind name`. */
+export function dataIdsOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): Map<string, string> {
+  const { Secrets = [], Configs = [] } = ContainerSpec;
+  return new Map<string, string>([
+    ...Secrets.map(({ SecretName, SecretID }) => [`secret ${SecretName}`, SecretID] as const),
+    ...Configs.map(({ ConfigName, ConfigID }) => [`config ${ConfigName}`, ConfigID] as const),
+  ]);
+}

@@ -27,6 +27,8 @@ export interface CompiledStack {
   readonly source: string;
   /** The value of `x-shoal-context`: the only cluster that the stack may be deployed to. */
   readonly cluster?: string | undefined;
+  /** The deployed services that keep their versions of secrets and configs. */
+  readonly kept?: readonly string[];
 }
 
 /** Checks a stack's name by Docker's rule. Throws ShoalError 'invalid-argument'. */

@@ -1,6 +1,6 @@
 /** Under Compose, a container that starts again sees the current content of its mounted files. In a cluster, only `up` sends them. */
 import { type DeployAnswer, deployBody } from '../../../proto/api/stacks.ts';
-import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { Config, Secret, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printWarnings } from '../service/service-edit.ts';
@@ -9,9 +9,12 @@ import type { ComposePlugin } from './compose-plugin.ts';
 import { compileServices } from './preparation.ts';
 import type { ServiceState, StackState } from './stack-state.ts';
 
-function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): string[] {
+function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec) {
   const { Configs = [], Secrets = [] } = ContainerSpec;
-  return [...Configs.map(({ ConfigName }) => ConfigName), ...Secrets.map(({ SecretName }) => SecretName)];
+  return [
+    ...Configs.map(({ ConfigName, ConfigID }) => ({ name: ConfigName, path: `/configs/${ConfigID}` })),
+    ...Secrets.map(({ SecretName, SecretID }) => ({ name: SecretName, path: `/secrets/${SecretID}` })),
+  ];
 }
 
 export async function warnOfChangedFiles(
@@ -33,13 +36,17 @@ export async function warnOfChangedFiles(
       .client()
       .post<DeployAnswer>(`${stackPath(stack.name)}/plan`, deployBody(compiled, false));
     const changed = [...Created, ...Updated].filter(({ Kind }) => Kind !== 'service').map(({ Name }) => Name);
-    const names = mounting
-      .filter(({ service }) =>
-        compiled.services.some(
-          (spec) => spec.Name === service.Spec.Name && filesOf(spec).some((file) => changed.includes(file)),
-        ),
-      )
-      .map(({ name }) => name);
+    const names: string[] = [];
+    for (const { name, service } of mounting) {
+      const wanted = compiled.services.filter(({ Name }) => Name === service.Spec.Name).flatMap(filesOf);
+      // A deploy of other services may have sent the new content. The service's version then has another name.
+      const stored = await Promise.all(
+        filesOf(service.Spec).map(({ path }) => context.client().get<Config | Secret>(path)),
+      );
+      const isCurrent = (file: string) =>
+        !changed.includes(file) && stored.some(({ Spec }) => Spec.Name === file);
+      if (!wanted.every((file) => isCurrent(file.name))) names.push(name);
+    }
     if (names.length > 0)
       printWarnings([
         `the mounted files of ${names.join(', ')} have changed, but the containers get them only with: shoal compose up -d ${names.join(' ')}`,

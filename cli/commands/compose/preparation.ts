@@ -81,8 +81,11 @@ export async function prepareStack(
   const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
   const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
-  const kept = await knownImages(context, before, compiled.services);
-  const builds = buildsOf(project, allServices, [...kept, ...[...deployed.values()].map(({ spec }) => spec)]);
+  const withKnownImages = await knownImages(context, before, compiled.services);
+  const builds = buildsOf(project, allServices, [
+    ...withKnownImages,
+    ...[...deployed.values()].map(({ spec }) => spec),
+  ]);
   const request = {
     plugin,
     whole: largest,
@@ -93,7 +96,11 @@ export async function prepareStack(
     flags,
   };
   const { specs: built, hasNewImages } = await withBuiltImages(context, request);
-  const { specs, resolved } = await withResolvedImages(context, { ...request, specs: built }, kept);
+  const { specs, resolved } = await withResolvedImages(
+    context,
+    { ...request, specs: built },
+    withKnownImages,
+  );
   if (hasNewImages && !flags.dryRun) {
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
@@ -113,8 +120,9 @@ export async function prepareStack(
   const isApplied = (name: string) =>
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
+  const kept = services.map(({ Name }) => Name).filter((name) => !isApplied(name) && !forced.has(name));
   return {
-    compiled: { ...compiled, services, source },
+    compiled: { ...compiled, services, source, kept },
     before,
     selected,
     project: chosen,

@@ -43,6 +43,11 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
+/** This is not in the body, because managers of 0.4.0 refuse unknown fields there. */
+function keepQuery({ kept = [] }: CompiledStack) {
+  return { keep: kept.join(',') || undefined };
+}
+
 /** Deploys the stack. Returns the names of its new routes. */
 export async function deployStack(
   context: Context,
@@ -54,6 +59,7 @@ export async function deployStack(
   const done = await context.client().put<DeployAnswer>(stackPath(name), body, {
     planVersion: flags.planVersion,
     partial: flags.isPartial ? 'true' : undefined,
+    ...keepQuery(compiled),
   });
   printWarnings(done.Warnings);
   await warnOfUnsavedImageVolumes(context.client(), compiled.services);
@@ -72,7 +78,7 @@ export async function checkDeploy(
   flags: RequestFlags,
 ): Promise<void> {
   const { body } = await requestOf(context, name, compiled, flags, { isQuiet: true });
-  await context.client().post(`${stackPath(name)}/plan`, body);
+  await context.client().post(`${stackPath(name)}/plan`, body, keepQuery(compiled));
 }
 
 /** Prints the plan. `howToApply` returns the advice for the flag that applies the plan, and is null when a deploy would differ from the plan. */
@@ -85,7 +91,9 @@ export async function printPlan(
     `run shoal stack deploy ${flag} with the same arguments`,
 ): Promise<void> {
   const { body } = await requestOf(context, name, compiled, flags);
-  const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);
+  const plan = await context
+    .client()
+    .post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body, keepQuery(compiled));
   if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
   printWarnings(plan.Warnings);
   const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');

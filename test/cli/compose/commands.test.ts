@@ -275,6 +275,19 @@ describe('shoal compose', function () {
     assert.equal(await warns('restart'), false);
   });
 
+  it('up sends a changed file only to the services that it deploys', async () => {
+    const app = { image: 'web', volumes: ['./app.conf:/app.conf:ro'], secrets: ['key'] };
+    const file = { services: { app, other: app }, secrets: { key: { file: 'key.txt' } } };
+    project = new ProjectFolder('shared', { 'compose.yaml': file, 'app.conf': 'one', 'key.txt': 'one' });
+    await out('up -d');
+    for (const name of ['app.conf', 'key.txt']) project.write(name, 'two');
+    assert.doesNotMatch(await out('up --dry-run app'), /update service shared_other/);
+    assert.doesNotMatch(await out('up -d --no-recreate'), /Updating service/);
+    assert.deepEqual((await out('up -d app')).match(/Updating service .*/g), ['Updating service shared_app']);
+    assert.match((await compose('restart')).stderr, /mounted files of other have changed/);
+    assert.deepEqual((await out('up -d')).match(/Updating service .*/g), ['Updating service shared_other']);
+  });
+
   it('fails instead of waiting for a service that will never start', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
     project = new ProjectFolder('fails', {
