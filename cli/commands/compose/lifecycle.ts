@@ -12,7 +12,7 @@ import { type Context, forEach } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
-import { changeService } from '../service/service-edit.ts';
+import { changeService, printWarnings } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import type { ComposePlugin, ProjectFlags } from './compose-plugin.ts';
@@ -95,11 +95,10 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
 
 function start(context: Context, selection: Selection, goal: Goal): Promise<void> {
   const { stack, named } = selection;
-  if (named.length === 0)
-    throw new ShoalError(
-      'not-found',
-      `stack ${stack.name} has no service to start: deploy it with \`shoal compose up\``,
-    );
+  const nothing = `stack ${stack.name} has no such service to start: deploy it with \`shoal compose up\``;
+  // Compose fails only if the project has no container at all.
+  if (stack.services.length === 0) throw new ShoalError('not-found', nothing);
+  if (named.length === 0) printWarnings([nothing]);
   const started = withDependencies(stack, named);
   // As with Compose, a job that has ended runs again.
   const renewed = started.filter((one) => one.progress.isJob && needsNewRun(one));

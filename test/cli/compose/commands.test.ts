@@ -275,6 +275,16 @@ describe('shoal compose', function () {
     assert.equal(await warns('restart'), false);
   });
 
+  it('start warns of a service that is not deployed, and fails if none is', async () => {
+    const services = { app: { image: 'web' }, other: { image: 'web' } };
+    project = new ProjectFolder('partly', { 'compose.yaml': { services } });
+    assert.match(await failure('start other'), /no such service to start/);
+    await out('up -d app');
+    const { status, stderr } = await compose('start other');
+    assert.equal(status, 0);
+    assert.match(stderr, /no such service to start/);
+  });
+
   it('up sends a changed file only to the services that it deploys', async () => {
     const app = { image: 'web', volumes: ['./app.conf:/app.conf:ro'], secrets: ['key'] };
     const file = { services: { app, other: app }, secrets: { key: { file: 'key.txt' } } };
