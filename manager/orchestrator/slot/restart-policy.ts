@@ -30,7 +30,9 @@ export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], 
   if (onlyFailures && task.Status.State === 'complete') return false;
   const maxAttempts = policy.MaxAttempts ?? 0;
   if (maxAttempts === 0 || !endedByItself(task)) return true;
-  const restarts = slotTasks.filter((other) => isRestartOf(other, task));
+  // As with Docker, the count begins again when a user starts the replica.
+  const since = slotTasks.findLastIndex((other) => other.ID !== task.ID && other.Private.IsRestartRequested);
+  const restarts = slotTasks.slice(since + 1).filter((other) => isRestartOf(other, task));
   const windowMs = (policy.Window ?? 0) / nanosecondsPerMs;
   if (windowMs === 0) return restarts.length < maxAttempts;
   const endedAtMs = task.Private.EndedAt ?? Date.parse(task.Status.Timestamp);

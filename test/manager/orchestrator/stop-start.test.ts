@@ -80,6 +80,18 @@ describe('a stopped service', () => {
     });
   }
 
+  it('has all its restart attempts again when it is started', () => {
+    const RestartPolicy = { Condition: 'on-failure', MaxAttempts: 2 } as const;
+    const world = worldWith({ Mode: { Replicated: { Replicas: 1 } } }, { RestartPolicy });
+    for (const _ of [1, 2, 3]) {
+      let runs = 0;
+      for (; world.running('s').length > 0 && runs < 9; runs += 1)
+        world.report(world.running('s')[0]!.ID, 'failed').runFor(120_000, 10_000);
+      assert.equal(runs, 3);
+      change(world, startChanges);
+    }
+  });
+
   it('skips its scheduled runs', () => {
     const world = change(
       worldWith({ Mode: { ReplicatedJob: {} }, Labels: { 'shoal.cron': '* * * * *' } }),
