@@ -57,11 +57,11 @@ export function missingImageError(failure: PullFailure): string {
 function remedyOf({ reference, reason, hasCredentials }: PullFailure): string {
   if (registryOf(reference) === dockerHub && !reference.includes('@'))
     return `If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`;
-  if (!reference.includes('@') || isClusterImage(reference)) return '';
-  if (/manifest unknown|not found/.test(reason))
+  if (isClusterImage(reference)) return '';
+  if (reference.includes('@') && /manifest unknown|not found/.test(reason))
     return "The registry no longer has this digest: deploy the tag's current image, in a Compose project with `shoal compose up --pull always`";
   const needsLogin = !hasCredentials && /unauthorized|denied|credentials/i.test(reason);
-  return needsLogin ? 'If the image is private, deploy again with --with-registry-auth' : '';
+  return needsLogin ? 'If the image is private, repeat the command with --with-registry-auth' : '';
 }
 
 /** Returns the error for a task whose pull was rate-limited. `waitMs` is the time until the node's next request to the registry. */

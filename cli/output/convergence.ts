@@ -55,12 +55,19 @@ export function serviceProgress(
     !service.JobStatus || task.JobIteration?.Index === service.JobStatus.JobIteration.Index;
   const keyOf = (task: ListedTask) => String(task.Slot ?? (ReplicatedJob ? 0 : (task.NodeID ?? '')));
   const newest = currentBySlot(current.filter(isPresent), keyOf);
+  // An error from before a task that has run no longer explains anything.
+  const recent = new Set(
+    [...tasksBySlot(all, keyOf).values()].flatMap((slot) =>
+      slot.slice(slot.findLastIndex(hasRun) + 1).map(({ ID }) => ID),
+    ),
+  );
+  const isRecent = (task: ListedTask) => isPresent(task) && recent.has(task.ID);
   const history = currentBySlot(
-    all.filter((task) => isPresent(task) && errorOf(task) !== undefined),
+    all.filter((task) => isRecent(task) && errorOf(task) !== undefined),
     keyOf,
   );
   const failures = currentBySlot(
-    current.filter((task) => isPresent(task) && hasFailed(task)),
+    current.filter((task) => isRecent(task) && hasFailed(task)),
     keyOf,
   );
   const keys = isGlobal ? eligibleNodes(service, nodes, newest) : slotNumbers(service, newest);
@@ -133,6 +140,11 @@ export function tasksBySlot<Key>(
   );
   for (const slot of slots.values()) slot.sort((a, b) => a.CreatedAt.localeCompare(b.CreatedAt));
   return slots;
+}
+
+function hasRun(task: ListedTask): boolean {
+  const { State, ContainerStatus } = task.Status;
+  return taskStateRank[State] >= taskStateRank.running && !!ContainerStatus?.ContainerID && !errorOf(task);
 }
 
 function currentBySlot(

@@ -16,6 +16,20 @@ export interface Readiness {
   readonly text: string;
 }
 
+/**
+ * Adds the tasks of `now` to the services that were already retrying a rejected task. These retries may be older than the deploy, which may have removed
+ * their cause.
+ */
+export function withRetries(before: StackState, now: StackState): StackState {
+  const services = before.services.map((one) => {
+    const { tasks = [], service } = now.services.find((other) => other.service.ID === one.service.ID) ?? {};
+    const isRetrying = one.progress.done === 0 && one.tasks.some(({ Status }) => Status.State === 'rejected');
+    const willRetry = service?.Spec.TaskTemplate.RestartPolicy?.Condition !== 'none';
+    return isRetrying && willRetry ? { ...one, tasks: [...one.tasks, ...tasks] } : one;
+  });
+  return { ...before, services };
+}
+
 /** Returns the readiness of each service in `names`, which are the services' names in the project. */
 export function readinessOf(
   stack: StackState,

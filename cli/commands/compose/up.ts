@@ -20,7 +20,7 @@ import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { markImages } from './project-images.ts';
-import { type Goal, readinessOf } from './readiness.ts';
+import { type Goal, readinessOf, withRetries } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
 interface UpFlags extends PreparationFlags, DisplayFlags {
@@ -229,8 +229,11 @@ export async function waitUntil(
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
   const crashed = new Set<string>();
   let [waitingAtMs, startingAtMs] = [startMs, startMs];
+  let earlier: StackState | undefined;
   while (!signal.aborted) {
-    const states = readinessOf(await fetchStack(context, before.name), before, selected, goal, awaited);
+    const stack = await fetchStack(context, before.name);
+    earlier ??= withRetries(before, stack);
+    const states = readinessOf(stack, earlier, selected, goal, awaited);
     const linesOf = (kind: string) =>
       states.filter((one) => one.kind === kind).map(({ name, text }) => `service ${name}: ${text}`);
     const nowMs = clock.monotonicMs();

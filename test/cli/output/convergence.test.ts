@@ -53,6 +53,22 @@ const replicated = (Replicas: number): ServiceMode => ({ Replicated: { Replicas 
 const count = (picture: ServiceProgress): string => `${picture.done}/${picture.total}`;
 
 describe('cli: convergence', () => {
+  it('a starting task is not explained by an error from before a task that has run', () => {
+    const rejected = task(1, 'rejected', { desired: 'shutdown', error: 'No such image' });
+    const stopped = task(1, 'shutdown', { desired: 'shutdown' });
+    const ran = {
+      ...stopped,
+      Status: { ...stopped.Status, ContainerStatus: { ContainerID: 'c' } },
+    } as ListedTask;
+    const starting = task(1, 'preparing');
+    const problemOf = (...all: ListedTask[]) =>
+      serviceProgress(service(replicated(1)), all, all, []).slots[0]!.problem;
+    assert.deepEqual(
+      [problemOf(rejected, starting), problemOf(rejected, ran, starting)],
+      ['No such image', undefined],
+    );
+  });
+
   it('a job is done when each of its slots has completed in this iteration', () => {
     const job = { ...service({ ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 2 } }), JobStatus: {} };
     const of = (one: ListedTask, Index?: number): ListedTask => ({

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { clientOf, formCluster, tasksOf } from '../cluster.ts';
-import { type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
+import { pushImage, type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { idle, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
 
@@ -302,6 +302,20 @@ describe('lab: a tag that is pushed again', () => {
     await compose('down');
   });
 
+  it('after an `up` without the login, the corrected command succeeds', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const env = { DOCKER_CONFIG: registry.users[0]!.dockerConfig };
+    const folder = join(env.DOCKER_CONFIG, 'login');
+    const compose = (...words: string[]) => shoalCompose(host.shoalSocket, folder, words, env);
+    const web = { image: await pushImage(registry, host, 'busybox:lab', 'private'), command: 'sleep 1000' };
+    const deploy = { restart_policy: { delay: '100ms' } };
+    writeFiles(folder, { 'compose.yaml': { services: { web: { ...web, deploy, stop_signal: 'SIGKILL' } } } });
+    assert.match((await compose('up', '-d')).stderr, /Error: .*repeat the command with --with-registry-auth/);
+    const { status, stderr } = await compose('up', '-d', auth);
+    assert.equal(status, 0, stderr);
+    await compose('down');
+  });
+
   it('a limited user does not choose the image of a service that has access to the host', async function () {
     if (!existsSync(composeProgram)) return this.skip();
     const home = registry.users[0]!.dockerConfig;
@@ -341,12 +355,12 @@ describe('lab: a tag that is pushed again', () => {
     for (const _ of [1, 2]) {
       assert.match(
         await compose(`up -d ${auth}`),
-        /vpn_tunnel may get another image .* user ci chose it.*NET_ADMIN/,
+        /vpn_tunnel doesn't use the project's last .* user ci chose it.*NET_ADMIN/,
       );
       assert.deepEqual([await imageOf('web'), await imageOf('tunnel')], [old, current]);
     }
     await compose(`up -d ${auth} --pull always`);
-    assert.doesNotMatch(await compose('up -d'), /may get another image/);
+    assert.doesNotMatch(await compose('up -d'), /doesn't use/);
     await compose('down');
   });
 
