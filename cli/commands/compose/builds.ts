@@ -69,12 +69,13 @@ interface Delivery {
 
 /**
  * Builds the needed images and sends them to the cluster, without changing any service. With `--dry-run` nothing is built or
- * sent, and the specs name those images without a digest. `hasNewImages` says whether there are such images.
+ * sent, and the specs name those images without a digest. `hasNewImages` says whether there are such images. `reused` are the specs
+ * that got a deployed image instead.
  */
 export async function withBuiltImages(
   context: Context,
   request: BuildRequest,
-): Promise<{ specs: ServiceSpec[]; hasNewImages: boolean }> {
+): Promise<{ specs: ServiceSpec[]; reused: ServiceSpec[]; hasNewImages: boolean }> {
   const { stack, builds, flags } = request;
   const specs = new Map(request.specs.map((spec) => [spec.Name, spec]));
   const setImage = (service: string, image: string, platforms: readonly Platform[]) => {
@@ -88,10 +89,11 @@ export async function withBuiltImages(
       if (kept) setImage(service, imageOf(kept), kept.TaskTemplate.Placement?.Platforms ?? []);
     }
   }
+  const reused = [...specs.values()].filter((spec) => !request.specs.includes(spec));
   const needed = builds
     .map((build, at) => ({ build, source: sources[at]! }))
     .filter(({ source }) => source === 'build' || source === 'send');
-  if (needed.length === 0) return { specs: [...specs.values()], hasNewImages: false };
+  if (needed.length === 0) return { specs: [...specs.values()], reused, hasNewImages: false };
 
   const { deliveries, native } = await planDeliveries(context, request, needed);
   if (!flags.dryRun) await runBuilds(request, deliveries, native);
@@ -101,7 +103,7 @@ export async function withBuiltImages(
       : await send(context, stack.name, delivery);
     for (const service of delivery.build.services) setImage(service, Reference, [Platform]);
   }
-  return { specs: [...specs.values()], hasNewImages: true };
+  return { specs: [...specs.values()], reused, hasNewImages: true };
 }
 
 function specsOf({ stack, specs }: BuildRequest, { services }: ProjectBuild): ServiceSpec[] {

@@ -24,7 +24,7 @@ import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
-import { knownImages, withResolvedImages } from './project-images.ts';
+import { knownImages, reusableSpecs, withResolvedImages } from './project-images.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags {
@@ -82,10 +82,7 @@ export async function prepareStack(
   const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
   const withKnownImages = await knownImages(context, before, compiled.services);
-  const builds = buildsOf(project, allServices, [
-    ...withKnownImages,
-    ...[...deployed.values()].map(({ spec }) => spec),
-  ]);
+  const builds = buildsOf(project, allServices, reusableSpecs(compiled.services, withKnownImages, before));
   const request = {
     plugin,
     whole: largest,
@@ -95,12 +92,9 @@ export async function prepareStack(
     pulled,
     flags,
   };
-  const { specs: built, hasNewImages } = await withBuiltImages(context, request);
-  const { specs, resolved } = await withResolvedImages(
-    context,
-    { ...request, specs: built },
-    withKnownImages,
-  );
+  const { specs: built, reused, hasNewImages } = await withBuiltImages(context, request);
+  const settled = [...withKnownImages, ...reused];
+  const { specs, resolved } = await withResolvedImages(context, { ...request, specs: built }, settled);
   if (hasNewImages && !flags.dryRun) {
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);

@@ -12,7 +12,7 @@ import {
 } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { NextImage } from '../../../proto/objects/service.ts';
-import { hostAccessOfContainers } from '../../../proto/options/host-access.ts';
+import { hostAccessOfContainers, type Need } from '../../../proto/options/host-access.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
@@ -46,15 +46,44 @@ export async function knownImages(
     const isOfTag = ({ Image }: { Image: string }) => isPinnedFrom(Image, imageOf(spec));
     const last = remembered.find(isOfTag);
     const known = last?.IsUsable && !(access && last.ChosenBy) ? last : running.find(isOfTag);
-    const reason = last?.IsUsable
-      ? `user ${last.ChosenBy} chose it, and the service ${access?.[1]}. For the registry's image, add --pull always`
-      : 'it was removed from the cluster or sent by another user';
-    if (last && last.Image !== known?.Image)
-      printWarnings([
-        `${spec.Name} may get another image than the project's last ${imageOf(spec)}: ${reason}`,
-      ]);
+    if (last && last.Image !== known?.Image) printWarnings([ignoredImageText(spec, last, access, !!known)]);
     return known ? [withImage(spec, known.Image, known.Platforms)] : [];
   });
+}
+
+function ignoredImageText(
+  spec: ServiceSpec,
+  last: RememberedImage,
+  access: Need | undefined,
+  isRunning: boolean,
+): string {
+  const user = `user ${last.ChosenBy}`;
+  const reason = last.IsUsable
+    ? `${user} chose it, and the service ${access?.[1]}`
+    : last.ChosenBy
+      ? `${user} built it, and only your own builds and an admin's count`
+      : 'it was removed from the cluster';
+  const instead = isRunning
+    ? 'It keeps its running image'
+    : "It gets another service's image, or one that is built or pulled now";
+  const remedy = last.IsUsable
+    ? "For the registry's image, add --pull always"
+    : `For your own build, add --build`;
+  return `${spec.Name} doesn't use the project's last ${imageOf(spec)}, because ${reason}. ${instead}. ${remedy}`;
+}
+
+/** Returns the specs whose images replace a build. A service with access to the host takes no image that is only known to run in another service. */
+export function reusableSpecs(
+  specs: readonly ServiceSpec[],
+  known: readonly ServiceSpec[],
+  stack: StackState,
+): ServiceSpec[] {
+  const guarded = specs.filter(
+    (spec) => hostAccessOfContainers(spec).length > 0 && !known.some(({ Name }) => Name === spec.Name),
+  );
+  return [...known, ...stack.services.map(({ service }) => service.Spec)].filter(
+    (one) => !guarded.some((spec) => isPinnedFrom(imageOf(one), imageOf(spec))),
+  );
 }
 
 /** Resolves and remembers the tags that are pulled or not `known`. `resolved` names the services that got a digest without `known`. */

@@ -141,6 +141,37 @@ describe('lab: builds without a registry', () => {
     assert.deepEqual(blobs(), before);
   });
 
+  it('an admin’s `run` doesn’t discard a user’s build, and a service with access to the host doesn’t take it', async () => {
+    const tlsHost = await laptop.enrolAt(lab.host(3), 'builder', '--role', 'deploy');
+    const [asUser, asAdmin] = [tlsHost, sshHost].map(
+      (host) => (line: string) => laptop.run('jobs', 'shoal', '-H', host, 'compose', ...line.split(' ')),
+    );
+    const job = { image: 'jobs-app', profiles: ['jobs'], command: 'cat /version', network_mode: 'none' };
+    const web = {
+      build: '.',
+      image: 'jobs-app',
+      command: 'sleep 1d',
+      stop_signal: 'SIGKILL',
+      network_mode: 'none',
+    };
+    const write = (version: string) =>
+      writeFiles(join(laptop.home, 'jobs'), {
+        'compose.yaml': { services: { web, job, tunnel: { ...job, cap_add: ['NET_ADMIN'] } } },
+        Dockerfile: 'FROM busybox:lab\nCOPY version /\n',
+        version,
+      });
+    write('deployed');
+    await asUser!('up -d');
+    write('built');
+    await asUser!('build');
+    write('local');
+    const { stdout, stderr } = await asAdmin!('run -T job');
+    assert.match(stderr, /jobs_job doesn't use the project's last jobs-app, because user builder built it/);
+    assert.deepEqual([stdout, (await asUser!('run -T job')).stdout], ['deployed', 'built']);
+    assert.match((await asAdmin!('run -T tunnel')).stdout, /local$/);
+    await asAdmin!('down');
+  });
+
   it('the volume of a service with a built image can move to a node that has no task with that image', async () => {
     const compose =
       'services:\n  app: {build: ., init: true, volumes: ["data:/data"]}\nvolumes: {data: {}}\n';
