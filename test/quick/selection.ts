@@ -60,7 +60,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/volumes/mirrors': ['drbd'],
   cli: ['run-daemon', 'secrecy', 'terminal', 'usage-error'],
   'cli/completion': ['shells'],
-  'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'translation'],
+  'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'some-services', 'translation'],
   'cli/daemon': ['daemon', 'shutdown-reason', 'socket-activation'],
   'cli/daemon/directory': ['truncated-files'],
   'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],

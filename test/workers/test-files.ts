@@ -43,6 +43,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/compose/commands': { seconds: 38 },
   'cli/compose/lost-node': { seconds: 15 },
   'cli/compose/renamed': { seconds: 23, isLong: true },
+  'cli/compose/some-services': { seconds: 10 },
   'cli/daemon/daemon': { seconds: 17 },
   'cli/daemon/directory/truncated-files': { seconds: 49, isLong: true },
   'cli/dashboard/objects': { seconds: 28, isLong: true },

@@ -260,44 +260,6 @@ describe('shoal compose', function () {
     assert.match(await failure('restart api'), /Error: service migrate: .*exit \(3\)/);
   });
 
-  it('restart and start say that only up sends a changed file', async () => {
-    const services = { app: { image: 'web', volumes: ['./app.conf:/app.conf:ro'] }, other: { image: 'web' } };
-    project = new ProjectFolder('edited', { 'compose.yaml': { services }, 'app.conf': 'one' });
-    const warning = /mounted files of app have changed.*: shoal compose up -d app$/m;
-    const warns = async (line: string) => warning.test((await compose(line)).stderr);
-    await out('up -d');
-    assert.equal(await warns('restart'), false);
-    project.write('app.conf', 'two');
-    assert.deepEqual([await warns('restart'), await warns('restart other')], [true, false]);
-    await out('stop');
-    assert.equal(await warns('start'), true);
-    await out('up -d app');
-    assert.equal(await warns('restart'), false);
-  });
-
-  it('start warns of a service that is not deployed, and fails if none is', async () => {
-    const services = { app: { image: 'web' }, other: { image: 'web' } };
-    project = new ProjectFolder('partly', { 'compose.yaml': { services } });
-    assert.match(await failure('start other'), /no such service to start/);
-    await out('up -d app');
-    const { status, stderr } = await compose('start other');
-    assert.equal(status, 0);
-    assert.match(stderr, /no such service to start/);
-  });
-
-  it('up sends a changed file only to the services that it deploys', async () => {
-    const app = { image: 'web', volumes: ['./app.conf:/app.conf:ro'], secrets: ['key'] };
-    const file = { services: { app, other: app }, secrets: { key: { file: 'key.txt' } } };
-    project = new ProjectFolder('shared', { 'compose.yaml': file, 'app.conf': 'one', 'key.txt': 'one' });
-    await out('up -d');
-    for (const name of ['app.conf', 'key.txt']) project.write(name, 'two');
-    assert.doesNotMatch(await out('up --dry-run app'), /update service shared_other/);
-    assert.doesNotMatch(await out('up -d --no-recreate'), /Updating service/);
-    assert.deepEqual((await out('up -d app')).match(/Updating service .*/g), ['Updating service shared_app']);
-    assert.match((await compose('restart')).stderr, /mounted files of other have changed/);
-    assert.deepEqual((await out('up -d')).match(/Updating service .*/g), ['Updating service shared_other']);
-  });
-
   it('fails instead of waiting for a service that will never start', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
     project = new ProjectFolder('fails', {
