@@ -93,6 +93,14 @@ export const allowed: readonly Allowed[] = [
     explains: (_, outcome) => /^(re)?start$/.test(commandOf(outcome)),
   },
   {
+    reason: 'ignores services that are not deployed',
+    needsDown: true,
+    explains: (_, outcome) => {
+      const [, name] = /^(\S+) is missing dependency/m.exec(outcome.compose.result.stderr) ?? [];
+      return commandOf(outcome) === 'start' && !!name && containersOf(outcome.compose, name).length === 0;
+    },
+  },
+  {
     reason: 'pauses the update',
     note: /update paused/,
     explains: (_, { shoal }) => [...shoal.events, ...shoal.containers].some(({ loops }) => loops),
