@@ -17,6 +17,7 @@ export function withFlags(text: string, flags: string | undefined): string {
 
 /** Inserts `flags`, such as `-p shop`, into each command for a Compose project in `text`. */
 export function withProjectFlags(text: string, flags: string): string {
-  const command = /\bshoal compose (?=(up|down|ps|logs|exec|run|stop|start|restart|pull|build)\b)/g;
+  const command =
+    /\bshoal compose (?=(--profile '\*' down|up|down|ps|logs|exec|run|stop|start|restart|pull|build)\b)/g;
   return flags ? text.replace(command, (start) => `${start}${flags} `) : text;
 }

@@ -87,7 +87,7 @@ function proxyObstacle(view: View, { Spec }: Service): Obstacle | undefined {
     .find('service', 'stack', Spec.Labels[stackLabel] ?? '')
     .find((one) => pinOf(one.Spec) === pin && mountsDockerSocket(one.Spec.TaskTemplate.ContainerSpec));
   if (!pin || !proxy) return undefined;
-  const Reason = `it is tied to the node whose Docker socket ${proxy.Spec.Name} reads`;
+  const Reason = `a proxy's services stay on the node whose Docker socket ${proxy.Spec.Name} reads`;
   const text = "replace the proxy with routes; to see them, run in the project's directory";
   return { Cause: 'placement', Reason, Advice: [readOnly(text, 'shoal compose up --dry-run')] };
 }

@@ -49,3 +49,7 @@ export function remedySentence({ Text, Host, DataFrom }: Remedy, nowMs?: number)
 export function remedyLine(remedy: Remedy, nowMs?: number): string {
   return [remedySentence(remedy, nowMs), remedy.Command].filter(Boolean).join(': ');
 }
+
+/** The constraint from `compose up` keeps a volume on its node, and ends with the services. */
+export const leavingPinnedNode =
+  "run `shoal compose --profile '*' down` in the project's directory, then `shoal volume move VOLUME NODE` for each of its volumes there, and then `up` again";

@@ -11,6 +11,7 @@ import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isExcluded, isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
@@ -71,9 +72,14 @@ export async function warnOfWaitingServices(
   isAtOnce = false,
 ): Promise<Set<string>> {
   const users = await boundUsers(client, nodeId);
-  if (users.length === 0) return new Set();
-  const { Node } = users[0]!.volumes[0]!;
+  const pinned = await pinnedServices(client, nodeId);
+  const others = pinned.filter(({ ID }) => !users.some(({ ServiceID }) => ServiceID === ID));
+  if (others.length > 0)
+    printNote(
+      `Warning: \`compose up\` has tied ${others.map(({ Spec }) => Spec.Name).join(', ')} to this node, and no other node takes over. For a proxy's services, \`shoal compose up -d\` in the project's directory chooses another node, or says how to.`,
+    );
   for (const user of users) {
+    const { Node } = user.volumes[0]!;
     const names = user.volumes.map(({ Name }) => Name);
     const subject = `its ${nounWithNames('volume', names)} ${plural(names.length, 'is', 'are')}`;
     const reason = names.every(isSlotPin) ? 'it is pinned to that node' : `${subject} there`;
@@ -83,21 +89,34 @@ export async function warnOfWaitingServices(
         : `stops${isAtOnce ? '' : ' in about 10 s'} and does not run while node ${Node} is drained`;
     printNote(`Warning: ${userName(user)} ${effect}, because ${reason}.`);
   }
-  for (const way of await waysToLeave(client, users))
+  for (const way of await waysToLeave(client, users, pinned))
     printNote(`To run ${users.length === 1 ? 'it' : 'them'} on other nodes: ${way}`);
-  return new Set(users.map(({ ServiceID }) => ServiceID));
+  return new Set([...users.map(({ ServiceID }) => ServiceID), ...others.map(({ ID }) => ID)]);
+}
+
+async function pinnedServices(client: ApiClient, nodeId: string): Promise<Service[]> {
+  const filters = filterQuery([`label=${projectServiceLabel}`]);
+  const services = await client.get<Service[]>('/services', { filters }).catch(() => []);
+  return services.filter(
+    ({ Spec }) => Spec.TaskTemplate.Placement?.Constraints?.at(-1) === `node.id==${nodeId}`,
+  );
 }
 
 /** A drain moves neither host directories nor volumes that are mounted together with a host directory. */
-async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Promise<Set<string>> {
+async function waysToLeave(
+  client: ApiClient,
+  users: readonly BoundUser[],
+  pinned: readonly Service[],
+): Promise<Set<string>> {
   const ways = new Set<string>();
-  for (const { Name, Node } of new Set(users.map(({ volumes }) => volumes[0]!))) {
+  for (const { Name, Node, Users } of new Set(users.map(({ volumes }) => volumes[0]!))) {
     const plan = await movePlanOf(client, Name);
     const { Volumes = [] } = plan?.Stays ?? {};
     const [first, ...others] = Volumes.filter(isDirectoryName);
     const named = others.map((other) => ` --with ${other}`).join('');
     const target = plan?.Targets.find(({ ID }) => ID === plan.NodeID)?.Name ?? 'NODE';
-    if (!plan?.Stays) ways.add(`shoal node drain ${Node} --move-volumes`);
+    const isPinned = Users.some(({ ServiceID }) => pinned.some(({ ID }) => ID === ServiceID));
+    if (!plan?.Stays) ways.add(isPinned ? leavingPinnedNode : `shoal node drain ${Node} --move-volumes`);
     else if (first) ways.add(`shoal volume move ${first} ${target}${named}`);
   }
   return ways;

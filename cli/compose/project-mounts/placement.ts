@@ -178,9 +178,17 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
   const records = survey.records.filter(({ Users }) =>
     services.some((key) => Users.some(({ Service }) => Service === deployedSpec(survey, key)?.Name)),
   );
+  // Without data, a proxy and its services leave a node that is drained or down, unless this deploy leaves some of them there.
+  const mayLeave = (key: string) =>
+    ties.every(({ kind }) => kind === 'proxy') &&
+    (key in survey.project.services || serviceOf(survey, key).profiles?.length);
   const earlier = [
     ...[...slots, ...records].map(({ NodeID }) => NodeID),
-    ...services.map((key) => deployedNode(survey, key)),
+    ...services.flatMap((key) =>
+      fitting
+        .filter((one) => one.id === deployedNode(survey, key) && (isAvailable(one) || !mayLeave(key)))
+        .map(({ id }) => id),
+    ),
   ];
   const missing = ties.filter(({ isMissing }) => isMissing).map(({ what }) => quoted(what));
   const canCreate = (one: Host) => missing.length === 0 || !isEngineBefore(one, firstEngineThatCreates);
@@ -220,11 +228,13 @@ function devicesOf({ deploy, devices = [], gpus = [], runtime }: ProjectService)
   ];
 }
 
+export function isAvailable({ node }: Host): boolean {
+  return node.Status.State === 'ready' && node.Spec.Availability === 'active';
+}
+
 /** Picks a host deterministically, so that the plan and the deploy agree. A hash of the service names spreads the services over the hosts. */
 function newHost(hosts: readonly Host[], services: readonly string[]): Host {
-  const active = hosts.filter(
-    ({ node }) => node.Status.State === 'ready' && node.Spec.Availability === 'active',
-  );
+  const active = hosts.filter(isAvailable);
   // Stock engines can't join the networks of Shoal's agents.
   const own = active.filter(({ node }) => hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'));
   const best = [own, active].find((some) => some.length > 0) ?? hosts;

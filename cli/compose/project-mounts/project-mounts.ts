@@ -4,8 +4,9 @@
  * its data may exist elsewhere. Pure.
  */
 import { isDockerSocket } from '../../../proto/options/docker-socket.ts';
+import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import { shortList } from '../../../proto/syntax/wording.ts';
+import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
 import { type Project, serviceName } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
@@ -14,6 +15,7 @@ import {
   afterMoves,
   choosePin,
   groupTies,
+  isAvailable,
   requireKnownVolume,
   requireNoAnonymousData,
   volumeTie,
@@ -118,7 +120,11 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     const pin = attempt(subject, () => choosePin(survey, group));
     const reasons = new Set(group.ties.map(({ what }) => what));
     if (pin?.host)
-      notes.push(`${subject} stays on node ${pin.host.name}, with ${shortList([...reasons], 3)}`);
+      notes.push(
+        `${subject} ${plural(group.services.length, 'stays', 'stay')} on node ${pin.host.name}, with ${shortList([...reasons], 3)}`,
+      );
+    if (pin?.host && !isAvailable(pin.host) && group.ties.some(({ kind }) => kind === 'proxy'))
+      notes.push(`Node ${pin.host.name} takes no tasks now. To use another node, ${leavingPinnedNode}`);
     const left = group.services.filter(
       (key) =>
         !(key in project.services) &&

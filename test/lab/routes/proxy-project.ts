@@ -57,7 +57,7 @@ export function proxyProjectTests(labOf: () => Lab): void {
 
   it('an unedited project with Traefik answers every request on every host, also after one application is deployed again', async () => {
     notes = await up({ proxy, one: one('old'), two });
-    assert.match(notes, /one, proxy, two: stays on node h\d, with the Docker socket of proxy/);
+    assert.match(notes, /one, proxy, two: stay on node h\d, with the Docker socket of proxy/);
     await assertPages(8080, { one: 'old', two: 'two' });
     await up({ proxy, one: one('new'), two }, 'one');
     await assertPages(8080, { one: 'new', two: 'two' });
@@ -69,7 +69,7 @@ export function proxyProjectTests(labOf: () => Lab): void {
       return { ...service, deploy: { labels: [label] } };
     };
     const services = { one: routed('one', one('new')), two: routed('two', two) };
-    assert.doesNotMatch(await up(services, '--remove-orphans'), /stays on node/);
+    assert.doesNotMatch(await up(services, '--remove-orphans'), /stays? on node/);
     await assertPages(80, { one: 'new', two: 'two' });
     await compose(services, 'down');
   });

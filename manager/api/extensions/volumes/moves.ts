@@ -6,11 +6,12 @@ import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { leavingPinnedNode } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
 import type { View } from '../../../model/view.ts';
 import { ownerName } from '../../../model/volumes/copies.ts';
-import { reasonToStay } from '../../../model/volumes/directories.ts';
+import { pinOf, placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import {
   hasData,
   refusalOfSource,
@@ -19,6 +20,7 @@ import {
   withOperation,
 } from '../../../model/volumes/operations.ts';
 import { isSwap } from '../../../model/volumes/pairs.ts';
+import { usersOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
@@ -122,7 +124,7 @@ function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest):
     // Treat the planned target as the user's choice, because the dashboard sends that node in the following move request.
     requireWanted(cluster.store, request, volume, { ...move, Node: target?.ID ?? 'any' });
     requireSources(cluster.store, volumes);
-    chooseTarget(targets, target, volume);
+    chooseTarget(cluster.store, targets, target, volume);
   });
   const Targets = targets.map(({ node, refusal }) => ({
     ID: node.ID,
@@ -149,7 +151,7 @@ async function startMove(
   if (wanted?.ID === volume.NodeID) return { ID: '', Volumes, Node: nodeName(wanted) };
   requireWanted(cluster.store, request, volume, move);
   requireSources(cluster.store, volumes);
-  const target = chooseTarget(cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
+  const target = chooseTarget(cluster.store, cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
   requireShownPlan(request, () => volumeMove(visibleStore(cluster, request), volumes, target));
   const IsSwap = isSwap(volumes, target.ID);
   const operation: MoveOperation = {
@@ -188,6 +190,7 @@ export function requireSources(view: View, volumes: readonly Volume[]): void {
 }
 
 function chooseTarget(
+  view: View,
   targets: ReturnType<ManagedCluster['volumeTransfers']['targets']>,
   wanted: ClusterNode | undefined,
   { Spec }: Volume,
@@ -200,7 +203,11 @@ function chooseTarget(
   const inactive = refused.find((node) => node.Spec.Availability !== 'active');
   const down = refused.find((node) => node.Status.State === 'down');
   const other = targets.find(({ refusal }) => refusal === undefined)?.node;
+  const isPinned = usersOf(view, Spec.Name).some(({ service }) =>
+    pinOf(placedSpec(view, service.ID, service.Spec)),
+  );
   const ways = [
+    isPinned && leavingPinnedNode,
     other && `choose node ${nodeName(other)}`,
     inactive && `run "shoal node update --availability active ${nodeName(inactive)}"`,
     down && `start node ${nodeName(down)}`,

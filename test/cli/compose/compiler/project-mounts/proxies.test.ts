@@ -133,9 +133,14 @@ describe('a project whose proxy uses the Docker socket', () => {
       const cases: [Services, Situation][] = [
         [{ proxy, web: withVolume('data') }, { volumes: { shop_data: [node] } }],
         [{ proxy, web }, { volumes: { 'shop_web.data.1': [node] } }],
+        [{ proxy, web }, { deployed: { proxy: node } }],
         [
           { proxy, web },
-          { deployed: { proxy: node }, drained: [node] },
+          { deployed: { proxy: others[0]!, web: others[0]! }, drained: others },
+        ],
+        [
+          { proxy, web },
+          { only: ['web'], deployed: { proxy: node }, drained: [node] },
         ],
         [{ proxy, web }, { drained: others }],
         [{ proxy, web }, { stock: others }],
@@ -152,6 +157,15 @@ describe('a project whose proxy uses the Docker socket', () => {
       for (const [services, situation] of cases)
         assert.equal(decide(services, situation).nodes, node, JSON.stringify(situation));
     }
+  });
+
+  it('says how to leave a drained node that has the data', () => {
+    const { nodes, notes } = decide(
+      { proxy, web: withVolume('data') },
+      { volumes: { shop_data: ['h2'] }, drained: ['h2'] },
+    );
+    assert.equal(nodes, 'h2');
+    assert.match(notes, /Node h2 takes no tasks now.*down`.*shoal volume move/);
   });
 
   it('needs no slot pins, which would keep the services on their node after `down`', () => {
