@@ -69,7 +69,7 @@ export async function prepareStack(
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
-  const translated = await compileServices(context, plugin, before, chosen, largest, named);
+  const translated = await compileServices(context, plugin, before, chosen, largest, named, oneOff);
   const { project, notes, known, compiled, allServices } = translated;
   let { deployed } = translated;
   await checkExternalVolumes(context, project, compiled.services);
@@ -137,11 +137,12 @@ export async function compileServices(
   chosen: Project,
   whole: Project,
   named: readonly string[] = Object.keys(chosen.services),
+  oneOff?: string,
 ) {
   const directory = plugin.directory();
   const deployed = await deployedServices(context, stack);
   const unresolved = plugin.withPathsAsWritten(named);
-  const options = { whole, stackName: stack.name, directory, unresolved };
+  const options = { whole, stackName: stack.name, directory, unresolved, oneOff };
   const { project, notes, known } = await resolveMounts(context, chosen, options);
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const variables = data.flatMap(({ environment }) => environment ?? []);

@@ -143,7 +143,9 @@ export function volumeTie(survey: Survey, name: string, all: readonly Use[]): Ti
       `exists on ${hostNames(copies)}. Compare them with \`shoal volume inspect --pretty ${name}\`, and choose one with \`shoal volume assign ${name} NODE\``,
     );
   // The scheduler records a volume's node only for a service with one replica, but under Compose all replicas share the volume.
-  const isRecorded = writers.some((key) => replicasOf(serviceOf(survey, key)) === 1);
+  // A one-off container starts after its dependencies, which by then have chosen their nodes.
+  const first = tie.services.length > 1 ? writers.filter((key) => key !== survey.oneOff) : writers;
+  const isRecorded = first.some((key) => replicasOf(serviceOf(survey, key)) === 1);
   return { ...tie, kind: isRecorded ? 'volume' : 'unrecorded-volume', nodeIds };
 }
 

@@ -55,6 +55,8 @@ export interface Survey {
   readonly project: Project;
   /** The project with the services that this deploy leaves out. */
   readonly whole?: Project;
+  /** The service of `compose run`, which is not deployed. */
+  readonly oneOff?: string | undefined;
   /** The mounted paths, excluding system paths. */
   readonly sources: readonly Source[];
   /** The client's files, by the path of each source. */

@@ -46,6 +46,18 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await warns('restart'), false);
   });
 
+  it('run keeps the replicas of a dependency on one node if they share its volume', async () => {
+    const web = { image: 'web', scale: 2, volumes: ['data:/data'] };
+    const job = { image: 'job:exit-0', volumes: ['data:/data'], depends_on: ['web'] };
+    project = new ProjectFolder('once', {
+      'compose.yaml': { services: { web, job }, volumes: { data: {} } },
+    });
+    assert.match(
+      (await compose('run -T job')).stderr,
+      /job, web: stay on node node-1, with volume once_data/,
+    );
+  });
+
   it('start warns of a service that is not deployed, and fails if none is', async () => {
     const services = { app: { image: 'web' }, other: { image: 'web' } };
     project = new ProjectFolder('partly', { 'compose.yaml': { services } });

@@ -34,9 +34,9 @@ import { localPath, readOrigin } from './local-paths.ts';
 export async function resolveMounts(
   context: Context,
   project: Project,
-  options: SourceOptions & { readonly stackName: string; readonly whole: Project },
+  options: SourceOptions & Pick<Survey, 'stackName' | 'oneOff'> & { readonly whole: Project },
 ): Promise<{ project: Project; notes: readonly string[]; known: readonly KnownVolume[] }> {
-  const { stackName, directory, whole } = options;
+  const { stackName, directory, whole, oneOff } = options;
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const local = new Map<string, LocalPath>();
   for (const source of sources)
@@ -53,7 +53,7 @@ export async function resolveMounts(
       ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
-  const survey = await withCluster(context, { ...own, whole }, names);
+  const survey = await withCluster(context, { ...own, whole, oneOff }, names);
   const networks = await context.client().get<NetworkResource[]>('/networks');
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
