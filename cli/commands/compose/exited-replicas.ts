@@ -6,7 +6,7 @@ import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { startService } from '../service/stop-start.ts';
-import { fetchStack, hasExited, needsNewRun, type StackState } from './stack-state.ts';
+import { fetchStack, hasExited, needsNewRun, type StackState, stopOrder } from './stack-state.ts';
 
 const pollMs = 100;
 const patienceMs = 10_000;
@@ -29,10 +29,14 @@ function exitedReplicas({ services }: StackState, selected: readonly string[]): 
     );
 }
 
+/** Dependencies come first, because one that has completed would otherwise count as started. */
 function stoppedServices({ services }: StackState, selected: readonly string[]): string[] {
-  return services.flatMap(({ name, service }) =>
-    selected.includes(name) && service.IsStopped ? [service.Spec.Name] : [],
-  );
+  return stopOrder(services)
+    .reverse()
+    .flat()
+    .flatMap(({ name, service }) =>
+      selected.includes(name) && service.IsStopped ? [service.Spec.Name] : [],
+    );
 }
 
 export function printExited(before: StackState, selected: readonly string[]): void {

@@ -135,11 +135,15 @@ function findDependency(view: View, spec: ServiceSpec, dependency: Dependency): 
   return undefined;
 }
 
-/** Returns the tasks that count for a dependency. For a job, only the tasks of its current run count. */
+/** Returns the tasks that count for a dependency. For a job, only the tasks of its current run count. Otherwise those from before a user's restart don't. */
 function relevantTasks(view: View, service: Service): readonly Task[] {
   const tasks = view.find('task', 'service', service.ID);
   const run = service.JobStatus?.JobIteration.Index;
-  return run === undefined ? tasks : tasks.filter((task) => task.JobIteration?.Index === run);
+  if (run !== undefined) return tasks.filter((task) => task.JobIteration?.Index === run);
+  if (!tasks.some(({ Private }) => Private.IsRestartRequested)) return tasks;
+  return [...groupBy(tasks, slotKey).values()].flatMap((slot) =>
+    slot.slice(slot.findLastIndex(({ Private }) => Private.IsRestartRequested) + 1),
+  );
 }
 
 function hasStarted(task: Task): boolean {
@@ -150,7 +154,7 @@ function hasStarted(task: Task): boolean {
 function hasCrashed(tasks: readonly Task[], isDirty: (task: Task) => boolean): boolean {
   return [...groupBy(tasks, slotKey).values()].some((slot) => {
     const task = currentTask(slot);
-    if (!task || isDirty(task) || task.Private.IsRestartRequested) return false;
+    if (!task || isDirty(task)) return false;
     const { Status, Private } = task;
     if (!isActive(task)) return Status.State === 'failed' && !Status.IsStartFailure;
     const { Count = 0, Last } = Private.Failures ?? {};

@@ -1,6 +1,7 @@
 /** Tests services with dependencies during creation, updates and restarts, and after a power failure. */
 import assert from 'node:assert/strict';
-import { dependencyCycle } from '../../../manager/model/services/dependencies.ts';
+import { dependencyCycle, unmetDependencies } from '../../../manager/model/services/dependencies.ts';
+import { startChanges } from '../../../manager/model/services/stop-start.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
@@ -203,6 +204,20 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.active('web')[0]?.DesiredState, 'ready');
     world.setNode(db!.NodeID!, withLabels({})).settle();
     assert.equal(world.active('web')[0]?.DesiredState, 'running', 'it ran all the time');
+  });
+
+  it('waits for a dependency that has completed and is started again', () => {
+    const once = spec('init');
+    const TaskTemplate = { ...once.TaskTemplate, RestartPolicy: { Condition: 'none' } } as const;
+    const world = new World(1).createService('init', { ...once, TaskTemplate }).run();
+    world.report(world.active('init')[0]!.ID, 'complete').settle();
+    world.createService('web', spec('web', 'init:service_started'));
+    const unmet = () => unmetDependencies(world.store, world.service('web')).length;
+    assert.equal(unmet(), 0);
+    world.apply(startChanges(world.store, world.service('init')));
+    assert.equal(unmet(), 1);
+    world.run();
+    assert.equal(unmet(), 0);
   });
 
   it('does not stop running tasks when their dependency fails', () => {
