@@ -68,7 +68,7 @@ function ignoredImageText(
     : "It gets another service's image, or one that is built or pulled now";
   const remedy = last.IsUsable
     ? "For the registry's image, add --pull always"
-    : `For your own build, add --build`;
+    : 'For your own build, add --build';
   return `${spec.Name} doesn't use the project's last ${imageOf(spec)}, because ${reason}. ${instead}. ${remedy}`;
 }
 
