@@ -58,18 +58,15 @@ function ignoredImageText(
   isRunning: boolean,
 ): string {
   const user = `user ${last.ChosenBy}`;
-  const reason = last.IsUsable
-    ? `${user} chose it, and the service ${access?.[1]}`
-    : last.ChosenBy
-      ? `${user} built it, and only your own builds and an admin's count`
-      : 'it was removed from the cluster';
-  const instead = isRunning
-    ? 'It keeps its running image'
-    : "It gets another service's image, or one that is built or pulled now";
-  const remedy = last.IsUsable
-    ? "For the registry's image, add --pull always"
-    : 'For your own build, add --build';
-  return `${spec.Name} doesn't use the project's last ${imageOf(spec)}, because ${reason}. ${instead}. ${remedy}`;
+  const start = `${spec.Name} doesn't use the project's last ${imageOf(spec)}, because`;
+  const kept = 'It keeps its running image';
+  if (last.IsUsable)
+    return `${start} ${user} chose it, and the service ${access?.[1]}. ${isRunning ? `${kept}, unless you add --pull always` : "It gets the registry's image"}`;
+  const reason = last.ChosenBy
+    ? `${user} built it, and only that user's commands take it`
+    : 'it was removed from the cluster';
+  const built = `A build from your files replaces it${access ? '' : ', unless another service already runs that tag'}`;
+  return `${start} ${reason}. ${isRunning ? kept : built}`;
 }
 
 /** Returns the specs whose images replace a build. A service with access to the host takes no image that is only known to run in another service. */
