@@ -133,7 +133,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     );
     if (left.length > 0)
       notes.push(
-        `${shortList(left, 3)}: must run on that node too. Run \`shoal compose up -d\` for the whole project`,
+        `${shortList(left, 3)}: must run on that node too. Run \`shoal compose up -d ${left.join(' ')}\``,
       );
     return pin ?? [];
   });

@@ -178,6 +178,18 @@ describe('a project whose proxy uses the Docker socket', () => {
     assert.match(refusal, /shop_a \(on h1\) and volume shop_b \(on h2\).*shoal volume move/);
   });
 
+  it('names a command that brings a proxy of an inactive profile to its services’ new node', () => {
+    const services = { proxy: { ...proxy, profiles: ['prod'] }, web };
+    const first = decide(services, { deployed: { proxy: 'h3', web: 'h3' }, drained: ['h3'] });
+    assert.match(first.notes, /Run `shoal compose up -d proxy`/);
+    const next = decide(services, {
+      only: ['proxy'],
+      deployed: { proxy: 'h3', web: first.nodes },
+      drained: ['h3'],
+    });
+    assert.deepEqual([next.pinned, next.nodes, first.nodes === 'h3'], ['proxy', first.nodes, false]);
+  });
+
   it('names the services that `up SERVICE` leaves on other nodes', () => {
     const notesWith = (node: string) =>
       decide({ proxy, web }, { only: ['web'], deployed: { proxy: node } }).notes;
