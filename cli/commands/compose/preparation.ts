@@ -114,7 +114,13 @@ export async function prepareStack(
   const isApplied = (name: string) =>
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
-  const kept = services.map(({ Name }) => Name).filter((name) => !isApplied(name) && !forced.has(name));
+  // As under Compose, a container that starts gets the edited files, also with --no-recreate.
+  const starting = before.services.filter(
+    (one) =>
+      selected.includes(one.name) && one.name !== oneOff && (one.service.IsStopped || needsNewRun(one)),
+  );
+  const restarted = new Set([...forced, ...inCluster(starting.map(({ name }) => name))]);
+  const kept = services.map(({ Name }) => Name).filter((name) => !isApplied(name) && !restarted.has(name));
   return {
     compiled: { ...compiled, services, source, kept },
     before,

@@ -79,5 +79,10 @@ describe('shoal compose: some services of a project', function () {
     assert.deepEqual((await out('up -d app')).match(/Updating service .*/g), ['Updating service shared_app']);
     assert.match((await compose('restart')).stderr, /mounted files of other have changed/);
     assert.deepEqual((await out('up -d')).match(/Updating service .*/g), ['Updating service shared_other']);
+    project.write('app.conf', 'three');
+    await out('stop app');
+    assert.deepEqual((await out('up -d --no-recreate')).match(/Updating service .*/g), [
+      'Updating service shared_app',
+    ]);
   });
 });
