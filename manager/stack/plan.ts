@@ -169,7 +169,8 @@ class Plan {
     const { Name } = compiledSpec;
     const { now, newId, by, check } = this.#options;
     const existing = this.#existing('service', Name);
-    const kept = existing && this.#compiled.kept?.includes(Name) ? dataIdsOf(existing.Spec) : undefined;
+    const kept =
+      existing && this.#compiled.keepVersions?.includes(Name) ? dataIdsOf(existing.Spec) : undefined;
     const referring = withIds(
       compiledSpec,
       (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),

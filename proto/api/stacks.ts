@@ -28,7 +28,7 @@ export interface CompiledStack {
   /** The value of `x-shoal-context`: the only cluster that the stack may be deployed to. */
   readonly cluster?: string | undefined;
   /** The deployed services that keep their versions of secrets and configs. */
-  readonly kept?: readonly string[];
+  readonly keepVersions?: readonly string[];
 }
 
 /** Checks a stack's name by Docker's rule. Throws ShoalError 'invalid-argument'. */

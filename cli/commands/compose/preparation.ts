@@ -120,9 +120,11 @@ export async function prepareStack(
       selected.includes(one.name) && one.name !== oneOff && (one.service.IsStopped || needsNewRun(one)),
   );
   const restarted = new Set([...forced, ...inCluster(starting.map(({ name }) => name))]);
-  const kept = services.map(({ Name }) => Name).filter((name) => !isApplied(name) && !restarted.has(name));
+  const keepVersions = services
+    .map(({ Name }) => Name)
+    .filter((name) => !isApplied(name) && !restarted.has(name));
   return {
-    compiled: { ...compiled, services, source, kept },
+    compiled: { ...compiled, services, source, keepVersions },
     before,
     selected,
     project: chosen,

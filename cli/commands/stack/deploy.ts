@@ -44,8 +44,8 @@ export function stackPath(name: string): string {
 }
 
 /** This is not in the body, because managers of 0.4.0 refuse unknown fields there. */
-function keepQuery({ kept = [] }: CompiledStack) {
-  return { keep: kept.join(',') || undefined };
+function keepQuery({ keepVersions = [] }: CompiledStack) {
+  return { keep: keepVersions.join(',') || undefined };
 }
 
 /** Deploys the stack. Returns the names of its new routes. */

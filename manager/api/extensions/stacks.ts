@@ -157,7 +157,7 @@ function deployPlanner(
     const { changes, summary: named } = planStack(
       cluster.store,
       name,
-      { ...compiled, services, kept: query(request, 'keep').split(',') },
+      { ...compiled, services, keepVersions: query(request, 'keep').split(',') },
       body.Source,
       {
         prune: body.Prune === true,
