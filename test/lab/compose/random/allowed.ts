@@ -101,6 +101,12 @@ export const allowed: readonly Allowed[] = [
     },
   },
   {
+    reason: 'ignores services that are not deployed',
+    note: /no such service to start/,
+    needsDown: true,
+    explains: (_, outcome) => commandOf(outcome) === 'start' && outcome.shoal.result.status === 0,
+  },
+  {
     reason: 'pauses the update',
     note: /update paused/,
     explains: (_, { shoal }) => [...shoal.events, ...shoal.containers].some(({ loops }) => loops),
