@@ -107,6 +107,20 @@ export const allowed: readonly Allowed[] = [
     explains: (_, outcome) => commandOf(outcome) === 'start' && outcome.shoal.result.status === 0,
   },
   {
+    reason: 'follow the dependencies of the last `up`',
+    note: /waiting for dependency|Error: service /,
+    needsDown: true,
+    explains: (_, outcome) =>
+      commandOf(outcome) === 'start' &&
+      outcome.world.services
+        .flatMap(({ name }) => needsOf(outcome, name))
+        .some(
+          ([other]) =>
+            !outcome.world.services.some(({ name }) => name === other) &&
+            containersOf(outcome.compose, other).some(({ state }) => state === 'exited'),
+        ),
+  },
+  {
     reason: 'pauses the update',
     note: /update paused/,
     explains: (_, { shoal }) => [...shoal.events, ...shoal.containers].some(({ loops }) => loops),
