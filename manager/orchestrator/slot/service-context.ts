@@ -3,6 +3,7 @@
 import type { NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import { isRollingOut } from '../../../proto/objects/service.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
@@ -55,7 +56,15 @@ export function makeContext(
     if (!hasDependencies) return isOneOff(service.Spec);
     if (!task || !isAssigned(task)) return true;
     isWaiting ??= unmetDependencies(view, service).length > 0;
-    return isWaiting;
+    if (isWaiting) return true;
+    // A first task that has waited until its version was outdated is left to the update, unless that must wait longer.
+    const isFirst = task.Private.Replaces === undefined && task.DesiredState === 'ready';
+    return (
+      isFirst &&
+      isRollingOut(service) &&
+      isDirty(task) &&
+      unmetDependencies(view, service, 'update').length === 0
+    );
   };
   let mustHoldMoves: boolean | undefined;
   const mustHoldMove = () => {

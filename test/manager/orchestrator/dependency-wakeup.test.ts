@@ -220,6 +220,26 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(unmet(), 0);
   });
 
+  it('never starts the old version of a service that was updated while it waited', () => {
+    const Mode = { Replicated: { Replicas: 2 } };
+    const world = new World(1).createService('web', spec('web', 'db:service_healthy', { Mode })).run();
+    const old = world.active('web').map(({ ID }) => ID);
+    world
+      .updateService('web', (one) => ({ ...one, TaskTemplate: { ...one.TaskTemplate, ForceUpdate: 1 } }))
+      .run();
+    world.createService('db', spec('db')).run();
+    assert.deepEqual(
+      world.running('web').filter(({ ID }) => old.includes(ID)),
+      [],
+    );
+    world.runFor(120_000, 10_000);
+    assert.equal(world.running('web').length, 2);
+    assert.deepEqual(
+      old.filter((id) => world.store.get('task', id)?.Private.RunningSince !== undefined),
+      [],
+    );
+  });
+
   it('does not stop running tasks when their dependency fails', () => {
     const world = new World(1).createService('db', spec('db')).createService('web', spec('web', 'db')).run();
     world.report(world.active('db')[0]!.ID, 'failed').settle();
