@@ -23,7 +23,8 @@ export interface Readiness {
 export function withRetries(before: StackState, now: StackState): StackState {
   const services = before.services.map((one) => {
     const { tasks = [], service } = now.services.find((other) => other.service.ID === one.service.ID) ?? {};
-    const isRetrying = one.progress.done === 0 && one.tasks.some(({ Status }) => Status.State === 'rejected');
+    const wasRejected = one.tasks.some(({ Status }) => Status.State === 'rejected');
+    const isRetrying = wasRejected && one.progress.done === 0 && !one.service.IsStopped;
     const willRetry = service?.Spec.TaskTemplate.RestartPolicy?.Condition !== 'none';
     return isRetrying && willRetry ? { ...one, tasks: [...one.tasks, ...tasks] } : one;
   });
