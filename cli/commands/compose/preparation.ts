@@ -11,6 +11,7 @@ import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { buildsOf, imageNameOf } from '../../compose/project/builds.ts';
+import { reusableSpecs } from '../../compose/project/known-images.ts';
 import type { KnownVolume } from '../../compose/project/other-volumes.ts';
 import { type Project, serviceName } from '../../compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../compose/project/redeploy.ts';
@@ -24,7 +25,7 @@ import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
-import { knownImages, reusableSpecs, withResolvedImages } from './project-images.ts';
+import { knownImages, withResolvedImages } from './project-images.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags {
@@ -82,7 +83,8 @@ export async function prepareStack(
   const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
   const withKnownImages = await knownImages(context, before, compiled.services);
-  const builds = buildsOf(project, allServices, reusableSpecs(compiled.services, withKnownImages, before));
+  const running = before.services.map(({ service }) => service.Spec);
+  const builds = buildsOf(project, allServices, reusableSpecs(compiled.services, withKnownImages, running));
   const request = {
     plugin,
     whole: largest,

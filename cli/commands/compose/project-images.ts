@@ -1,6 +1,5 @@
 /** Gives services the images that the cluster remembers for the project's tags, and stores the images that were pulled or built. */
 import type { RememberedImage } from '../../../proto/api/stacks.ts';
-import { isClusterImage } from '../../../proto/images/cluster-images.ts';
 import {
   imageOf,
   isPinnedFrom,
@@ -8,14 +7,13 @@ import {
   pinnedImageOf,
   resolveStackImages,
   stackImageLabel,
-  withImage,
 } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { NextImage } from '../../../proto/objects/service.ts';
-import { hostAccessOfContainers, type Need } from '../../../proto/options/host-access.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
+import { withKnownImages } from '../../compose/project/known-images.ts';
 import { printNote } from '../../output/output.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
@@ -33,54 +31,9 @@ export async function knownImages(
     .get<RememberedImage[]>(`${stackPath(stack.name)}/images`)
     .catch(noneIfUnknown);
   const deployed = stack.services.map(({ service }) => service.Spec);
-  return specs.flatMap((spec) => {
-    // Another user must not choose the code of a service that this user may not be allowed to deploy.
-    const [access] = hostAccessOfContainers(spec);
-    // Managers of 0.4.0 remember nothing.
-    const running = [
-      ...deployed.filter(({ Name }) => Name === spec.Name),
-      ...deployed.filter(
-        (one) => !access && !isClusterImage(imageOf(one)) && !one.Labels[stackImageLabel]?.includes('@'),
-      ),
-    ].map(pinnedImageOf);
-    const isOfTag = ({ Image }: { Image: string }) => isPinnedFrom(Image, imageOf(spec));
-    const last = remembered.find(isOfTag);
-    const known = last?.IsUsable && !(access && last.ChosenBy) ? last : running.find(isOfTag);
-    if (last && last.Image !== known?.Image) printWarnings([ignoredImageText(spec, last, access, !!known)]);
-    return known ? [withImage(spec, known.Image, known.Platforms)] : [];
-  });
-}
-
-function ignoredImageText(
-  spec: ServiceSpec,
-  last: RememberedImage,
-  access: Need | undefined,
-  isRunning: boolean,
-): string {
-  const user = `user ${last.ChosenBy}`;
-  const start = `${spec.Name} doesn't use the project's last ${imageOf(spec)}, because`;
-  const kept = 'It keeps its running image';
-  if (last.IsUsable)
-    return `${start} ${user} chose it, and the service ${access?.[1]}. ${isRunning ? `${kept}, unless you add --pull always` : "It gets the registry's image"}`;
-  const reason = last.ChosenBy
-    ? `${user} built it, and only that user's commands take it`
-    : 'it was removed from the cluster';
-  const built = `A build from your files replaces it${access ? '' : ', unless another service already runs that tag'}`;
-  return `${start} ${reason}. ${isRunning ? kept : built}`;
-}
-
-/** Returns the specs whose images replace a build. A service with access to the host takes no image that is only known to run in another service. */
-export function reusableSpecs(
-  specs: readonly ServiceSpec[],
-  known: readonly ServiceSpec[],
-  stack: StackState,
-): ServiceSpec[] {
-  const guarded = specs.filter(
-    (spec) => hostAccessOfContainers(spec).length > 0 && !known.some(({ Name }) => Name === spec.Name),
-  );
-  return [...known, ...stack.services.map(({ service }) => service.Spec)].filter(
-    (one) => !guarded.some((spec) => isPinnedFrom(imageOf(one), imageOf(spec))),
-  );
+  const { known, warnings } = withKnownImages(specs, deployed, remembered);
+  printWarnings(warnings);
+  return known;
 }
 
 /** Resolves and remembers the tags that are pulled or not `known`. `resolved` names the services that got a digest without `known`. */
