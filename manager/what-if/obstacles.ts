@@ -13,6 +13,7 @@ import {
 } from '../../proto/objects/objects.ts';
 import { currentTask, isLive } from '../../proto/objects/task-state.ts';
 import { mountsDockerSocket } from '../../proto/options/docker-socket.ts';
+import { pinOf } from '../../proto/options/placement-constraint.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
@@ -24,7 +25,6 @@ import { explainTask } from '../model/task-reason.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
-import { pinOf } from '../model/volumes/directories.ts';
 import { hasData, volumesMovedWith } from '../model/volumes/operations.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';

@@ -5,8 +5,9 @@
  * The rules are SwarmKit's: keys and values are compared case-insensitively, names of labels exactly; a label that
  * a node lacks counts as an empty value; an unknown key matches no node.
  */
-import type { ClusterNode, Labels } from '../objects/objects.ts';
+import type { ClusterNode, Labels, ServiceSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { projectServiceLabel } from '../syntax/host-directory.ts';
 import { contains, parseSubnet, parseUnmapped, type Subnet } from '../syntax/ip-address.ts';
 
 export interface Constraint {
@@ -123,4 +124,15 @@ function parseRange(text: string): Subnet | undefined {
   return (
     address && { family: address.family, base: address.value, prefixBits: address.family === 4 ? 32 : 128 }
   );
+}
+
+/** Returns the index of the constraint with which `compose up` or the project's files tied a service to a node, or -1 if there is none. */
+export function pinIndex({ Labels, TaskTemplate }: ServiceSpec): number {
+  const constraints = projectServiceLabel in Labels ? TaskTemplate.Placement?.Constraints : undefined;
+  return constraints?.findLastIndex((one) => one.startsWith('node.id==')) ?? -1;
+}
+
+/** Returns the id of the node in that constraint. */
+export function pinOf(spec: ServiceSpec): string | undefined {
+  return spec.TaskTemplate.Placement?.Constraints?.[pinIndex(spec)]?.slice('node.id=='.length);
 }

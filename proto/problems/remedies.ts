@@ -52,4 +52,4 @@ export function remedyLine(remedy: Remedy, nowMs?: number): string {
 
 /** The constraint from `compose up` keeps a volume on its node, and ends with the services. */
 export const leavingPinnedNode =
-  "run `shoal compose --profile '*' down` in the project's directory, then `shoal volume move VOLUME NODE` for each of its volumes there, and then your usual `up`, with its profiles and flags";
+  "run `shoal compose --profile '*' down` in the project's directory, then `shoal volume move VOLUME NODE` for each of its volumes there, and then your usual `up`, with its profiles and flags. If your files have a constraint on node.id, change it too";

@@ -9,6 +9,7 @@ import {
 } from '../../../proto/api/volumes.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import { pinOf } from '../../../proto/options/placement-constraint.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isExcluded, isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
@@ -76,7 +77,7 @@ export async function warnOfWaitingServices(
   const others = pinned.filter(({ ID }) => !users.some(({ ServiceID }) => ServiceID === ID));
   if (others.length > 0)
     printNote(
-      `Warning: \`compose up\` has tied ${others.map(({ Spec }) => Spec.Name).join(', ')} to this node, and no other node takes over. For a proxy's services, \`shoal compose up -d\` in the project's directory chooses another node, or says how to.`,
+      `Warning: a constraint on node.id ties ${others.map(({ Spec }) => Spec.Name).join(', ')} to this node, and no other node takes over. If \`compose up\` added it for a proxy, \`shoal compose up -d\` in the project's directory chooses another node, or says how to.`,
     );
   for (const user of users) {
     const { Node } = user.volumes[0]!;
@@ -97,9 +98,7 @@ export async function warnOfWaitingServices(
 async function pinnedServices(client: ApiClient, nodeId: string): Promise<Service[]> {
   const filters = filterQuery([`label=${projectServiceLabel}`]);
   const services = await client.get<Service[]>('/services', { filters }).catch(() => []);
-  return services.filter(
-    ({ Spec }) => Spec.TaskTemplate.Placement?.Constraints?.at(-1) === `node.id==${nodeId}`,
-  );
+  return services.filter(({ Spec }) => pinOf(Spec) === nodeId);
 }
 
 /** A drain moves neither host directories nor volumes that are mounted together with a host directory. */

@@ -5,6 +5,7 @@
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type ServiceSpec, stackLabel, type Task, type Volume } from '../../../proto/objects/objects.ts';
+import { pinIndex } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
   hostPathOf,
@@ -12,7 +13,7 @@ import {
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
-import { isDirectoryName, isWithin, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { isDirectoryName, isWithin } from '../../../proto/syntax/host-directory.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
@@ -20,16 +21,6 @@ import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.ts';
 import { damageOf, ownerName } from './copies.ts';
 import { boundUsersOf, liveTasksOf, namesPlacedWith, usersOf } from './users.ts';
-
-/** Returns the index of the constraint with which `compose up` tied a service to a node, or -1 if there is none. */
-function pinIndex({ Labels, TaskTemplate }: ServiceSpec): number {
-  const constraints = projectServiceLabel in Labels ? TaskTemplate.Placement?.Constraints : undefined;
-  return constraints?.findLastIndex((one) => one.startsWith('node.id==')) ?? -1;
-}
-
-export function pinOf(spec: ServiceSpec): string | undefined {
-  return spec.TaskTemplate.Placement?.Constraints?.[pinIndex(spec)];
-}
 
 /** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
 export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {

@@ -6,12 +6,13 @@ import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { pinOf } from '../../../../proto/options/placement-constraint.ts';
 import { leavingPinnedNode } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
 import type { View } from '../../../model/view.ts';
 import { ownerName } from '../../../model/volumes/copies.ts';
-import { pinOf, placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
+import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import {
   hasData,
   refusalOfSource,
