@@ -12,7 +12,7 @@ import { type Kind, tables } from './tables.ts';
 import { nodeNameById, type View } from './view.ts';
 
 /** The first release with each feature version. A new version also needs its number in link-version.ts. */
-const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0', 3: '0.4.0' };
+const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0', 3: '0.4.0', 4: '0.5.0' };
 
 export const latestFeatureVersion = Math.max(...Object.keys(releases).map(Number));
 

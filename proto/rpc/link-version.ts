@@ -7,7 +7,7 @@
  */
 
 /** The versions that this release supports. */
-export const linkVersions: readonly number[] = [1, 2, 3];
+export const linkVersions: readonly number[] = [1, 2, 3, 4];
 
 /**
  * A pseudo-version that is always offered, and is chosen when there is no common version. The accepting side then sends its

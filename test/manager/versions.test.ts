@@ -92,7 +92,7 @@ describe('managers of two versions', function () {
   it('use the highest common version while they are upgraded one after the other', async () => {
     const builds: Build[] = [];
     for (const [number, seat] of managers.seats.entries()) {
-      const build = new Build('0.5.0', [3, 4]);
+      const build = new Build('0.6.0', [4, 5]);
       builds.push(build);
       await restart(seat, build);
       await settled();
@@ -100,15 +100,15 @@ describe('managers of two versions', function () {
     }
     const written = builds.map((build) => [...build.written].sort());
     // The second manager is not checked, because it connects to the old build only under some leaders.
-    assert.deepEqual([written[0], written[2]], [[3, 4], [4]]);
+    assert.deepEqual([written[0], written[2]], [[4, 5], [5]]);
   });
 
   it('when two managers have no common version, the error shows their versions and names the manager to upgrade', async () => {
     const odd = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
-    const build = new Build('0.7.0', [5, 6]);
+    const build = new Build('0.8.0', [6, 7]);
     await restart(odd, build);
     const expected =
-      /it runs Shoal 0\.7\.0, which speaks versions 5 and 6 of the managers’ protocol, but Shoal 0\.5\.0 needs version 3 or 4 in this cluster: upgrade the managers that run 0\.5\.0/;
+      /it runs Shoal 0\.8\.0, which speaks versions 6 and 7 of the managers’ protocol, but Shoal 0\.6\.0 needs version 4 or 5 in this cluster: upgrade the managers that run 0\.6\.0/;
     await waitFor(
       () =>
         expected.test(managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem ?? ''),
@@ -119,12 +119,12 @@ describe('managers of two versions', function () {
     for (const seat of managers.seats) if (seat !== odd) await write(seat, `without-${seat.nodeId}`);
     await assert.rejects(odd.server!.manager.readBarrier(), (error) => {
       assert.ok(isShoalError(error, 'no-quorum'), messageOf(error));
-      assert.match(error.message, /is up, but it runs Shoal 0\.5\.0, .*: upgrade it/);
+      assert.match(error.message, /is up, but it runs Shoal 0\.6\.0, .*: upgrade it/);
       assert.doesNotMatch(error.message, /force-new-cluster/);
       return true;
     });
     assert.equal(build.written.size, 0);
-    await restart(odd, new Build('0.6.0', [4, 5]));
+    await restart(odd, new Build('0.7.0', [5, 6]));
     await odd.server!.manager.readBarrier();
     await waitFor(
       () => managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem === undefined,

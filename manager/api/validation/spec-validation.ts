@@ -13,7 +13,6 @@ import {
   openPorts,
 } from '../../../proto/networks/published-ports.ts';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
 import type {
   ConfigSpec,
   Mount,
@@ -24,7 +23,6 @@ import type {
   UpdateConfig,
 } from '../../../proto/objects/objects.ts';
 import { storedSpec } from '../../../proto/objects/spec-normalization.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
@@ -38,6 +36,7 @@ import {
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
 import { maxHeadroom } from '../../../proto/volumes/mirror-requests.ts';
+import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
@@ -132,14 +131,7 @@ function checkPrivileges(view: View, spec: ServiceSpec): void {
   requireGrants(view.cluster()?.Spec, spec.Labels);
   const asked = privilegesOf(spec.Labels);
   // An older leader would run the tasks without their devices.
-  const older = (hasDeviceRequests(asked) ? view.list('node') : []).filter(
-    (node) => node.ManagerStatus && !hasCapability(node.Description.Engine.Labels, 'device-requests'),
-  );
-  if (older.length > 0)
-    throw new ShoalError(
-      'failed-precondition',
-      `this request for GPUs or CDI devices needs Shoal 0.5.0 or newer on all managers: upgrade ${older.map(nodeName).join(', ')} (docs/upgrade.md)`,
-    );
+  if (hasDeviceRequests(asked)) requireFeatureVersion(view, 4, 'this request for GPUs or CDI devices');
   const { gpu: kind, gpus } = asked ?? {};
   if (gpus && Boolean(gpus.Count ?? gpus.DeviceIDs) === (kind !== undefined))
     throw invalid(

@@ -1,5 +1,5 @@
 /**
- * Tests the feature version with real daemons of 0.3.0, the last release with the previous feature version. They run on loopback with simulated engines.
+ * Tests the feature version with real daemons of 0.4.0, the last release with the previous feature version. They run on loopback with simulated engines.
  * The tests check what upgrades and backups preserve, and which errors older daemons get afterwards.
  * Each test continues from the previous test's state.
  */
@@ -112,7 +112,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'shoal-previous-'));
-    previous = join(await buildRelease('0.3.0'), 'dist', 'cli');
+    previous = join(await buildRelease('0.4.0'), 'dist', 'cli');
     [m1, m2, m3, worker] = await Promise.all([
       start('m1', previous),
       start('m2', previous),
@@ -143,7 +143,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     if (folder) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('stays at 2 while a manager runs the previous release, and both releases can change users', async () => {
+  it('stays at 3 while a manager runs the previous release, and both releases can change users', async () => {
     await upgrade(m1);
     await upgrade(m2);
     await createUser(m1, 'by-new', '--role', 'view');
@@ -152,7 +152,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.equal((await shoalAs('by-new', m3, 'node', 'ls')).status, 0);
     assert.equal((await shoalAs('by-old', m1, 'node', 'ls')).status, 0);
     assert.match((await shoalAs('leaver', m3, 'node', 'ls')).stderr, /is not accepted/);
-    assert.equal(await featureVersion(m1), '2');
+    assert.equal(await featureVersion(m1), '3');
   });
 
   it('rises when the last manager is upgraded, and no object is lost', async () => {
@@ -162,7 +162,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       filter: (path) => !lstatSync(path).isSocket(),
     });
     await upgrade(m3);
-    await waitFor('feature version 3', boundMs, async () => (await featureVersion(m3)) === '3');
+    await waitFor('feature version 4', boundMs, async () => (await featureVersion(m3)) === '4');
     for (const manager of [m1, m3]) assert.deepEqual(await contentsOf(manager), contentsBefore);
     await checkRights(m2);
     assert.match((await shoalAs('leaver', m3, 'node', 'ls')).stderr, /is not accepted/);
@@ -175,7 +175,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
   });
 
   it('after the version has risen, a node of the previous release can join as a worker but not as a manager', async () => {
-    const refusal = /runs Shoal 0\.3\.0, but the managers of this cluster need Shoal 0\.4\.0 or newer/;
+    const refusal = /runs Shoal 0\.4\.0, but the managers of this cluster need Shoal 0\.5\.0 or newer/;
     assert.match((await m1.shoal('node', 'promote', 'worker')).stderr, refusal);
     assert.match((await m1.shoal('node', 'promote', 'worker', '--demote', 'm3')).stderr, refusal);
     const late = await start('late', previous);
@@ -190,7 +190,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       async () => (await m3.shoalWith(unlockKey, 'swarm', 'unlock')).stderr + m3.log,
       (error: Error) => error.message,
     );
-    assert.match(said, /data-keys has format 3, and this shoald reads formats up to 2/);
+    assert.match(said, /data-keys has format 4, and this shoald reads formats up to 3/);
     await upgrade(m3);
     assert.deepEqual(await contentsOf(m3), contentsBefore);
   });
@@ -201,9 +201,9 @@ describe('lab: the feature version, with daemons of the previous release', funct
     cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });
     await restart(m3, previous);
     await m3.shoalWith(unlockKey, 'swarm', 'unlock');
-    const warning = /can.t talk to m3: it runs Shoal 0\.3\.0, .* needs version 3 in this cluster: upgrade it/;
+    const warning = /can.t talk to m3: it runs Shoal 0\.4\.0, .* needs version 4 in this cluster: upgrade it/;
     await waitFor('the warning', boundMs, async () => warning.test((await m1.shoal('node', 'ls')).stderr));
-    assert.match(m3.log, /upgrade the managers that run 0\.3\.0/);
+    assert.match(m3.log, /upgrade the managers that run 0\.4\.0/);
     for (const daemon of [m1, m2, m3, worker]) await daemon.end();
   });
 
@@ -218,7 +218,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       assert.match(verified.stdout, new RegExp(`Users: +3 \\(${users}\\)`));
       const { status, stderr } = await backup(restored, 'restore', name);
       assert.equal(status, 0, stderr);
-      await waitFor('feature version 3', boundMs, async () => (await featureVersion(restored)) === '3');
+      await waitFor('feature version 4', boundMs, async () => (await featureVersion(restored)) === '4');
       assert.deepEqual(await contentsOf(restored), contentsBefore);
       await checkRights(restored);
       await restored.end();
@@ -236,6 +236,6 @@ describe('lab: the feature version, with daemons of the previous release', funct
 
   it('the previous release refuses a newer backup, and says that a newer release is needed', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
-    assert.match(stderr, /the snapshot has format 4, .* run the version that wrote it, or a newer one/);
+    assert.match(stderr, /the snapshot has format 5, .* run the version that wrote it, or a newer one/);
   });
 });

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { refusalOfExec } from '../../../../manager/model/access/change-rights.ts';
 import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { daemonPortsLabel } from '../../../../proto/objects/node-labels.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { testTask } from '../host.ts';
 import {
   base64,
@@ -47,7 +46,7 @@ describe('access: grants', () => {
         ...Description,
         Engine: {
           ...Description.Engine,
-          Labels: { [daemonPortsLabel]: '8443,12376', [capabilitiesLabel]: 'device-requests' },
+          Labels: { [daemonPortsLabel]: '8443,12376' },
         },
       },
       Volumes: inventoryOfWire({
@@ -138,12 +137,9 @@ describe('access: grants', () => {
       (await cluster.local.post('/services/create', labelled(labels))).json.message;
     assert.match(await refusal({ 'shoal.gpus': 'all', 'shoal.gpu': 'gpu' }), /choose GPUs either/);
     assert.match(await refusal({ 'shoal.gpus': 'capabilities=video' }), /choose GPUs either/);
-    const { ID, Description } = cluster.host.store.list('node')[0]!;
-    const Engine = { ...Description.Engine, Labels: { [capabilitiesLabel]: 'privileges' } };
-    cluster.host.apply([
-      { op: 'merge', kind: 'node', id: ID, fields: { Description: { ...Description, Engine } } },
-    ]);
-    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers: upgrade \w/);
+    const { ID } = cluster.host.store.cluster()!;
+    cluster.host.apply([{ op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: 3 } }]);
+    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers/);
     await succeeds(cluster.local.post('/services/create', labelled({ 'shoal.devices': '/dev/fuse' })));
   });
 
