@@ -14,7 +14,7 @@ import type { ProjectFlags } from './compose-plugin.ts';
 import { startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
-import { deployOptions, waitUntil } from './up.ts';
+import { deployOptions, waitForRemoved, waitUntil } from './up.ts';
 
 type Flags = RunFlags & Omit<PreparationFlags, 'recreate'>;
 
@@ -43,6 +43,7 @@ export function addRun(compose: Command, context: Context): void {
       .filter(({ condition }) => condition !== 'service_started')
       .map(({ service }) => service);
     await waitUntil(context, 'started', { ...waiting, selected, awaited });
+    await waitForRemoved(context, before);
 
     const access = registryAccess(
       context.client(),

@@ -188,7 +188,7 @@ async function noteSurvival(context: Context, { before, signal }: Waiting, flags
 }
 
 /** As with Compose, the command ends only when the containers of orphans and of surplus replicas have stopped. */
-async function waitForRemoved(context: Context, before: StackState): Promise<void> {
+export async function waitForRemoved(context: Context, before: StackState): Promise<void> {
   const tasksOf = ({ services }: StackState) => services.flatMap(({ tasks }) => tasks);
   const kept = new Set(
     tasksOf(await fetchStack(context, before.name)).flatMap(({ ID, DesiredState }) =>
