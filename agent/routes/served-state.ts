@@ -5,7 +5,7 @@
 import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCertificate.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import { parsePasswords } from '../../proto/routes/passwords.ts';
-import { parseHostName } from '../../proto/routes/route.ts';
+import { parseRouteHost } from '../../proto/routes/route.ts';
 import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
 import { digestOf } from './digest.ts';
 import type { RouteProblem } from './route-table.ts';
@@ -73,7 +73,7 @@ export function certificateProblem(host: string, reason: string): RouteProblem {
 
 /** Sanitizes a certificate for HAProxy. Only the well-formed PEM blocks are passed on, and the certificate's id is never passed on. */
 function certificateOf({ id = '', pem: text = '', hosts: names = [] }: RouteCertificate): ServedCertificate {
-  const hosts = names.filter((host) => parseHostName(host) === host).sort();
+  const hosts = names.filter((host) => parseRouteHost(host) === host).sort();
   const blocks = [...text.matchAll(pemBlock)].map(([, label, body = '']) => {
     const lines = body.replace(/\s/g, '').match(/.{1,64}/g) ?? [];
     return [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----\n`].join('\n');

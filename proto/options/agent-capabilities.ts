@@ -32,7 +32,8 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `entry-address`: holds the cluster's entry addresses with keepalived
  * - `mirrors`: keeps copies of replicated volumes, if it also has the capability `drbd`
  * - `port-forwarding`: carries the connections of `shoal service forward` into its tasks
- * - `device-requests`: gives containers shared GPUs, CDI devices and a runtime, and as a manager schedules such tasks
+ * - `device-requests`: gives containers shared GPUs, CDI devices and a runtime
+ * - `route-wildcards`: serves wildcard and sticky routes
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -58,6 +59,7 @@ export const agentCapabilities = [
   'mirrors',
   'port-forwarding',
   'device-requests',
+  'route-wildcards',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

@@ -1,12 +1,5 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
-import {
-  parseRoute,
-  quotedRoute,
-  type Route,
-  redirectsToItself,
-  routeName,
-  routeTexts,
-} from '../routes/route.ts';
+import { parseRoute, quotedRoute, type Route, routeFinder, routeName, routeTexts } from '../routes/route.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
@@ -45,7 +38,8 @@ export function parseRoutes(value: string): Route[] {
   }
   if (routes.size === 0) throw new BadOption('must be HOST[/PATH]=PORT, or several separated by commas');
   const all = [...routes.values()];
-  const loop = all.find((route) => route.redirect && redirectsToItself(route, all));
+  const find = routeFinder(all);
+  const loop = all.find((route) => route.redirect && find(route.redirect.replace(/^\w+:\/\//, '')) === route);
   if (loop)
     throw new BadEntry(
       `${routeName(loop)} redirects to itself: choose another target, or give the service a route for it. HTTPS needs no redirect`,

@@ -7,7 +7,7 @@
  */
 
 import { type Labels, stackLabel } from '../objects/objects.ts';
-import { routesOf } from '../routes/route.ts';
+import { routeOptionForms, routesOf } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { defaultRetentionText } from './backup-options.ts';
 import { dockerSocketTargets } from './docker-socket.ts';
@@ -92,7 +92,7 @@ const table = {
   route: list(
     '<host[/path]=port>',
     values.parseRoutes,
-    'routes, which send HTTP and HTTPS requests for a host name to a port of the tasks, or redirect them if a URL replaces the port; options follow after spaces: protocol=https|grpc, strip-prefix, allow=ADDRESS, passwords=SECRET',
+    `routes, which send HTTP and HTTPS requests for a host name or *.DOMAIN to a port of the tasks, or redirect them if a URL replaces the port; options follow after spaces: ${routeOptionForms}`,
   ),
   'route.wait': withDefault(
     '<duration>',

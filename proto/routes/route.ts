@@ -12,13 +12,13 @@ const routeProtocols = ['http', 'https', 'grpc'] as const;
 export type RouteProtocol = (typeof routeProtocols)[number];
 
 export interface Route {
-  /** The host name in lower-case ASCII, without a trailing dot. */
+  /** The host name in lower-case ASCII, without a trailing dot. A wildcard begins with `*.`. */
   readonly host: string;
   /** A path prefix such as `/api`, which matches `/api` and `/api/…`. Empty for the whole host. */
   readonly path: string;
   /** The port on which the tasks listen, or 0 for a redirect. */
   readonly port: number;
-  /** The URL that replaces the host and path, without a trailing slash. */
+  /** The URL that replaces the host and path. It ends with a slash only if the user wrote one after a path. */
   readonly redirect?: string;
   /** What the tasks speak. Absent means `http`. */
   readonly protocol?: RouteProtocol;
@@ -27,6 +27,8 @@ export interface Route {
   readonly allow?: readonly string[];
   /** The name of a secret in the format of htpasswd. */
   readonly passwords?: string;
+  /** Whether a cookie keeps each client on one task. */
+  readonly isSticky?: boolean;
 }
 
 /** Why a text is not a valid route, as a phrase that follows that text in a message. */
@@ -36,6 +38,7 @@ export interface RouteFault {
 
 const longestHost = 253;
 const longestPath = 200;
+const longestQuote = 300;
 const hostPart = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const pathSegment = /^(?!\.{1,2}$)[\w.~@+-]+$/;
 
@@ -56,14 +59,25 @@ export function routeTarget({
   stripsPrefix,
   allow = [],
   passwords,
+  isSticky,
 }: Route): string {
   return [
     redirect ?? port,
     ...(protocol === 'http' ? [] : [`protocol=${protocol}`]),
     ...(stripsPrefix ? ['strip-prefix'] : []),
+    ...(isSticky ? ['sticky'] : []),
     ...allow.map((subnet) => `allow=${subnet}`),
     ...(passwords ? [`passwords=${passwords}`] : []),
   ].join(' ');
+}
+
+export function isWildcard(host: string): boolean {
+  return host.startsWith('*.');
+}
+
+/** Returns the wildcard that covers `host`: `*.example.com` for `shop.example.com`. */
+export function wildcardOf(host: string): string {
+  return host.replace(/^[^.]+\./, '*.');
 }
 
 /** Whether the route is more than a port, which is all that Shoal 0.3.0 knows. */
@@ -71,11 +85,21 @@ export function hasOptions(route: Route): boolean {
   return routeTarget(route) !== String(route.port);
 }
 
-/** Whether the route's redirect leads to that route again, because no longer path among `routes` takes the request. */
-export function redirectsToItself(route: Route, routes: readonly Route[]): boolean {
-  const target = `${route.redirect?.replace(/^\w+:\/\//, '')}/`;
-  const matches = (one: Route) => target.startsWith(`${routeName(one)}/`);
-  return matches(route) && !routes.some((one) => one.path.length > route.path.length && matches(one));
+/** Whether Shoal 0.4.0 would skip the route. */
+export function isWildcardOrSticky({ host, isSticky }: Route): boolean {
+  return isWildcard(host) || isSticky === true;
+}
+
+/** Returns a function that finds the route among `routes` that gets the requests for HOST[/PATH]. */
+export function routeFinder(routes: readonly Route[]): (name: string) => Route | undefined {
+  const byName = new Map(routes.map((route) => [routeName(route), route]));
+  const hosts = new Set(routes.map(({ host }) => host));
+  return (name) => {
+    const [host = '', ...segments] = name.split('/');
+    const parts = [hosts.has(host) ? host : wildcardOf(host), ...segments];
+    while (parts.length > 1 && !byName.has(parts.join('/'))) parts.pop();
+    return byName.get(parts.join('/'));
+  };
 }
 
 export function isRestricted({ allow, passwords }: Route): boolean {
@@ -102,18 +126,48 @@ export function hasRoutes({ Labels }: { readonly Labels?: Labels }): boolean {
   return Labels?.[routeLabel] !== undefined;
 }
 
+/** The options that may follow a route's port, with the placeholders of their values. */
+export const routeOptions = {
+  protocol: '=https|grpc',
+  'strip-prefix': '',
+  sticky: '',
+  allow: '=ADDRESS',
+  passwords: '=SECRET',
+} as const;
+
+export const routeOptionForms = Object.entries(routeOptions)
+  .map((option) => option.join(''))
+  .join(', ');
+
+/** Mistakes that would otherwise be reported as an invalid host name or an unknown option. */
+const slips: readonly (readonly [RegExp, string])[] = [
+  [
+    /^[\d.]+(\/\d+)?( |$)|^[\da-f]*:[\da-f]*:/i,
+    'is not a route: commas separate routes, so write allow=ADDRESS once for each address',
+  ],
+  [
+    /^((strip-prefix|sticky)( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/,
+    'is not a route: commas separate routes, and options follow their route after a space',
+  ],
+  [/(^|\s)#/, 'has a comment, which is not possible inside a label: move it above the label'],
+  [/\s=|=\s/, 'has a space beside "=": remove it'],
+];
+
 /** Reads `HOST[/PATH]=PORT [OPTION]…` or `HOST[/PATH]=URL`. */
 export function parseRoute(text: string): Route | RouteFault {
+  const fault = slips.find(([pattern]) => pattern.test(text))?.[1];
+  if (fault) return { fault };
   const [name = '', rest] = text.split(/=(.*)/s);
-  if (/^[\d.]+(\/\d+)?( |$)|^[\da-f]*:[\da-f]*:/i.test(text))
-    return { fault: 'is not a route: commas separate routes, so write allow=ADDRESS once for each address' };
-  if (/^(strip-prefix( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/.test(text))
-    return { fault: 'is not a route: commas separate routes, and options follow their route after a space' };
   const parsed = parseRouteName(name);
   if ('fault' in parsed) return parsed;
   if (rest === undefined)
     return { fault: `lacks the port on which the tasks listen: add it, as in ${name}=3000` };
   const [target = '', ...options] = rest.split(/\s+/);
+  if (options.some((option) => option.split('=')[0]!.includes('.') && option.includes('=')))
+    return {
+      fault:
+        'has a second route after a space: separate routes by commas or line breaks, and in YAML write "|" in place of ">"',
+    };
   if (/^https?:\/\//i.test(target))
     return options.length > 0
       ? { fault: 'is a redirect, which takes no options' }
@@ -121,61 +175,61 @@ export function parseRoute(text: string): Route | RouteFault {
   const port = /^\d{1,5}$/.test(target) ? Number(target) : 0;
   if (port < 1 || port > 65_535)
     return { fault: 'must have a port from 1 to 65535 after "=", or a URL with https:// for a redirect' };
-  return options.reduce<Route | RouteFault>(
-    (route, option) => ('fault' in route ? route : withOption(route, option)),
-    { ...parsed, port },
-  );
+  const route: Draft = { ...parsed, port };
+  for (const option of options) {
+    const fault = addOption(route, option);
+    if (fault) return { fault };
+  }
+  return route;
 }
 
 function redirectOf(from: Pick<Route, 'host' | 'path'>, url: string): Route | RouteFault {
   const [, scheme = '', host = '', port = '', path = ''] = /^(\w+):\/\/([^/]*?)(:\d{1,5})?(\/.*)?$/.exec(
     url,
   )!;
-  const to = parseRouteName(host + path);
+  const to = isWildcard(host) ? { fault: 'has a wildcard' } : parseRouteName(host + path);
   if ('fault' in to) return { fault: `redirects to a URL that ${to.fault}` };
-  return { ...from, port: 0, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path}` };
+  return { ...from, port: 0, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path && path}` };
 }
 
-function withOption(route: Route, option: string): Route | RouteFault {
+type Draft = { -readonly [K in keyof Route]: K extends 'allow' ? string[] : Route[K] };
+
+/** Returns the fault of an invalid option. The route is changed in place, because it may have thousands of addresses. */
+function addOption(route: Draft, option: string): string | undefined {
   const [key, value = ''] = option.split(/=(.*)/);
-  if (option === 'strip-prefix')
-    return route.path
-      ? { ...route, stripsPrefix: true }
-      : { fault: 'has strip-prefix, but no path to remove' };
-  if ((key === 'protocol' || key === 'passwords') && route[key]) return { fault: `has ${key} twice` };
-  switch (key) {
-    case 'protocol': {
-      const protocol = routeProtocols.find((one) => one === value);
-      return protocol
-        ? { ...route, protocol }
-        : { fault: 'has an unknown protocol: use http, https or grpc' };
-    }
-    case 'allow': {
-      const subnet = normalSubnet(value);
-      if (!subnet) return { fault: 'needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8' };
-      return { ...route, allow: [...(route.allow ?? []), subnet] };
-    }
-    case 'passwords':
-      return /^[\w.-]{1,64}$/.test(value)
-        ? { ...route, passwords: value }
-        : { fault: 'needs the name of a secret after passwords=' };
-    default:
-      return {
-        fault: 'has an unknown option: use protocol=NAME, strip-prefix, allow=ADDRESS or passwords=SECRET',
-      };
-  }
+  if ((key === 'protocol' || key === 'passwords') && route[key]) return `has ${key} twice`;
+  if (option === 'strip-prefix') {
+    if (!route.path) return 'has strip-prefix, but no path to remove';
+    route.stripsPrefix = true;
+  } else if (option === 'sticky') {
+    route.isSticky = true;
+  } else if (key === 'protocol') {
+    const protocol = routeProtocols.find((one) => one === value);
+    if (!protocol) return 'has an unknown protocol: use http, https or grpc';
+    route.protocol = protocol;
+  } else if (key === 'allow') {
+    const subnet = normalSubnet(value);
+    if (!subnet) return 'needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8';
+    route.allow ??= [];
+    route.allow.push(subnet);
+  } else if (key === 'passwords') {
+    if (!/^[\w.-]{1,64}$/.test(value)) return 'needs the name of a secret after passwords=';
+    route.passwords = value;
+  } else return `has an unknown option: use ${routeOptionForms}`;
+  return undefined;
 }
 
 /** Quotes an entry of the label for a message. Users may have put a password in place of a secret's name. */
 export function quotedRoute(text: string): string {
-  return JSON.stringify(text.replace(/(?<=\s\w+=)(?![\da-f.:]+(\/\d+)?(\s|$))\S*[:$]\S*/gi, '…'));
+  const start = text.length > longestQuote ? `${text.slice(0, longestQuote).replace(/\s\S*$/, '')} …` : text;
+  return JSON.stringify(start.replace(/(?<=\s\w+=)(?![\da-f.:]+(\/\d+)?(\s|$))\S*[:$]\S*/gi, '…'));
 }
 
 /** Reads `HOST[/PATH]`. */
 export function parseRouteName(text: string): Pick<Route, 'host' | 'path'> | RouteFault {
   if (/^https?:\/\//i.test(text)) return { fault: 'must not begin with http:// or https://' };
   const [hostText = '', ...segments] = text.replace(/\/$/, '').split('/');
-  const host = parseHostName(hostText);
+  const host = parseRouteHost(hostText);
   if (typeof host !== 'string') return host;
   const path = segments.map((segment) => `/${segment}`).join('');
   if (!segments.every((segment) => pathSegment.test(segment)) || path.length > longestPath) {
@@ -186,16 +240,25 @@ export function parseRouteName(text: string): Pick<Route, 'host' | 'path'> | Rou
   return { host, path };
 }
 
+/** The normal form of a host name or a wildcard. */
+export function parseRouteHost(text: string): string | RouteFault {
+  if (!isWildcard(text)) return parseHostName(text);
+  const domain = parseHostName(text.slice(2));
+  return typeof domain === 'string' ? `*.${domain}` : domain;
+}
+
 /** The normal form of a host name. International names become Punycode. */
 export function parseHostName(text: string): string | RouteFault {
-  if (text.includes('*')) return { fault: 'has a wildcard: list each host name' };
+  if (text.includes('*'))
+    return { fault: 'has a misplaced wildcard: only the first part may be one, as in *.example.com' };
   if (/^[^:]+:\d+$/.test(text))
     return {
       fault:
         'has a port in its host name: routes answer on 80 and 443, and the port of the tasks follows "="',
     };
   // Check the characters first, because `URL` would accept and strip user names, escapes and white space.
-  const isName = /^[\p{L}\p{M}\p{N}.-]+$/u.test(text) && URL.canParse(`http://${text}`);
+  // Punycode takes quadratic time, so the length is checked too.
+  const isName = /^[\p{L}\p{M}\p{N}.-]{1,1000}$/u.test(text) && URL.canParse(`http://${text}`);
   const host = isName ? new URL(`http://${text}`).hostname.replace(/\.$/, '') : '';
   if (/^[\d.]+$/.test(host) || text.startsWith('['))
     return { fault: 'has an IP address in place of a host name' };

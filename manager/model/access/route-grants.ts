@@ -3,7 +3,7 @@ import type { Caller } from '../../../proto/objects/access.ts';
 import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Need } from '../../../proto/options/host-access.ts';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
-import { routeName, routesOf } from '../../../proto/routes/route.ts';
+import { isWildcard, routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
 import { routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
@@ -32,7 +32,9 @@ export function routeNeeds(
       : [secret.Spec.Name],
   );
   return [
-    ...hosts.map((host): Need => [`domain:${host}`, `has a route for ${host}`]),
+    ...hosts.map(
+      (host): Need => [`domain:${isWildcard(host) ? host.slice(2) : host}`, `has a route for ${host}`],
+    ),
     ...secrets.map(
       (name): Need => [grantFor('secret', name), `uses secret ${name} from outside of its stack`],
     ),

@@ -6,7 +6,7 @@ import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/pu
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
 import { dependencyNames, isOneOff, routeSecretNames } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { hasOptions, hasRoutes, routesOf } from '../../../proto/routes/route.ts';
+import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
 import {
   auditedDifferences,
   markingDifferences,
@@ -53,14 +53,6 @@ export const service: StoredKind<Service> = {
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
     /** The key is `true` for services that have routes. */
     routes: by(['Spec'], ({ Spec }) => (hasRoutes(Spec) ? ['true'] : [])),
-    /** Indexes services by the hosts of their routes that have options. */
-    routeOptions: by(['Spec'], ({ Spec }) =>
-      unique(
-        routesOf(Spec.Labels)
-          .filter(hasOptions)
-          .map(({ host }) => host),
-      ),
-    ),
     routeHost: by(['Spec'], ({ Spec }) => unique(routesOf(Spec.Labels).map(({ host }) => host))),
     /** Indexes services by the names of the secrets that may hold their routes' certificates or passwords. */
     routeSecret: by(['Spec'], ({ Spec }) => unique(routeSecretNames(Spec.Labels))),

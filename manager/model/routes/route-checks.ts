@@ -2,7 +2,14 @@
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { hasOptions, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import {
+  hasOptions,
+  hasRoutes,
+  isWildcardOrSticky,
+  routeLabel,
+  routeName,
+  routesOf,
+} from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
@@ -39,6 +46,8 @@ export function checkRouteOptions(spec: ServiceSpec): void {
 export function requireRouteSupport(view: View, spec: ServiceSpec): void {
   if (routesOf(spec.Labels).some(hasOptions) || optionLabel('route.wait') in spec.Labels)
     requireFeatureVersion(view, 3, 'a route with options or a redirect');
+  if (routesOf(spec.Labels).some(isWildcardOrSticky))
+    requireFeatureVersion(view, 4, 'a wildcard or sticky route');
   if (!hasRoutes(spec) || canStore(view, 'certificate')) return;
   throw new ShoalError(
     'failed-precondition',

@@ -24,7 +24,8 @@ export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, {
 export function servicesAffectedByOptions(event: StoreEvent, view: View): Service[] {
   if (!changesRoutes(event)) return [];
   const routes = [event.object, event.previous].flatMap((one) => routesOf(one?.Spec.Labels ?? {}));
-  return routes.filter(hasOptions).flatMap(({ host }) => view.find('service', 'routeHost', host));
+  const hosts = new Set(routes.filter(hasOptions).map(({ host }) => host));
+  return [...new Set([...hosts].flatMap((host) => view.find('service', 'routeHost', host)))];
 }
 
 /** Whether the event may have changed which nodes serve routes. */
@@ -43,6 +44,7 @@ export function changesRouteServers(event: StoreEvent, view: View): boolean {
       dataPlaneOf(node).kind,
       hasCapability(node.Description.Engine.Labels, 'routes'),
       hasCapability(node.Description.Engine.Labels, 'route-options'),
+      hasCapability(node.Description.Engine.Labels, 'route-wildcards'),
     ].join();
   return factsOf(object) !== factsOf(previous);
 }

@@ -4,7 +4,7 @@ import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, PortConfig, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { hasOptions, type Route } from '../../../proto/routes/route.ts';
+import { hasOptions, isWildcardOrSticky, type Route, routesOf } from '../../../proto/routes/route.ts';
 import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
@@ -51,16 +51,19 @@ export function isRouteServer(view: View, node: ClusterNode): boolean {
   return isChosen && whyCannotServeRoutes(view, node) === undefined;
 }
 
-export const lacksOptions = "its shoald doesn't know the options of routes";
+export const lacksOptions = "its shoald doesn't know the options or wildcards of these routes";
 
 /**
- * Returns the hosts of `routes` that an older node must not serve. It would skip a route with options, and pass that route's requests to another route
- * of the host.
+ * Returns the hosts of `routes` that an older node must not serve. It would skip a route that it can't read, and pass that route's requests to another
+ * route of the host.
  */
 export function hostsWithheldFrom(view: View, node: ClusterNode, routes: readonly Route[]): string[] {
-  if (hasCapability(node.Description.Engine.Labels, 'route-options')) return [];
-  const withheld = routes.filter(
-    (route) => hasOptions(route) || view.find('service', 'routeOptions', route.host).length > 0,
-  );
-  return [...new Set(withheld.map(({ host }) => host))];
+  const { Labels } = node.Description.Engine;
+  if (hasCapability(Labels, 'route-wildcards')) return [];
+  const knowsOptions = hasCapability(Labels, 'route-options');
+  const isUnknown = (route: Route) => isWildcardOrSticky(route) || (!knowsOptions && hasOptions(route));
+  const hosts = new Set(routes.map(({ host }) => host));
+  const sharing = new Set([...hosts].flatMap((host) => view.find('service', 'routeHost', host)));
+  const all = [routes, ...[...sharing].map(({ Spec }) => routesOf(Spec.Labels))].flat();
+  return [...new Set(all.flatMap((route) => (isUnknown(route) && hosts.has(route.host) ? route.host : [])))];
 }
