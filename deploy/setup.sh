@@ -88,7 +88,7 @@ engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:r
 
 # shellcheck disable=SC2086
 need_test_programs() {
-  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc make:make flex:flex bison:bison bc:bc xz:xz-utils /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev systemd-nspawn:systemd-container pgrep:procps promtool:prometheus shellcheck:shellcheck mkfs.btrfs:btrfs-progs restic:restic zsh:zsh fish:fish tcsh:tcsh rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy keepalived:keepalived pebble:pebble wrk:wrk h2load:nghttp2-client $client_packages
+  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc make:make flex:flex bison:bison bc:bc xz:xz-utils /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev systemd-nspawn:systemd-container pgrep:procps promtool:prometheus shellcheck:shellcheck mkfs.btrfs:btrfs-progs restic:restic zsh:zsh fish:fish tcsh:tcsh rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy keepalived:keepalived pebble:pebble knotd:knot knsupdate:knot-dnsutils wrk:wrk h2load:nghttp2-client $client_packages
   # Without its recommended packages, qemu-user does not register itself with the kernel.
   install_packages lenient qemu-aarch64:qemu-user /usr/aarch64-linux-gnu/lib/libstdc++.so.6:libstdc++6-arm64-cross
   deploy/newer-engine.sh || say "The tests that need it report what they skip."
@@ -96,6 +96,7 @@ need_test_programs() {
   deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/rsync bookworm rsync || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/drbd bookworm drbd-utils || say "The tests that need it report what they skip."
+  deploy/debian-packages.sh deploy/engine/acme.sh trixie acme.sh || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/haproxy forky $haproxy_packages || say "The tests that need it report what they skip."
   for suite in trixie forky; do
     deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."

@@ -7,7 +7,7 @@
  */
 
 import pLimit from 'p-limit';
-import type { Problem } from '../proto/api/problems.ts';
+import { type Problem, problemFor } from '../proto/api/problems.ts';
 import { type BackupFacts, sealBackup } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
@@ -132,7 +132,8 @@ export class Manager {
         ...options,
         post: options.post,
         store,
-        problems: options.listProblems ?? (() => this.problems.list()),
+        problems:
+          options.listProblems ?? (() => this.problems.list().map((one) => problemFor('others', one))),
         raftStatus: () => raft.status(),
         leading: () => this.leading(),
         propose: (changes) => this.propose(changes),

@@ -26,10 +26,12 @@ import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
 import { checkLogDriver, type LogFlags, taskDefaultsOf } from '../flags/log-flags.ts';
 import {
+  addDnsHookFlags,
   addRouteSettingFlags,
   agreementNote,
   type RouteSettingFlags,
   readRouteSettings,
+  withPinnedDnsHook,
 } from '../flags/route-flags.ts';
 import {
   parseAvailability,
@@ -364,7 +366,7 @@ function addUpdate(swarm: Command, context: Context): void {
       'show what the cleanup policy would remove or what --encrypt would do, and change nothing',
     );
   addBackupFlags(command);
-  settingOptions(command).action((flags: UpdateFlags) =>
+  addDnsHookFlags(settingOptions(command)).action((flags: UpdateFlags) =>
     Object.keys(flags).length === 0 ? command.outputHelp() : update(context, flags),
   );
   refuseFlags(command, ['--external-ca <specification>']);
@@ -411,7 +413,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   };
   if (flags.logDriver) checkLogDriver(flags.logDriver, await context.client().get<ClusterNode[]>('/nodes'));
   const changes = specOf(flags);
-  const routeSettings = readRouteSettings(flags);
+  const routeSettings = readRouteSettings(await withPinnedDnsHook(flags, context.client()));
   if (routeSettings) await context.client().requireShoal();
   await updateSwarm(context, (spec) => ({
     ...spec,

@@ -10,6 +10,7 @@ import {
   acmeDirectoryOf,
   acmeEmailLabel,
   agreedAcmeSettings,
+  dnsHookLabels,
   entryAddressesOf,
   trustedProxiesLabel,
 } from '../../proto/routes/settings.ts';
@@ -151,6 +152,12 @@ function routeLines(labels: Labels): string[] {
     'ACME Directory': hasAcme ? acmeDirectoryOf(labels) : undefined,
     'ACME Terms Accepted': hasAcme ? String(agreedAcmeSettings(labels) !== undefined) : undefined,
     'ACME Email': labels[acmeEmailLabel],
+    'DNS Hook Image': labels[dnsHookLabels.image],
+    'DNS Hook Command': labels[dnsHookLabels.command],
+    'DNS Hook Secret': labels[dnsHookLabels.secret],
+    'DNS Alias': labels[dnsHookLabels.alias],
+    'DNS Resolver': labels[dnsHookLabels.resolver],
+    'DNS Wait': labels[dnsHookLabels.wait],
     'Trusted Proxies': labels[trustedProxiesLabel],
   }).flatMap(([heading, value]) => (value === undefined ? [] : [`  ${heading}: ${value}`]));
   return lines.length > 0 ? [' Routes:', ...lines] : [];

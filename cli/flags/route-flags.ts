@@ -1,5 +1,6 @@
 /** The route flags of services, `swarm init` and `swarm update`. Each flag sets a label. */
 import type { Command } from 'commander';
+import { imageOf, resolveImage } from '../../proto/images/resolution.ts';
 import type { Labels, ServiceSpec } from '../../proto/objects/objects.ts';
 import { describeOption } from '../../proto/options/service-options.ts';
 import {
@@ -23,11 +24,15 @@ import {
   agreedAcmeSettings,
   checkRouteSettings,
   defaultAcmeDirectory,
+  dnsHookLabels,
   trustedProxiesLabel,
   withoutEmptyRouteSettings,
 } from '../../proto/routes/settings.ts';
+import type { ApiClient } from '../client/api-client.ts';
 import { collect } from '../client/command-context.ts';
+import { registryAccess } from '../client/image-look-up.ts';
 import { readTextFile } from '../client/text-files.ts';
+import { printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
 import { withLabel } from './service-flags.ts';
 import { type ListFlag, mergedAt } from './service-list-flags.ts';
@@ -91,6 +96,12 @@ export interface RouteSettingFlags {
   acmeAgree?: boolean;
   acmeDirectory?: string;
   acmeCa?: string;
+  acmeDnsImage?: string;
+  acmeDnsSecret?: string;
+  acmeDnsCommand?: string;
+  acmeDnsAlias?: string;
+  acmeDnsResolver?: string;
+  acmeDnsWait?: string;
   routeTrustedProxies?: string;
 }
 
@@ -112,6 +123,49 @@ export function addRouteSettingFlags(command: Command): Command {
     );
 }
 
+/** Only `swarm update` has these flags, because a new cluster has no secret. */
+export function addDnsHookFlags(command: Command): Command {
+  return command
+    .option(
+      '--acme-dns-image <image>',
+      'image of the hook that sets TXT records for DNS-01 (empty: remove the hook)',
+    )
+    .option('--acme-dns-secret <secret>', 'secret that the DNS hook gets as /run/secrets/dns-hook')
+    .option(
+      '--acme-dns-command <command>',
+      "command of the DNS hook, before present|cleanup NAME VALUE (empty: the image's entrypoint)",
+    )
+    .option(
+      '--acme-dns-alias <domain>',
+      'domain into which the DNS hook follows a CNAME at _acme-challenge (empty: none)',
+    )
+    .option(
+      '--acme-dns-resolver <address>',
+      "resolver that finds the public name servers for DNS-01 (empty: the leader's)",
+    )
+    .option(
+      '--acme-dns-wait <duration>',
+      'time to wait for a TXT record instead of asking its name servers (empty: ask them)',
+    );
+}
+
+/** Pins the hook's image to a digest, so that nobody gets the hook's secret by pushing the same tag. */
+export async function withPinnedDnsHook<Flags extends RouteSettingFlags>(
+  flags: Flags,
+  client: ApiClient,
+): Promise<Flags> {
+  const Image = flags.acmeDnsImage;
+  if (!Image) return flags;
+  const job = { Name: 'dns-hook', Labels: {}, Mode: {}, TaskTemplate: { ContainerSpec: { Image } } };
+  const { spec, warnings, notes } = await resolveImage(job, registryAccess(client, false, [], printNote));
+  for (const note of notes) printNote(note);
+  if (warnings.length > 0)
+    printNote(
+      `Warning: ${Image} is neither in the cluster nor in a public registry that answers, so the hook runs only on nodes that have it. To keep it in the cluster, run "shoal image push ${Image}" and repeat this command.`,
+    );
+  return { ...flags, acmeDnsImage: imageOf(spec) };
+}
+
 /** Takes the cluster's current labels and returns the labels that the flags set. An empty value removes its label. */
 export type RouteSettings = (present: Labels) => Labels;
 
@@ -121,9 +175,16 @@ export function readRouteSettings(flags: RouteSettingFlags): RouteSettings | und
     ['--acme-email', acmeEmailLabel, flags.acmeEmail],
     ['--acme-directory', acmeDirectoryLabel, flags.acmeDirectory],
     ['--acme-ca', acmeCaLabel, flags.acmeCa && (readTextFile(flags.acmeCa, 'the CA file') || ' ')],
+    ['--acme-dns-image', dnsHookLabels.image, flags.acmeDnsImage],
+    ['--acme-dns-secret', dnsHookLabels.secret, flags.acmeDnsSecret],
+    ['--acme-dns-command', dnsHookLabels.command, flags.acmeDnsCommand],
+    ['--acme-dns-alias', dnsHookLabels.alias, flags.acmeDnsAlias],
+    ['--acme-dns-resolver', dnsHookLabels.resolver, flags.acmeDnsResolver],
+    ['--acme-dns-wait', dnsHookLabels.wait, flags.acmeDnsWait],
     ['--route-trusted-proxies', trustedProxiesLabel, flags.routeTrustedProxies],
   ] as const;
   const labels: Record<string, string> = {};
+  if (flags.acmeDnsImage === '') for (const label of Object.values(dnsHookLabels)) labels[label] = '';
   for (const [flag, label, value] of values) {
     if (value === undefined) continue;
     if (value !== '')
@@ -150,7 +211,11 @@ export function agreementNote(flags: RouteSettingFlags, labels: Labels): string 
     return `You have accepted the terms of ${authority} (${terms}). It issues the certificates for routes.`;
   if (flags.acmeAgree === false)
     return 'Certificates are no longer ordered or renewed. Existing certificates are still served.';
-  if (agreedAcmeSettings(labels) || (flags.acmeEmail ?? flags.acmeDirectory ?? flags.acmeCa) === undefined)
+  if (
+    agreedAcmeSettings(labels) ||
+    (flags.acmeEmail ?? flags.acmeDirectory ?? flags.acmeCa ?? (flags.acmeDnsImage || undefined)) ===
+      undefined
+  )
     return '';
   const state = labels[acmeAgreedLabel] ? 'Orders and renewals have stopped' : 'No certificates are ordered';
   return `${state} until you accept the terms of ${authority} (${terms}): shoal swarm update --acme-agree`;

@@ -86,13 +86,16 @@ function sessionOf(library: Library, client: Client & Internals, request: Reques
         if (status === 404 || type === 'unauthorized') return undefined;
         throw error;
       }),
-    async readChallenge(order) {
+    async readChallenge(order, method) {
       const [authorization] = await client.getAuthorizations(asOrder(order));
       if (!authorization || !['pending', 'invalid'].includes(authorization.status)) return undefined;
-      const challenge = authorization.challenges.find(({ type }) => type === 'http-01');
+      const challenge = authorization.challenges.find(({ type }) => type === method);
       // The token must be validated, because it ends up in HAProxy's configuration.
       if (!challenge || !/^[\w-]{1,256}$/.test(challenge.token))
-        throw new AuthorityError({ type: 'unexpected', detail: 'it offers no valid HTTP-01 challenge' });
+        throw new AuthorityError({
+          type: 'unexpected',
+          detail: `it offers no valid ${method.toUpperCase()} challenge`,
+        });
       return {
         url: challenge.url,
         token: challenge.token,

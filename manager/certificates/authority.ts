@@ -1,5 +1,6 @@
 /** Interfaces of the external services that certificate orders need: an ACME authority (RFC 8555) and the leader's DNS resolver. */
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
+import type { Method } from '../model/kinds/certificates.ts';
 
 export interface Problem {
   /** An ACME error type without its prefix, such as `rateLimited`, or `unreachable`, `untrusted`, `late`, `accountRevoked` or `unexpected`. */
@@ -35,6 +36,7 @@ export interface RemoteOrder {
 export interface Challenge {
   readonly url: string;
   readonly token: string;
+  /** What nodes answer for HTTP-01, or the TXT record's value for DNS-01. */
   readonly keyAuthorization: string;
   /** Whether the authority is still waiting for our request to validate the challenge. */
   readonly isPending: boolean;
@@ -57,8 +59,8 @@ export interface Session {
   findOrder(host: string): Promise<RemoteOrder | undefined>;
   /** Returns undefined when the authority knows no such order for this account. */
   readOrder(url: string): Promise<RemoteOrder | undefined>;
-  /** Returns the HTTP-01 challenge, or undefined when the order is already authorized or has expired. */
-  readChallenge(order: RemoteOrder): Promise<Challenge | undefined>;
+  /** Returns the method's challenge, or undefined when the order is already authorized or has expired. */
+  readChallenge(order: RemoteOrder, method: Method): Promise<Challenge | undefined>;
   validate(challenge: Challenge): Promise<void>;
   finalize(order: RemoteOrder, host: string, key: string): Promise<void>;
   /** Returns the certificate chain in PEM. */
@@ -78,10 +80,19 @@ export interface Acme {
   ): Promise<Session>;
 }
 
-/** DNS lookups for host names. The methods never reject. */
+export interface TxtAnswer {
+  readonly server: string;
+  readonly values: readonly string[];
+}
+
+/** DNS lookups for host names. The methods never reject. `via` is the address of a resolver that replaces the host's. */
 export interface NameResolver {
   /** Returns an empty list when the name has no address, and undefined when the resolver gave no answer. */
   addresses(host: string): Promise<string[] | undefined>;
   /** The authorities that CAA records allow for the name; empty when there are no such records. */
   allowedIssuers(host: string): Promise<string[]>;
+  /** Follows CNAME records to their end. */
+  canonicalName(name: string, via: string | undefined): Promise<string>;
+  /** Asks every address of the zone's name servers. Those that don't answer are left out, because the authority skips them too. */
+  authoritativeTxt(name: string, via: string | undefined): Promise<TxtAnswer[]>;
 }

@@ -1,22 +1,31 @@
 /**
  * Orders and renews the certificates of routes. In: the records of host names, the cluster's ACME settings and the
- * nodes' progress with challenges. Out: calls to the authority, and orders, certificates and failures in the records.
+ * nodes' progress with challenges. Out: calls to the authority and the DNS hook, and orders, certificates and failures in the records.
  * It runs on the leader. Without records it has no timer.
  */
 import { createHash } from 'node:crypto';
 import type { CertificateId } from '../../proto/objects/ids.ts';
 import { type AcmeSettings, agreedAcmeSettings } from '../../proto/routes/settings.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { Change } from '../model/change.ts';
-import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.ts';
+import type { HostCertificate } from '../model/kinds/certificates.ts';
 import { changesRoutes } from '../model/routes/route-events.ts';
 import type { Commit } from '../model/store-event.ts';
 import { Account, type AccountOptions } from './account.ts';
 import { EarlyRenewals } from './early-renewals.ts';
 import type { Fault } from './faults.ts';
-import { type Agreement, failureAfter, isWorthStoring, nextStep, withoutOrder } from './next-step.ts';
+import {
+  type Agreement,
+  failureAfter,
+  isWorthStoring,
+  type NewFailure,
+  nextStep,
+  withoutOrder,
+} from './next-step.ts';
 import { OrderAttempt, type OrderOptions } from './order.ts';
+import { TxtRecords, type TxtRecordsOptions } from './txt-records.ts';
 
 /** Limit of concurrent attempts. Slow attempts don't count towards it, so that names that fail slowly don't delay other names. */
 const mostQuickAttempts = 4;
@@ -27,8 +36,12 @@ const coalesceMs = 20;
 const longestSleepMs = 60_000;
 const storeRetryMs = 1_000;
 const mostChanges = 1_000;
+/** Each removal of a TXT record runs a container. */
+const mostRemovals = 4;
+const firstRemovalWaitMs = 5_000;
+const longestRemovalWaitMs = 30 * 60_000;
 
-export interface CertificateOrdersOptions extends OrderOptions, AccountOptions {
+export interface CertificateOrdersOptions extends OrderOptions, AccountOptions, TxtRecordsOptions {
   readonly log: Log;
 }
 
@@ -43,6 +56,10 @@ export class CertificateOrders {
   readonly #options: CertificateOrdersOptions;
   readonly #account: Account;
   readonly #earlyRenewals: EarlyRenewals;
+  readonly #txtRecords: TxtRecords;
+  /** The removals of TXT records that are in progress, and the ends of the waits after failed ones. */
+  readonly #removals = new Map<CertificateId, AbortController>();
+  readonly #removalWaits = new Map<CertificateId, number>();
   readonly #attempts = new Map<CertificateId, Attempt>();
   /** The end of each name's back-off, on the monotonic clock. The store doesn't have this time for the leader's own repeated checks. */
   readonly #waits = new Map<CertificateId, number>();
@@ -59,6 +76,7 @@ export class CertificateOrders {
   constructor(options: CertificateOrdersOptions) {
     this.#options = options;
     this.#account = new Account(options);
+    this.#txtRecords = new TxtRecords(options);
     this.#earlyRenewals = new EarlyRenewals(options);
   }
 
@@ -71,11 +89,12 @@ export class CertificateOrders {
     this.#isStopped = true;
     this.#timer?.cancel();
     this.#abortAll();
+    for (const stopping of this.#removals.values()) stopping.abort();
   }
 
   onCommit(commit: Commit): void {
     const events = commit.kind === 'changed' ? commit.events : undefined;
-    if (!events || events.some(({ kind }) => kind === 'cluster')) this.#followSettings();
+    if (!events || events.some(({ kind }) => kind === 'cluster' || kind === 'secret')) this.#followSettings();
     if (!events) this.#wake();
     for (const event of events ?? []) {
       if (event.kind !== 'certificate' && !changesRoutes(event)) continue;
@@ -90,12 +109,21 @@ export class CertificateOrders {
   }
 
   #followSettings(): void {
-    const agreed = agreedAcmeSettings(this.#options.store.cluster()?.Spec.Labels ?? {});
-    const digest = agreed && createHash('sha256').update(JSON.stringify(agreed)).digest('hex').slice(0, 16);
+    const { store } = this.#options;
+    const agreed = agreedAcmeSettings(store.cluster()?.Spec.Labels ?? {});
+    // Each version of a secret has an id of its own.
+    const secretId = agreed?.dnsHook && store.find('secret', 'name', agreed.dnsHook.secret)[0]?.ID;
+    const digest =
+      agreed &&
+      createHash('sha256')
+        .update(JSON.stringify({ ...agreed, secretId }))
+        .digest('hex')
+        .slice(0, 16);
     if (digest === this.#settings?.digest) return;
     this.#settings = agreed && { ...agreed, digest: digest! };
     this.#abortAll();
     this.#waits.clear();
+    this.#removalWaits.clear();
     this.#general = undefined;
     if (agreed && this.#account.hasOtherEmail(agreed)) void this.#updateEmail(agreed);
     this.#wake();
@@ -143,14 +171,15 @@ export class CertificateOrders {
     const due: HostCertificate[] = [];
     const resting: HostCertificate[] = [];
     const changes: Change[] = [];
-    let sleepMs = Number.POSITIVE_INFINITY;
-    for (const record of store.list('certificate')) {
+    const records = store.list('certificate');
+    let sleepMs = this.#removeUnusedValues(records.filter(({ TxtRecord }) => TxtRecord));
+    for (const record of records) {
       const isRouted = store.find('service', 'routeHost', record.ID).length > 0;
       const present = { now, steadySince: this.#steadySince };
       const step = nextStep(record, { agreement: this.#settings, isRouted }, present);
       const attempt = this.#attempts.get(record.ID);
       if (step.do !== 'order') attempt?.stopping.abort();
-      if (attempt || step.do === 'nothing') continue;
+      if (attempt || this.#removals.has(record.ID) || step.do === 'nothing') continue;
       if (step.do === 'clear') {
         changes.push(merge(record, { ...withoutOrder(record), Failure: undefined }));
         continue;
@@ -164,6 +193,43 @@ export class CertificateOrders {
     if (this.#settings) this.#earlyRenewals.check(resting, this.#settings);
     if (changes.length > 0) void this.#write(changes);
     else this.#planIn(Math.min(sleepMs, this.#begin(due)));
+  }
+
+  /** Starts to remove the TXT values that no order needs. Returns the delay after which a failed removal is due again. */
+  #removeUnusedValues(records: readonly HostCertificate[]): number {
+    const { store, clock } = this.#options;
+    const isNeeded = ({ ID, Order, TxtRecord }: HostCertificate) =>
+      this.#attempts.has(ID) ||
+      (this.#settings?.dnsHook &&
+        TxtRecord!.IsAdded &&
+        !TxtRecord!.Failure &&
+        Order?.URL === TxtRecord!.OrderURL &&
+        store.find('service', 'routeHost', ID).length > 0);
+    // A wildcard and its bare name share a record, and some providers' scripts remove all values of a record.
+    const namesInUse = new Set(records.filter(isNeeded).map(({ TxtRecord }) => TxtRecord!.Name));
+    let sleepMs = Number.POSITIVE_INFINITY;
+    for (const { ID, TxtRecord } of records) {
+      if (namesInUse.has(TxtRecord!.Name) || this.#removals.has(ID)) continue;
+      const waitMs = TxtRecord!.Failure ? (this.#removalWaits.get(ID) ?? 0) - clock.monotonicMs() : 0;
+      if (waitMs > 0) sleepMs = Math.min(sleepMs, waitMs);
+      else if (this.#removals.size < mostRemovals) void this.#removeValue(ID, TxtRecord!.Failure?.Count ?? 0);
+    }
+    return sleepMs;
+  }
+
+  async #removeValue(host: CertificateId, failures: number): Promise<void> {
+    const stopping = new AbortController();
+    this.#removals.set(host, stopping);
+    // Set in advance, so that a change of the settings during the removal also ends this wait.
+    this.#removalWaits.set(host, Number.POSITIVE_INFINITY);
+    const failure = await this.#txtRecords
+      .remove(host, stopping.signal)
+      .catch((error) => this.#settle(error));
+    const waitMs = backoffMs(failures, firstRemovalWaitMs, longestRemovalWaitMs);
+    if (this.#removalWaits.delete(host) && failure)
+      this.#removalWaits.set(host, this.#options.clock.monotonicMs() + waitMs);
+    this.#removals.delete(host);
+    this.#wake();
   }
 
   /**
@@ -218,7 +284,9 @@ export class CertificateOrders {
   async #attempt(host: CertificateId, settings: Settings, signal: AbortSignal): Promise<void> {
     const { store, propose, clock, log } = this.#options;
     try {
-      const fault = await new OrderAttempt(this.#options, host, settings, signal).run(this.#account);
+      const fault = await new OrderAttempt(this.#options, this.#txtRecords, host, settings, signal).run(
+        this.#account,
+      );
       signal.throwIfAborted();
       const record = store.get('certificate', host)!;
       if (!fault) return log.info({ host, expires: record.Issued?.NotAfter }, 'got a certificate');
@@ -235,7 +303,7 @@ export class CertificateOrders {
   }
 
   /** Starts the back-off after a fault. Returns false when another attempt has just found a fault that affects all names. */
-  #wait(host: CertificateId, fault: Fault, { WaitMs }: Required<OrderFailure>): boolean {
+  #wait(host: CertificateId, fault: Fault, { WaitMs }: NewFailure): boolean {
     const nowMs = this.#options.clock.monotonicMs();
     this.#waits.set(host, nowMs + WaitMs);
     if (!fault.isGeneral) return true;

@@ -1,7 +1,9 @@
 /** Says why an order failed and what to do. In: the authority's problem, DNS answers and nodes. Out: sentences for users. */
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
-import type { OrderFailure } from '../model/kinds/certificates.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import type { HookFailure, Method, OrderFailure } from '../model/kinds/certificates.ts';
 import type { Problem } from './authority.ts';
 
 export interface Fault {
@@ -12,7 +14,10 @@ export interface Fault {
   /** Whether orders for all other host names would fail in the same way. */
   readonly isGeneral?: boolean;
   /** Whether the next attempt needs a new order. */
-  readonly endsOrder?: boolean;
+  readonly endsOrder?: boolean | undefined;
+  /** Whether the other method of validation may succeed. */
+  readonly isOfMethod?: boolean;
+  readonly HookOutput?: string;
 }
 
 /** The results of the checks that the leader runs after the authority has refused a host name. */
@@ -22,6 +27,7 @@ export interface Findings {
   /** The nodes that should serve routes. */
   readonly servers: readonly ClusterNode[];
   readonly entryAddresses?: readonly string[];
+  readonly method?: Method;
 }
 
 const longestDetail = 240;
@@ -52,6 +58,45 @@ export const noServingNode: Fault = {
   Remedy: 'run "shoal doctor" to see why; the order continues when a node serves routes',
   isGeneral: true,
 };
+
+const ofHook = { kind: 'hook', endsOrder: true, isOfMethod: true } as const;
+
+/** `action` says what the hook was asked for. */
+export function hookFault(action: string, { Message, Output }: HookFailure): Fault {
+  return {
+    ...ofHook,
+    Message: `the DNS hook can't ${action}: ${Message}`,
+    Remedy:
+      'an admin sees its output, and can correct the hook or its secret (docs/certificates.md); the order is then retried at once',
+    HookOutput: Output,
+  };
+}
+
+/** `lagging` is empty when no name server has answered. */
+export function missingValue(name: string, lagging: readonly string[]): Fault {
+  const servers = printable(shortList([...new Set(lagging)]));
+  return {
+    ...ofHook,
+    Message: `the DNS hook has added the TXT record ${name}, but ${servers ? `it has not appeared on ${servers}` : 'no name server of its zone answers'}`,
+    Remedy:
+      'check that the hook changes the public zone; set --acme-dns-alias if the record is a CNAME, --acme-dns-resolver if a local resolver hides the zone, or --acme-dns-wait for a slow provider',
+  };
+}
+
+/** Returns one fault for an attempt in which both methods have failed. The DNS hook's fault leads, so that its output is always shown. */
+export function faultOfBoth(first: Fault, second: Fault, firstMethod: Method): Fault {
+  if (second.kind === 'authority') return second;
+  const [dns, http] = firstMethod === 'dns-01' ? [first, second] : [second, first];
+  if (http.kind !== 'refused') return dns;
+  return {
+    ...dns,
+    kind: 'refused',
+    Message: `${dns.Message}; HTTP-01 failed too: ${http.Message}`,
+    Remedy: `for DNS-01: ${dns.Remedy}; for HTTP-01: ${http.Remedy}`,
+    retryAfterMs: second.retryAfterMs,
+    endsOrder: second.endsOrder,
+  };
+}
 
 /** Describes a problem that is not specific to a host name, such as a problem with the ACME directory or the account. */
 export function authorityFault({ type, detail, retryAfterMs }: Problem, directory: string): Fault {
@@ -95,13 +140,20 @@ export function isTemporary({ type, status = 0 }: Problem): boolean {
 
 /** Describes the fault when the authority has refused the name or its validation has failed. */
 export function refusal({ type, detail, retryAfterMs }: Problem, host: string, findings: Findings): Fault {
-  const retry = `then run "shoal route retry ${host}"`;
+  const retry = `then run "shoal route retry ${shellLine([host])}"`;
+  const isOfMethod = ['connection', 'unauthorized', 'incorrectResponse', 'tls', 'dns'].includes(type);
   const fault = (what: string, Remedy: string, finding?: string): Fault => ({
     kind: 'refused',
     Message: `the certificate authority ${what}${finding ? `; ${finding}` : ''} (${printable(detail)})`,
     Remedy,
     retryAfterMs,
+    isOfMethod,
   });
+  if (isOfMethod && findings.method === 'dns-01')
+    return fault(
+      `can't find the TXT record of ${host}`,
+      `check that the DNS hook changes the public zone, or set a longer --acme-dns-wait, ${retry}`,
+    );
   const wrong = wrongAddress(findings);
   switch (type) {
     case 'connection':
@@ -151,7 +203,7 @@ function rateLimit(detail: string, host: string, retry: string): [what: string, 
     return [`has reached a rate limit for ${host}`, `wait for the next attempt, or ${ownCertificate}`];
   return [
     `has reached its limit of new certificates for the domain of ${host}`,
-    `wait, which can take weeks for many names because Let's Encrypt allows 50 a week, or use a wildcard: ${ownCertificate}`,
+    `wait, which can take weeks for many names because Let's Encrypt allows 50 a week, or use a wildcard: add its route and a DNS hook (docs/certificates.md), or ${ownCertificate}`,
   ];
 }
 

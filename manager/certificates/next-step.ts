@@ -3,9 +3,19 @@
  * back-off.
  */
 
+import { isPublicAddress } from '../../proto/networks/nat.ts';
+import { isWildcard } from '../../proto/routes/route.ts';
+import type { DnsHook } from '../../proto/routes/settings.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
-import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.ts';
+import {
+  type HostCertificate,
+  type Method,
+  type OrderFailure,
+  quietRemovals,
+  type TxtRecord,
+} from '../model/kinds/certificates.ts';
 import { endsAt, type Present } from '../model/stored-time.ts';
+import type { TxtAnswer } from './authority.ts';
 import type { Fault } from './faults.ts';
 
 const minuteMs = 60_000;
@@ -17,11 +27,13 @@ const dayMs = 24 * 60 * minuteMs;
 const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360, 360, 720, 1440];
 const longestLateMs = 60 * minuteMs;
 const longestRetryAfterMs = 7 * dayMs;
+const longestRemovalMs = 30 * dayMs;
 
 export interface Agreement {
   readonly directory: string;
   /** A digest that changes whenever an ACME setting changes. */
   readonly digest: string;
+  readonly dnsHook?: DnsHook;
 }
 
 export type Step =
@@ -31,13 +43,14 @@ export type Step =
   | { readonly do: 'order'; readonly at: number };
 
 export function nextStep(
-  { Own, Issued, Order, Failure, IsRenewalRequested }: HostCertificate,
+  { ID, Own, Issued, Order, Failure, IsRenewalRequested, IsCovered }: HostCertificate,
   { agreement, isRouted }: { readonly agreement: Agreement | undefined; readonly isRouted: boolean },
   present: Present,
 ): Step {
   // The order and the back-off are kept, so that they continue if the route is added again.
   if (!isRouted) return { do: 'nothing' };
-  if (Own || !agreement) return { do: Order || Failure ? 'clear' : 'nothing' };
+  if (Own || IsCovered || !agreement || (isWildcard(ID) && !agreement.dnsHook))
+    return { do: Order || Failure ? 'clear' : 'nothing' };
   if (
     Issued?.Directory === agreement.directory &&
     Order?.Directory !== agreement.directory &&
@@ -58,6 +71,35 @@ function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number
   return Math.max(to - thirdMs, received <= now ? received + Math.min(thirdMs, 2 * dayMs) : 0);
 }
 
+/** Returns the methods to try in a cluster with a DNS hook, the likelier one first. `addresses` is undefined when the resolver gave no answer. */
+export function methodsFor(
+  { ID, Order, Issued }: HostCertificate,
+  addresses: readonly string[] | undefined,
+): [Method, Method?] {
+  if (isWildcard(ID) || addresses?.length === 0) return ['dns-01'];
+  const earlier = Order ?? Issued;
+  const prefersDns = earlier ? earlier.Method === 'dns-01' : addresses?.some(isPublicAddress) === false;
+  return prefersDns ? ['dns-01', 'http-01'] : ['http-01', 'dns-01'];
+}
+
+export function challengeName(host: string): string {
+  return `_acme-challenge.${host.replace(/^\*\./, '')}`;
+}
+
+/**
+ * Whether to stop trying to remove a value. A hook also fails for a name outside of its zones, where it has added nothing, and an admin
+ * may have removed the value by hand.
+ */
+export function mayForget(
+  { Value, IsAdded, Failure }: TxtRecord,
+  answers: readonly TxtAnswer[],
+  now: number,
+): boolean {
+  if (!Failure || Failure.Count < quietRemovals) return false;
+  if (answers.length > 0) return !answers.some(({ values }) => values.includes(Value));
+  return !IsAdded || now - Date.parse(Failure.Since) > longestRemovalMs;
+}
+
 /** Decides about an order that an earlier attempt left unfinished. That attempt stored a failure, which only a user's retry removes. */
 export function lateOrderStep(
   { Order, Failure }: HostCertificate,
@@ -70,17 +112,19 @@ export function lateOrderStep(
 }
 
 /** Whether the leader found the fault without calling the authority. Such a check can be repeated soon. */
-function isOwnCheck(kind: OrderFailure['Kind']): boolean {
+export function isOwnCheck(kind: OrderFailure['Kind']): boolean {
   return kind === 'name' || kind === 'nodes';
 }
+
+export type NewFailure = OrderFailure & Required<Omit<OrderFailure, 'HookOutput'>>;
 
 /** Returns the failure to record, including the time of the next attempt. `before` is the previous failure. */
 export function failureAfter(
   before: OrderFailure | undefined,
-  { kind, Message, Remedy, retryAfterMs = 0 }: Fault,
+  { kind, Message, Remedy, retryAfterMs = 0, HookOutput }: Fault,
   digest: string,
   now: number,
-): Required<OrderFailure> {
+): NewFailure {
   const earlier = before?.Settings === digest ? before : undefined;
   const Since = before && Date.parse(before.Since) <= now ? before.Since : new Date(now).toISOString();
   const Count = (earlier?.Count ?? 0) + 1;
@@ -89,11 +133,23 @@ export function failureAfter(
     nodes: 2_000,
     name: Math.min(Math.max(Math.round((now - Date.parse(Since)) / 10), 3_000), minuteMs),
     authority: backoffMs(Count - 1, 5_000, 10 * minuteMs),
+    hook: backoffMs(Count - 1, minuteMs, 30 * minuteMs),
     refused: (refusalWaitMinutes[Refusals - 1] ?? refusalWaitMinutes.at(-1)!) * minuteMs,
   };
   const WaitMs = Math.max(waits[kind], Math.min(retryAfterMs, longestRetryAfterMs));
   const RetryAt = new Date(now + WaitMs).toISOString();
-  return { Message, Remedy, Since, Count, RetryAt, Kind: kind, WaitMs, Refusals, Settings: digest };
+  return {
+    Message,
+    Remedy,
+    Since,
+    Count,
+    RetryAt,
+    Kind: kind,
+    WaitMs,
+    Refusals,
+    Settings: digest,
+    ...(HookOutput && { HookOutput }),
+  };
 }
 
 /** Whether to store a failure. The leader's own checks repeat every few seconds, too often for a log entry each. */

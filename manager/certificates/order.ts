@@ -6,12 +6,13 @@
 import type { CertificateId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { fitsKey, readCertificates } from '../../proto/pki/certificate.ts';
+import { isWildcard } from '../../proto/routes/route.ts';
 import { type AcmeSettings, entryAddressesOf, isPrivateName } from '../../proto/routes/settings.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
-import { certificateFactsOf, type HostCertificate } from '../model/kinds/certificates.ts';
+import { certificateFactsOf, type HostCertificate, type Method } from '../model/kinds/certificates.ts';
 import { chosenRouteServers } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import type { Account } from './account.ts';
@@ -28,6 +29,7 @@ import {
 import {
   authorityFault,
   type Fault,
+  faultOfBoth,
   isTemporary,
   noServingNode,
   onlyFailedNodes,
@@ -36,12 +38,13 @@ import {
   refusal,
   unknownName,
 } from './faults.ts';
-import { lateOrderStep } from './next-step.ts';
+import { isOwnCheck, lateOrderStep, methodsFor, withoutOrder } from './next-step.ts';
+import type { TxtRecords } from './txt-records.ts';
+import { pause, waitFor } from './waiting.ts';
 
 /** How long a validation waits for slow nodes. */
 const nodesWaitMs = 10_000;
 const firstNodeWaitMs = 3_000;
-const nodesPollMs = 50;
 /** How long the authority may take to validate and to issue, before the order is continued later. */
 const authorityWaitMs = 90_000;
 const firstPollMs = 100;
@@ -62,10 +65,19 @@ export class OrderAttempt {
   readonly #host: CertificateId;
   readonly #settings: AcmeSettings;
   readonly #signal: AbortSignal;
+  readonly #txtRecords: TxtRecords;
   #addresses: readonly string[] = [];
+  #method: Method = 'http-01';
 
-  constructor(options: OrderOptions, host: CertificateId, settings: AcmeSettings, signal: AbortSignal) {
+  constructor(
+    options: OrderOptions,
+    txtRecords: TxtRecords,
+    host: CertificateId,
+    settings: AcmeSettings,
+    signal: AbortSignal,
+  ) {
     this.#options = options;
+    this.#txtRecords = txtRecords;
     this.#host = host;
     this.#settings = settings;
     this.#signal = signal;
@@ -73,8 +85,24 @@ export class OrderAttempt {
 
   /** Resolves with the fault, or with undefined once the certificate is stored. Rejects when the store fails or the signal aborts. */
   async run(account: Account): Promise<Fault | undefined> {
-    const obstacle = await this.#obstacle();
+    if (isPrivateName(this.#settings, this.#host)) return privateName;
+    if (!this.#settings.dnsHook) return this.#order(account, 'http-01');
+    const addresses = isWildcard(this.#host) ? [] : await this.#options.resolver.addresses(this.#host);
+    const [method, otherMethod] = methodsFor(this.#record(), addresses);
+    const fault = await this.#order(account, method);
+    // A new leader's nodes may still be connecting, so an open order waits for them. Orders by DNS-01 must not wait with it.
+    if (fault?.kind === 'nodes' && this.#record().Order) return { ...fault, isGeneral: false };
+    if (!fault || !otherMethod || !(fault.isOfMethod || isOwnCheck(fault.kind))) return fault;
+    const other = await this.#order(account, otherMethod);
+    return other && faultOfBoth(fault, other, method);
+  }
+
+  async #order(account: Account, method: Method): Promise<Fault | undefined> {
+    this.#method = method;
+    const obstacle = method === 'http-01' ? await this.#obstacle() : undefined;
     if (obstacle) return obstacle;
+    const record = this.#record();
+    if (record.Order && (record.Order.Method ?? 'http-01') !== method) await this.#save(withoutOrder(record));
     let isConnected = false;
     try {
       return await account.use(this.#settings, this.#signal, (session) => {
@@ -94,8 +122,7 @@ export class OrderAttempt {
 
   /** Checks for problems that would make the validation fail, so that no validation is wasted. */
   async #obstacle(): Promise<Fault | undefined> {
-    const { progress, resolver } = this.#options;
-    if (isPrivateName(this.#settings, this.#host)) return privateName;
+    const { progress, resolver, clock } = this.#options;
     const { Order, Failure } = this.#record();
     const hasWaited = Failure?.Kind === 'nodes';
     const mayAnswer = (): boolean => {
@@ -103,7 +130,7 @@ export class OrderAttempt {
       return ready.length > 0 || (waiting.length > 0 && !(hasWaited && Order?.Challenge));
     };
     // Waits for HAProxy, which may still be starting for the first route. Users must not see that delay as a failure.
-    await this.#waitFor(mayAnswer, hasWaited ? 0 : firstNodeWaitMs);
+    await waitFor(clock, this.#signal, hasWaited ? 0 : firstNodeWaitMs, mayAnswer);
     if (!mayAnswer()) return noServingNode;
     const addresses = await resolver.addresses(this.#host);
     this.#addresses = addresses ?? [];
@@ -114,7 +141,7 @@ export class OrderAttempt {
   async #complete(session: Session, replacement?: RemoteOrder): Promise<Fault | undefined> {
     const { clock } = this.#options;
     let order = replacement ?? (await this.#storedOrder(session)) ?? (await this.#newOrder(session));
-    const deadlineMs = clock.monotonicMs() + authorityWaitMs;
+    let deadlineMs = clock.monotonicMs() + authorityWaitMs;
     const done = new Set<RemoteOrder['status']>();
     for (let polls = 0; order.status !== 'valid'; polls++) {
       if (order.status === 'invalid') {
@@ -127,15 +154,18 @@ export class OrderAttempt {
         return this.#refusal({ type: 'late', detail: `it was still ${order.status} after an hour` });
       if (clock.monotonicMs() > deadlineMs) return this.#late();
       if (order.status === 'pending' && !done.has('pending')) {
-        const challenge = await session.readChallenge(order);
-        if (challenge?.isPending && !(await this.#validate(session, challenge))) return noServingNode;
+        const challenge = await session.readChallenge(order, this.#method);
+        const fault = challenge?.isPending && (await this.#validate(session, challenge));
+        if (fault) return fault;
+        // The time of the DNS hook and the name servers is not the authority's.
+        if (this.#method === 'dns-01') deadlineMs = clock.monotonicMs() + authorityWaitMs;
         polls = 0;
       } else if (order.status === 'ready' && !done.has('ready')) {
         await this.#finalize(session, order);
         polls = 0;
       }
       done.add(order.status);
-      await this.#pause(backoffMs(polls, firstPollMs, longestPollMs));
+      await pause(clock, this.#signal, backoffMs(polls, firstPollMs, longestPollMs));
       order = (await session.readOrder(order.url)) ?? { ...order, status: 'invalid', authorizations: [] };
     }
     return this.#accept(await session.download(order));
@@ -167,7 +197,11 @@ export class OrderAttempt {
 
   async #newOrder(session: Session): Promise<RemoteOrder> {
     const { acme, clock } = this.#options;
-    const Order = { Directory: this.#settings.directory, StartedAt: new Date(clock.now()).toISOString() };
+    const Order = {
+      Directory: this.#settings.directory,
+      Method: this.#method,
+      StartedAt: new Date(clock.now()).toISOString(),
+    };
     await this.#save({ Order, Private: { ...this.#record().Private, OrderKey: acme.newKey() } });
     const order = await session.createOrder(this.#host);
     await this.#save({ Order: { ...Order, URL: order.url } });
@@ -175,7 +209,7 @@ export class OrderAttempt {
   }
 
   async #problemOf(session: Session, order: RemoteOrder): Promise<Problem | undefined> {
-    const challenge = await session.readChallenge(order).catch((error: unknown) => {
+    const challenge = await session.readChallenge(order, this.#method).catch((error: unknown) => {
       // Authorities delete expired authorizations.
       if (error instanceof AuthorityError && !isTemporary(error.problem)) return undefined;
       throw error;
@@ -183,23 +217,35 @@ export class OrderAttempt {
     return challenge?.problem ?? order.problem;
   }
 
-  /** Requests the validation once the nodes answer the challenge. Returns false when no node answers it. */
-  async #validate(session: Session, challenge: Challenge): Promise<boolean> {
-    const { progress } = this.#options;
-    const { token: Token, keyAuthorization: KeyAuthorization } = challenge;
+  /** Makes the nodes or the name servers answer the challenge. */
+  async #publish({
+    token: Token,
+    keyAuthorization: KeyAuthorization,
+  }: Challenge): Promise<Fault | undefined> {
+    const { progress, clock } = this.#options;
     const Order = this.#record().Order!;
+    if (this.#method === 'dns-01') {
+      const wanted = { Value: KeyAuthorization, OrderURL: Order.URL!, Hook: this.#settings.dnsHook! };
+      return this.#txtRecords.publish(this.#host, wanted, this.#signal);
+    }
     if (Order.Challenge?.Token !== Token)
       await this.#save({ Order: { ...Order, Challenge: { Token, KeyAuthorization } } });
-    await this.#waitFor(() => progress(Token).waiting.length === 0, nodesWaitMs);
-    if (progress(Token).ready.length === 0) return false;
+    await waitFor(clock, this.#signal, nodesWaitMs, () => progress(Token).waiting.length === 0);
+    return progress(Token).ready.length === 0 ? noServingNode : undefined;
+  }
+
+  async #validate(session: Session, challenge: Challenge): Promise<Fault | undefined> {
+    const fault = await this.#publish(challenge);
+    if (fault) return fault;
+    const Order = this.#record().Order!;
     await session.validate(challenge).catch(async (error: unknown) => {
       // The authority may have received the previous leader's request in the meantime.
       // Let's Encrypt then reports a conflict, while the challenge still looks pending.
       if (isProblem(error, 'conflict')) return;
       const order = isProblem(error, 'malformed') ? await session.readOrder(Order.URL!) : undefined;
-      if (!order || (await session.readChallenge(order))?.isPending) throw error;
+      if (!order || (await session.readChallenge(order, this.#method))?.isPending) throw error;
     });
-    return true;
+    return undefined;
   }
 
   async #finalize(session: Session, order: RemoteOrder): Promise<void> {
@@ -220,6 +266,7 @@ export class OrderAttempt {
       Issuer: printable(facts.Issuer),
       Directory: this.#settings.directory,
       Chain: chain.join(''),
+      Method: this.#method,
       ReceivedAt: new Date(this.#options.clock.now()).toISOString(),
     };
     await this.#save({
@@ -234,10 +281,12 @@ export class OrderAttempt {
 
   async #refusal(problem: Problem): Promise<Fault> {
     const { store, resolver } = this.#options;
-    const allowedIssuers = problem.type === 'caa' ? await resolver.allowedIssuers(this.#host) : [];
+    const allowedIssuers =
+      problem.type === 'caa' ? await resolver.allowedIssuers(this.#host.replace('*.', '')) : [];
     const findings = {
       addresses: this.#addresses,
       allowedIssuers,
+      method: this.#method,
       servers: chosenRouteServers(store),
       entryAddresses: entryAddressesOf(store.cluster()),
     };
@@ -254,15 +303,5 @@ export class OrderAttempt {
   async #save(fields: Partial<HostCertificate>): Promise<void> {
     this.#signal.throwIfAborted();
     await this.#options.propose([{ op: 'merge', kind: 'certificate', id: this.#host, fields }]);
-  }
-
-  async #waitFor(isDone: () => boolean, limitMs: number): Promise<void> {
-    const { clock } = this.#options;
-    const deadlineMs = clock.monotonicMs() + limitMs;
-    while (!isDone() && clock.monotonicMs() < deadlineMs) await this.#pause(nodesPollMs);
-  }
-
-  #pause(durationMs: number): Promise<void> {
-    return untilAborted(delay(this.#options.clock, durationMs), this.#signal);
   }
 }

@@ -16,6 +16,7 @@ import { hostCheck } from '../dispatcher/liveness/host-probe.ts';
 import { NodeRestarts, type NodeRestartsOptions } from '../dispatcher/node-restarts.ts';
 import { ExecDispatcher } from '../exec/exec-dispatcher.ts';
 import { LogBroker } from '../logs/broker.ts';
+import { readLogs } from '../logs/reader.ts';
 import { Maintenance } from '../maintenance/maintenance.ts';
 import type { Change, Propose } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
@@ -51,6 +52,7 @@ import { isSettledWorker, planRoles } from './role-manager.ts';
 import { upgradeStep } from './upgrade-step.ts';
 
 const rolePeriodMs = 500;
+const lastLines = { serviceIds: [], stdout: true, stderr: true, follow: false, tail: 20 };
 
 export interface LeaderOptions extends Runtime {
   readonly store: Store;
@@ -140,7 +142,10 @@ export class Leader {
     this.volumeHosts = this.#add(new VolumeHosts(options));
     this.routes = this.#add(new RoutePublisher(options));
     const progress = (token: string) => this.routes.progress(token);
-    if (options.ordering) this.#add(new CertificateOrders({ ...options, ...options.ordering, progress }));
+    const outputOf = (taskId: string, signal: AbortSignal) =>
+      readLogs((...args) => this.logs.subscribe(...args), { ...lastLines, taskIds: [taskId] }, signal, clock);
+    if (options.ordering)
+      this.#add(new CertificateOrders({ ...options, ...options.ordering, progress, outputOf }));
     this.#add(new ClusterBackups(options));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };

@@ -17,11 +17,12 @@ export interface Details extends Pick<Problem, 'Cause' | 'Advice'> {
   readonly sinceMs: number;
   readonly isPlanned?: boolean;
   readonly TaskID?: Problem['TaskID'] | undefined;
+  readonly AdminDetail?: string | undefined;
   readonly Fix?: Problem['Fix'] | undefined;
 }
 
 export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Details): Problem {
-  const { topic = Kind, Cause, sinceMs, Advice, isPlanned, TaskID, Fix } = details;
+  const { topic = Kind, Cause, sinceMs, Advice, isPlanned, TaskID, Fix, AdminDetail } = details;
   return {
     ID: [object.Type, object.ID || object.Name, topic].filter(Boolean).join('/'),
     Kind,
@@ -32,6 +33,7 @@ export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Det
     ...(isPlanned && { IsPlanned: true }),
     ...(TaskID && { TaskID }),
     ...(Fix && { Fix }),
+    ...(AdminDetail && { AdminDetail }),
   };
 }
 

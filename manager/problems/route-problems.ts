@@ -8,16 +8,18 @@ import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import type { HostCertificate } from '../model/kinds/certificates.ts';
+import { type HostCertificate, quietRemovals } from '../model/kinds/certificates.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import { changedAtMs, type Details, problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import {
   certificateOf,
+  hookOutputText,
   ownFailureOf,
   replaceCertificateCommand,
   routeNodes,
 } from '../model/routes/route-listing.ts';
 import { whyCannotServeRoutes } from '../model/routes/route-servers.ts';
+import { withWildcard } from '../model/routes/wildcard-certificates.ts';
 import type { View } from '../model/view.ts';
 
 /** How long a node may take to start HAProxy. */
@@ -30,7 +32,7 @@ const expiryWarningMs = 14 * 24 * 3_600_000;
 
 export function routeProblems(view: View, now: number): Problem[] {
   const services = view.find('service', 'routes', 'true');
-  if (services.length === 0) return [];
+  if (services.length === 0) return leftRecordProblems(view);
   const routedSinceMs = services.reduce((first, service) => Math.min(first, changedAtMs(service)), now);
   const named = new Map(namedNodes(view.list('node')).map((one) => [one.node.ID, one]));
   const servers = routeNodes(view).map((server): Server => {
@@ -43,6 +45,32 @@ export function routeProblems(view: View, now: number): Problem[] {
     ...unservedProblems(view, servers, [...named.values()], now),
     ...servers.flatMap((server) => serverProblems(server, servers.length > 1)),
     ...[...groupBy(faults, ({ service, topic }) => `${service.ID} ${topic}`).values()].map(hostProblem),
+    ...leftRecordProblems(view),
+  ];
+}
+
+/** This problem belongs to the cluster, because the record's route may be gone. Only admins learn the names, which may be any stack's. */
+function leftRecordProblems(view: View): Problem[] {
+  const left = view
+    .list('certificate')
+    .flatMap(({ TxtRecord }) =>
+      TxtRecord && (TxtRecord.Failure?.Count ?? 0) >= quietRemovals ? TxtRecord : [],
+    );
+  if (!left[0]?.Failure) return [];
+  const { Message, Output, Since } = left[0].Failure;
+  const values = shortList(left.map(({ Name, Value }) => `${Name} "${Value}"`));
+  return [
+    problemOf(theCluster, 'certificate', {
+      topic: 'txt-records',
+      Cause: `the DNS hook can’t remove its TXT records: ${Message}`,
+      AdminDetail: `left in DNS: ${values}${Output && `; ${hookOutputText(Output)}`}`,
+      Advice: [
+        {
+          Text: 'correct the hook or its secret, or remove the records at the provider; the removal is retried',
+        },
+      ],
+      sinceMs: Date.parse(Since),
+    }),
   ];
 }
 
@@ -142,7 +170,7 @@ function serverProblems(
 }
 
 /** A fault of one host name. A service's faults with the same topic are combined into one problem. */
-interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned'> {
+interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned' | 'AdminDetail'> {
   readonly topic: 'route' | 'order' | 'renewal' | 'own-certificate' | 'expiry';
   readonly service: Service;
   readonly host: string;
@@ -153,13 +181,14 @@ interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned'> {
 
 function hostProblem(faults: readonly HostFault[]): Problem {
   const sorted = faults.toSorted((a, b) => a.rank - b.rank);
-  const { service, topic, cause, Advice } = sorted[0]!;
+  const { service, topic, cause, Advice, AdminDetail } = sorted[0]!;
   // A node's message and remedy fit only their own route, so other faults are shown once this one is fixed.
   const named = topic === 'route' ? sorted.filter((one) => one.cause('') === cause('')) : sorted;
   return problemOf(serviceObject(service), topic === 'route' ? 'route' : 'certificate', {
     topic,
     Cause: cause(shortList([...new Set(named.map(({ host }) => host))])),
     Advice,
+    AdminDetail,
     sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
     isPlanned: faults.every(({ isPlanned }) => isPlanned),
   });
@@ -202,6 +231,7 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
 function certificateFaults(view: View, now: number): HostFault[] {
   return view
     .list('certificate')
+    .map((record) => withWildcard(view, record))
     .filter((record) => record.Failure || record.OwnFailure || warnsFromMs(record) <= now)
     .flatMap((record) => {
       // Put services that specify certificate secrets first, so that faults in the secrets are reported for those services.
@@ -222,7 +252,11 @@ function warnsFromMs({ Own, Issued }: HostCertificate): number {
 }
 
 function faultsOf(view: View, service: Service, record: HostCertificate, now: number): HostFault[] {
-  const { State, Served, Reason, Remedy, RetryAt } = certificateOf(view, service, record.ID);
+  const { State, Served, Reason, Remedy, RetryAt, HookOutput, Wildcard } = certificateOf(
+    view,
+    service,
+    record.ID,
+  );
   const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
   const isExpiring = warnsFromMs(record) <= now;
   const shared = { service, host: record.ID, rank: endMs, Advice: Remedy ? [{ Text: Remedy }] : [] };
@@ -233,7 +267,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
     return [{ ...shared, topic: 'own-certificate', cause, sinceMs: Date.parse(ownFailure.Since) }];
   }
   if (State === 'failing' && record.Failure) {
-    const { Since, Kind, Refusals = 0 } = record.Failure;
+    const { Since, Kind, Count, Refusals = 0 } = record.Failure;
     // If no node serves routes, that is reported once for the cluster instead of for each host name.
     if (Kind === 'nodes' && !isExpiring) return [];
     const sinceMs = Date.parse(Since);
@@ -242,13 +276,14 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
         ...shared,
         topic: Served ? 'renewal' : 'order',
         cause: (hosts) =>
-          `the certificate for ${hosts} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
+          `the certificate for ${hosts}${record.IsCovered ? ` (${Wildcard})` : ''} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
         Advice: [
           ...shared.Advice,
           ...(RetryAt ? [{ Text: `the order is retried at ${RetryAt.replace(/\.\d+Z$/, 'Z')}` }] : []),
         ],
+        AdminDetail: HookOutput && hookOutputText(HookOutput),
         sinceMs,
-        isPlanned: Refusals <= 1 && now - sinceMs < firstFailureMs && !isExpiring,
+        isPlanned: (Kind === 'hook' ? Count : Refusals) <= 1 && now - sinceMs < firstFailureMs && !isExpiring,
       },
     ];
   }

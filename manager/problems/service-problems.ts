@@ -7,6 +7,7 @@ import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
+import { isDnsHookJob } from '../model/dns-hook.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
@@ -73,9 +74,9 @@ export function isSettled(view: View, service: Service, now: number): boolean {
   return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service) ?? rolledBack(scene));
 }
 
-/** Nobody expects a stopped service to run, and the client of a one-off container reports its failure. */
+/** Nobody expects a stopped service to run, the client of a one-off container reports its failure, and an order reports the DNS hook's. */
 function isExempt(service: Service): boolean {
-  return service.IsStopped === true || isOneOff(service.Spec);
+  return service.IsStopped === true || isOneOff(service.Spec) || isDnsHookJob(service.Spec);
 }
 
 function sceneOf(view: View, service: Service, now: number): Scene {

@@ -1,7 +1,7 @@
 /**
  * Keeps a record for each host name that has or needs a certificate. In: services' routes, the secrets that they name, and
  * whether the user has agreed to ordering certificates. Out: created and removed records, and their fields for user-provided
- * certificates. The code that orders certificates owns the other fields.
+ * certificates and for wildcards. The code that orders certificates owns the other fields.
  */
 import { asId, type CertificateId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
@@ -19,18 +19,21 @@ import {
   reconciliation,
 } from '../model/reconciler-interface.ts';
 import { changesRoutes } from '../model/routes/route-events.ts';
+import { type WildcardUse, wildcardUseOf } from '../model/routes/wildcard-certificates.ts';
 import type { View } from '../model/view.ts';
 import { certificatesIn, ownCertificatesOf } from './own-certificates.ts';
 
 export const certificateRecords: Reconciler = {
   name: 'certificate-records',
   keysFor(event, view) {
-    if (event.kind === 'certificate') return [event.object.ID];
+    if (event.kind === 'certificate') return withCoveredHosts(view, event.object.ID);
     if (event.kind === 'cluster') return event.object.Spec === event.previous?.Spec ? [] : this.allKeys(view);
     if (event.kind === 'secret')
       return view.find('service', 'routeSecret', event.object.Spec.Name).flatMap(hostsOf);
     return changesRoutes(event)
-      ? [event.object, ...(event.previous ? [event.previous] : [])].flatMap(hostsOf)
+      ? [event.object, ...(event.previous ? [event.previous] : [])]
+          .flatMap(hostsOf)
+          .flatMap((host) => withCoveredHosts(view, host))
       : [];
   },
   allKeys: (view) => [
@@ -47,6 +50,10 @@ function hostsOf({ Spec }: Service): string[] {
   return routesOf(Spec.Labels).map(({ host }) => host);
 }
 
+function withCoveredHosts(view: View, host: string): string[] {
+  return [host, ...view.find('certificate', 'wildcard', host).map(({ ID }) => ID)];
+}
+
 function reconcileHost(view: View, host: CertificateId, now: number): Reconciliation {
   const record = view.get('certificate', host);
   const services = view.find('service', 'routeHost', host);
@@ -57,21 +64,30 @@ function reconcileHost(view: View, host: CertificateId, now: number): Reconcilia
     Date.parse(record?.Issued?.NotAfter ?? '') || 0,
     Date.parse(record?.Failure?.RetryAt ?? '') || 0,
   );
+  const fields = { ...own, ...(services.length > 0 && !own.Own && wildcardUseOf(view, host, record)) };
   const isUsed =
-    mayOrder || Object.keys(own).length > 0 || (services.length > 0 && record?.Issued !== undefined);
+    mayOrder ||
+    Object.keys(fields).length > 0 ||
+    record?.TxtRecord !== undefined ||
+    (services.length > 0 && record?.Issued !== undefined);
   if (!isUsed && keptUntil <= now)
     return record ? { changes: [{ op: 'remove', kind: 'certificate', id: host }] } : nothing;
-  return reconciliation(recordChanges(host, record, own), earlier(wakeAt, isUsed ? undefined : keptUntil));
+  return reconciliation(recordChanges(host, record, fields), earlier(wakeAt, isUsed ? undefined : keptUntil));
 }
 
 type OwnFields = Pick<HostCertificate, 'Own' | 'OwnFailure'>;
 
-function recordChanges(host: CertificateId, record: HostCertificate | undefined, own: OwnFields): Change[] {
+function recordChanges(
+  host: CertificateId,
+  record: HostCertificate | undefined,
+  fields: OwnFields & WildcardUse,
+): Change[] {
   if (!record)
-    return [{ op: 'create', kind: 'certificate', object: { ...newMeta(host), ...own, Private: {} } }];
-  const { Own, OwnFailure, ...rest } = record;
-  if (sameValue(Own, own.Own) && sameValue(OwnFailure, own.OwnFailure)) return [];
-  return [{ op: 'update', kind: 'certificate', object: { ...rest, ...own } }];
+    return [{ op: 'create', kind: 'certificate', object: { ...newMeta(host), ...fields, Private: {} } }];
+  const { Own, OwnFailure, IsCovered, UsesWildcard, ...rest } = record;
+  const isSameUse = IsCovered === fields.IsCovered && UsesWildcard === fields.UsesWildcard;
+  if (isSameUse && sameValue(Own, fields.Own) && sameValue(OwnFailure, fields.OwnFailure)) return [];
+  return [{ op: 'update', kind: 'certificate', object: { ...rest, ...fields } }];
 }
 
 /** Chooses among the certificates that the host name's services provide. Prefers certificates that are already valid, and then the latest expiry. */

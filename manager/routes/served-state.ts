@@ -4,6 +4,7 @@ import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { trustedProxiesOf } from '../../proto/routes/settings.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
 import { changesRouteServers, changesRoutes } from '../model/routes/route-events.ts';
+import { wildcardRecordOf } from '../model/routes/wildcard-certificates.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { certificatesIn } from './own-certificates.ts';
@@ -38,7 +39,8 @@ export function buildServedState(view: View, previous: ServedState): ServedState
     .filter(({ ID }) => view.find('service', 'routeHost', ID).length > 0);
   const certificates = new Map<string, ServedCertificate>();
   for (const record of records) {
-    const found = certificateOf(view, record, previous);
+    const wildcard = record.UsesWildcard && wildcardRecordOf(view, record.ID);
+    const found = wildcard?.Issued ? issuedOf(wildcard) : certificateOf(view, record, previous);
     if (found === undefined) continue;
     if (!certificates.has(found.id)) certificates.set(found.id, { ...found, hosts: [] });
     certificates.get(found.id)!.hosts.push(record.ID);
@@ -59,7 +61,8 @@ export function buildServedState(view: View, previous: ServedState): ServedState
 }
 
 /** Expired certificates are served too, because a host name without a certificate would fall back to plain HTTP. */
-function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate, previous: ServedState) {
+function certificateOf(view: View, record: HostCertificate, previous: ServedState) {
+  const { Own } = record;
   if (Own) {
     // This id can't collide with a host name, because host names never contain two dots in a row.
     const id = `own..${Own.Fingerprint}`;
@@ -68,6 +71,10 @@ function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate
       pairs.find(({ fingerprint }) => fingerprint === Own.Fingerprint) ?? previous.certificates.get(id);
     if (found) return { id, pem: found.pem };
   }
+  return issuedOf(record);
+}
+
+function issuedOf({ ID, Issued, Private }: HostCertificate) {
   return Issued && Private.Key
     ? { id: ID, pem: `${Issued.Chain.trim()}\n${Private.Key.trim()}\n` }
     : undefined;

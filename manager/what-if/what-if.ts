@@ -10,6 +10,7 @@ import { absentManagers } from '../../proto/options/reboot.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import type { Clock, Runtime } from '../../proto/runtime/runtime.ts';
 import { BufferAssembler, pause, runInSlices } from '../event-loop/time-slicing.ts';
+import { isDnsHookJob } from '../model/dns-hook.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import type { HostProbes, WhatIfQuestion } from '../model/what-if-question.ts';
@@ -46,7 +47,9 @@ export async function whatIf(before: View, question: WhatIfQuestion, tools: Tool
   const now = tools.clock.now();
   const makeId = <I extends Id<string>>() => newId<I>(tools.random);
   const pauseIfDue = pauser(tools.clock, signal);
-  const shown = before.list('service').filter((one) => isShown(one) && !one.IsStopped && !isOneOff(one.Spec));
+  const shown = before
+    .list('service')
+    .filter((one) => isShown(one) && !one.IsStopped && !isOneOff(one.Spec) && !isDnsHookJob(one.Spec));
   const running = new Map<Service, Task[]>();
   const AlreadyDown: AffectedService[] = [];
   for (const service of shown.sort((a, b) => a.Spec.Name.localeCompare(b.Spec.Name))) {

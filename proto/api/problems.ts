@@ -62,6 +62,8 @@ export interface Problem extends Advised {
   readonly Object: ProblemObject;
   /** A sentence that describes the problem without naming the object. It may contain text from users or their programs. */
   readonly Cause: string;
+  /** The part of the cause that only admins see. The API appends it to their `Cause`, and neither returns nor announces this field. */
+  readonly AdminDetail?: string;
   /** When the problem began, in RFC 3339. */
   readonly Since: string;
   /** Set when the problem results from a normal update or restart. No notification is sent then. */
@@ -70,6 +72,12 @@ export interface Problem extends Advised {
   readonly TaskID?: TaskId;
   /** What `shoal doctor --fix` does about the problem. */
   readonly Fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
+}
+
+export function problemFor(audience: 'admin' | 'others', { AdminDetail, ...problem }: Problem): Problem {
+  return AdminDetail && audience === 'admin'
+    ? { ...problem, Cause: `${problem.Cause}; ${AdminDetail}` }
+    : problem;
 }
 
 /** Returns the object's display name: `cluster`, a node's name, or the type and name of any other object. */

@@ -18,6 +18,8 @@ export interface RouteCertificate {
     readonly NotBefore: string;
     readonly NotAfter: string;
   };
+  /** The routed wildcard whose certificate this host uses, or will use. */
+  readonly Wildcard?: string;
   /** Why the order fails, why no certificate is ordered, or what an own certificate lacks. It may contain text from the certificate authority. */
   readonly Reason?: string;
   /** How to fix the problem, as a command or a sentence. */
@@ -104,14 +106,16 @@ export interface NodeRouteLog {
 
 /** Returns a short description of a certificate for a table. `span` formats a duration in ms. */
 export function certificateText(
-  { State, Served }: RouteCertificate,
+  { State, Served, Wildcard }: RouteCertificate,
   nowMs: number,
   span: (durationMs: number) => string,
 ): string {
-  if (!Served) return State === 'ordering' ? 'being ordered' : State === 'failing' ? 'failed' : 'none';
+  const shared = Wildcard ? ` (${Wildcard})` : '';
+  if (!Served)
+    return (State === 'ordering' ? 'being ordered' : State === 'failing' ? 'failed' : 'none') + shared;
   const leftMs = Date.parse(Served.NotAfter) - nowMs;
   const expiry = leftMs > 0 ? `expires in ${span(leftMs)}` : `expired ${span(-leftMs)} ago`;
   const failure = Served.Source === 'own' ? ', replacement failed' : ', renewal failed';
   const note = State === 'ordering' ? ', being renewed' : State === 'failing' ? failure : '';
-  return `${Served.Source === 'own' ? 'own' : Served.Issuer || 'ACME'}, ${expiry}${note}`;
+  return `${Served.Source === 'own' ? 'own' : Served.Issuer || 'ACME'}, ${expiry}${note}${shared}`;
 }

@@ -1,6 +1,8 @@
 /** The cluster's settings for routes and their certificates: labels of its spec, set by `shoal swarm update`. Pure. */
 import type { Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { splitWords } from '../syntax/command-line.ts';
+import { parseDurationMs } from '../syntax/duration.ts';
 import { familyOf, formatAddress, normalSubnet, parseAddress } from '../syntax/ip-address.ts';
 
 export const httpPort = 80;
@@ -21,6 +23,15 @@ export const acmeDirectoryLabel = 'shoal.acme.directory';
 export const acmeAgreedLabel = 'shoal.acme.agreed';
 /** The label with the CA certificates (PEM) that replace the default roots for HTTPS connections to the ACME directory. */
 export const acmeCaLabel = 'shoal.acme.ca';
+/** The labels of the DNS hook, by the last word of their flags. */
+export const dnsHookLabels = {
+  image: 'shoal.acme.dns.image',
+  secret: 'shoal.acme.dns.secret',
+  command: 'shoal.acme.dns.command',
+  alias: 'shoal.acme.dns.alias',
+  resolver: 'shoal.acme.dns.resolver',
+  wait: 'shoal.acme.dns.wait',
+} as const;
 /** The label with the comma-separated addresses and subnets of proxies whose forwarding headers are trusted. */
 export const trustedProxiesLabel = 'shoal.routes.trusted-proxies';
 /** The label with the entry addresses, separated by commas. */
@@ -32,6 +43,18 @@ export interface AcmeSettings {
   readonly directory: string;
   readonly email: string | undefined;
   readonly ca: string | undefined;
+  readonly dnsHook?: DnsHook;
+}
+
+/** The program that adds and removes the TXT records of DNS-01. The fields have the values of `dnsHookLabels`. */
+export type DnsHook = Readonly<
+  Record<'image' | 'secret', string> & Partial<Record<keyof typeof dnsHookLabels, string>>
+>;
+
+export function dnsHookOf(labels: Labels): DnsHook | undefined {
+  if (!labels[dnsHookLabels.image] || !labels[dnsHookLabels.secret]) return undefined;
+  const fields = Object.entries(dnsHookLabels).filter(([, label]) => label in labels);
+  return Object.fromEntries(fields.map(([field, label]) => [field, labels[label]])) as DnsHook;
 }
 
 export function acmeDirectoryOf(labels: Labels): string {
@@ -42,7 +65,8 @@ export function acmeDirectoryOf(labels: Labels): string {
 export function agreedAcmeSettings(labels: Labels): AcmeSettings | undefined {
   const directory = acmeDirectoryOf(labels);
   if (labels[acmeAgreedLabel] !== directory) return undefined;
-  return { directory, email: labels[acmeEmailLabel], ca: labels[acmeCaLabel] };
+  const dnsHook = dnsHookOf(labels);
+  return { directory, email: labels[acmeEmailLabel], ca: labels[acmeCaLabel], ...(dnsHook && { dnsHook }) };
 }
 
 const privateName =
@@ -78,6 +102,7 @@ const settingLabels = [
   acmeDirectoryLabel,
   acmeAgreedLabel,
   acmeCaLabel,
+  ...Object.values(dnsHookLabels),
   trustedProxiesLabel,
   entryAddressLabel,
 ];
@@ -110,6 +135,21 @@ export function checkRouteSettings(
     acmeCaLabel,
     (value) => value.includes('-----BEGIN CERTIFICATE-----') && !value.includes('PRIVATE KEY'),
     'certificates in PEM format, without a private key',
+  );
+  const { image, secret, command, alias, resolver, wait } = dnsHookLabels;
+  check(image, (value) => /^\w[\w.:/@-]{0,499}$/.test(value), 'the name of an image');
+  check(secret, (value) => /^[\w.-]{1,255}$/.test(value), 'the name of a secret, without a version');
+  check(
+    command,
+    (value) => value.length <= 1000 && splitWords(value).length > 0,
+    'a command of at most 1000 characters',
+  );
+  check(alias, (value) => /^(?=.{1,253}$)[a-z0-9_-]+(\.[a-z0-9_-]+)+$/.test(value), 'a domain in lower case');
+  check(resolver, (value) => parseAddress(value) !== undefined, 'an IP address');
+  check(
+    wait,
+    (value) => (parseDurationMs(value) ?? Infinity) <= 3_600_000,
+    'a duration of at most 1h, such as 2m',
   );
   check(
     entryAddressLabel,

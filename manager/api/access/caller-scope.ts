@@ -1,5 +1,6 @@
 /** The scope of one request by a known caller. Handlers get a cluster that enforces the caller's rights and audits changes. */
 
+import { problemFor } from '../../../proto/api/problems.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
@@ -7,6 +8,7 @@ import { refusalOfChanges, refusalOfExec } from '../../model/access/change-right
 import { seesProblem } from '../../model/access/visibility.ts';
 import type { Change } from '../../model/change.ts';
 import { checkRouteChanges } from '../../routes/change-checks.ts';
+import { checkDnsHookChanges } from '../../routes/dns-hook-checks.ts';
 import type { ManagedCluster } from '../api-host.ts';
 import type { RequestScope } from '../http/request.ts';
 import type { AuditTrail, Origin, Outcome } from './audit-trail.ts';
@@ -50,13 +52,18 @@ export class CallerScope implements RequestScope {
     const check = (changes: readonly Change[]): void => {
       this.require(refusalOfChanges(store, caller, changes));
       checkRouteChanges(store, changes);
+      checkDnsHookChanges(store, changes);
     };
     return {
       ...cluster,
       store:
         caller.Role === 'admin' ? store : filteredStore(store, caller, this.#isRead ? 'reading' : 'changing'),
       commands: this.#commands(cluster),
-      problems: () => cluster.problems().filter((problem) => seesProblem(store, caller, problem)),
+      problems: () =>
+        cluster
+          .problems()
+          .filter((problem) => seesProblem(store, caller, problem))
+          .map((problem) => problemFor(caller.Role === 'admin' ? 'admin' : 'others', problem)),
       preview: (changes) => {
         check(changes);
         return cluster.preview(changes);

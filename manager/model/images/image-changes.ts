@@ -5,8 +5,10 @@ import type { ImageRemoval } from '../../../proto/api/images.ts';
 import { clusterNameOf, isDigest, storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { pushAgain } from '../../../proto/images/manifest.ts';
 import type { Image } from '../../../proto/objects/objects.ts';
+import { dnsHookOf } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApplyResult, Change } from '../change.ts';
+import { isUsedByDnsHook } from '../dns-hook.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import { nothing, type Reconciler, reconciliation } from '../reconciler-interface.ts';
@@ -131,11 +133,13 @@ export function imageRefusal(
   return undefined;
 }
 
-/** Removes the image records that no tag, revision or project refers to. Each manager then removes the blobs that no record lists. */
+/** Removes the image records that no tag, revision, project or DNS hook refers to. Each manager then removes the blobs that no record lists. */
 export const imageExpiry: Reconciler = {
   name: 'images',
   keysFor(event) {
     if (event.kind === 'image') return [referenceOf(event.object)];
+    if (event.kind === 'cluster') return [dnsHookOf(event.previous?.Spec.Labels ?? {})?.image ?? []].flat();
+    if (event.kind === 'certificate') return [event.previous?.TxtRecord?.Hook.image ?? []].flat();
     if (event.kind === 'stack')
       return (event.previous?.Images?.Tags ?? []).flatMap(({ Image }) => storedReferenceOf(Image) ?? []);
     if (event.kind !== 'revision' || event.op !== 'remove') return [];
@@ -146,7 +150,7 @@ export const imageExpiry: Reconciler = {
     const unused = view
       .find('image', 'reference', reference)
       .filter((image) => !image.IsTagged && revisionsWith(view, image).length === 0);
-    if (unused.length === 0) return nothing;
+    if (unused.length === 0 || isUsedByDnsHook(view, 'image', reference)) return nothing;
     const since = ({ UpdatedAt }: { UpdatedAt: string }) =>
       beganAt(Date.parse(UpdatedAt), { now, steadySince });
     const projectEnds = view

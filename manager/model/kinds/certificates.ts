@@ -1,6 +1,8 @@
 /** The kinds of stored objects for HTTPS on routes. Their types are declared here, because clients never receive them. */
 import type { AcmeAccountId, CertificateId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Meta } from '../../../proto/objects/meta.ts';
+import { wildcardOf } from '../../../proto/routes/route.ts';
+import type { DnsHook } from '../../../proto/routes/settings.ts';
 import { by, type StoredKind } from './kind.ts';
 
 /** Metadata of a certificate. Times are in RFC 3339 format. */
@@ -21,8 +23,33 @@ export function certificateFactsOf(
   };
 }
 
+/** How the authority validates a name. Records without a method mean `http-01`. */
+export type Method = 'http-01' | 'dns-01';
+
+export interface HookFailure {
+  readonly Message: string;
+  /** The end of the hook's output, without its secret. Only admins see it. */
+  readonly Output: string;
+}
+
+/** A value that the DNS hook may have added to a TXT record, and has not removed yet. */
+export interface TxtRecord {
+  readonly Name: string;
+  readonly Value: string;
+  readonly OrderURL: string;
+  /** The hook that was asked to add the value. The cluster may have another hook by now, or none. */
+  readonly Hook: DnsHook;
+  readonly IsAdded?: true;
+  /** Why the last `Count` removals have failed. */
+  readonly Failure?: HookFailure & { readonly Count: number; readonly Since: string };
+}
+
+/** After this many failed removals, a value is either forgotten or reported. Name servers have had time to show it by then. */
+export const quietRemovals = 3;
+
 export interface CertificateOrder {
   readonly Directory: string;
+  readonly Method?: Method;
   /** The order's URL; absent until the authority's response is stored. */
   readonly URL?: string;
   readonly StartedAt: string;
@@ -41,8 +68,9 @@ export interface OrderFailure {
   readonly Count: number;
   /** The time of the next attempt. It is not updated while the leader repeats its own checks of the host name or the nodes, so it may be in the past. */
   readonly RetryAt: string;
-  /** The cause: the leader's own check (`name`, `nodes`), an authority error (`authority`), or a refused host name (`refused`). */
-  readonly Kind?: 'name' | 'nodes' | 'authority' | 'refused';
+  /** The cause: the leader's own check (`name`, `nodes`), an authority error (`authority`), a refused host name (`refused`), or the DNS hook (`hook`). */
+  readonly Kind?: 'name' | 'nodes' | 'authority' | 'refused' | 'hook';
+  readonly HookOutput?: HookFailure['Output'] | undefined;
   /** The length of the wait that ends at RetryAt. */
   readonly WaitMs?: number;
   /** How many of the failures were refusals. Authorities rate-limit refused orders. */
@@ -66,6 +94,7 @@ export interface HostCertificate extends Meta<CertificateId> {
   readonly Issued?: CertificateFacts & {
     readonly Directory: string;
     readonly Chain: string;
+    readonly Method?: Method;
     /** When the certificate was received, by the leader's clock. */
     readonly ReceivedAt?: string;
   };
@@ -74,15 +103,35 @@ export interface HostCertificate extends Meta<CertificateId> {
   /** The order in progress, which the next leader continues. */
   readonly Order?: CertificateOrder | undefined;
   readonly Failure?: OrderFailure | undefined;
+  readonly TxtRecord?: TxtRecord | undefined;
+  /** Set while the cluster orders the certificate of a routed wildcard that covers this host. No certificate is ordered for the host then. */
+  readonly IsCovered?: true;
+  /** Set while nodes serve that wildcard's certificate for this host. */
+  readonly UsesWildcard?: true;
   /** The private keys (PEM) of Issued and of Order. */
   readonly Private: { readonly Key?: string; readonly OrderKey?: string };
 }
 
 export const certificate: StoredKind<HostCertificate> = {
   since: 2,
-  indexes: { name: by(['ID'], ({ ID }) => [ID]) },
+  indexes: {
+    name: by(['ID'], ({ ID }) => [ID]),
+    wildcard: by(['ID'], ({ ID }) => [wildcardOf(ID)]),
+    dnsHook: by(['TxtRecord'], ({ TxtRecord }) =>
+      TxtRecord ? [`image ${TxtRecord.Hook.image}`, `secret ${TxtRecord.Hook.secret}`] : [],
+    ),
+  },
   uniqueName: true,
-  access: { seenBy: 'view', stackOf: false, redacted: (object) => ({ ...object, Private: {} }) },
+  access: {
+    seenBy: 'view',
+    stackOf: false,
+    isConfidential: true,
+    redacted: ({ TxtRecord: _record, Failure, ...shown }) => ({
+      ...shown,
+      ...(Failure && { Failure: { ...Failure, HookOutput: undefined } }),
+      Private: {},
+    }),
+  },
   events: false,
   audit: () => [],
 };

@@ -27,7 +27,9 @@ export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
       "no certificate is ordered until you accept the certificate authority's terms: shoal swarm update --acme-agree",
     );
   }
-  const ordered = view.list('certificate').flatMap(({ ID, Issued }) => (Issued ? ID : []));
+  const ordered = view
+    .list('certificate')
+    .flatMap(({ ID, Issued, IsCovered }) => (Issued && !IsCovered ? ID : []));
   const other = hosts === 'all' ? undefined : hosts.find((host) => !ordered.includes(asId(host)));
   if (other !== undefined) {
     throw new ShoalError(

@@ -5,7 +5,14 @@ import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { hasOptions, routeName, routesOf, routeTarget } from '../../../proto/routes/route.ts';
+import {
+  hasOptions,
+  isWildcard,
+  routeName,
+  routesOf,
+  routeTarget,
+  wildcardOf,
+} from '../../../proto/routes/route.ts';
 import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
 import { canStore } from '../feature-version.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
@@ -17,13 +24,17 @@ import {
   lacksOptions,
   whyCannotServeRoutes,
 } from './route-servers.ts';
+import { withWildcard } from './wildcard-certificates.ts';
 
 export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
   const routes = routesOf(service.Spec.Labels);
   if (routes.length === 0) return [];
   const Tasks = answeringTasks(view, service);
   return routes.map((route) => {
-    const Certificate = certificateOf(view, service, route.host);
+    const { HookOutput, ...shown } = certificateOf(view, service, route.host);
+    const Certificate = HookOutput
+      ? { ...shown, Reason: `${shown.Reason}; ${hookOutputText(HookOutput)}` }
+      : shown;
     return {
       Host: route.host,
       Path: route.path,
@@ -67,8 +78,28 @@ const missingIntermediate = {
     'put the whole chain (fullchain.pem) into the secret; if a private root has signed the certificate, add that root',
 };
 
-export function certificateOf(view: View, service: Service, host: string): RouteCertificate {
+export function hookOutputText(output: string): string {
+  return `the hook's last output: ${output}`;
+}
+
+/** `HookOutput` is not part of the reason, because problems are computed once for all users. */
+type CertificateState = RouteCertificate & { readonly HookOutput?: string };
+
+export function certificateOf(view: View, service: Service, host: string): CertificateState {
   const record = view.get('certificate', asId<CertificateId>(host));
+  const Wildcard = (record?.IsCovered || record?.UsesWildcard) && wildcardOf(host);
+  return {
+    ...stateOf(view, service, host, record && withWildcard(view, record)),
+    ...(Wildcard && { Wildcard }),
+  };
+}
+
+function stateOf(
+  view: View,
+  service: Service,
+  host: string,
+  record: HostCertificate | undefined,
+): CertificateState {
   const { Own, Issued, Order, Failure } = record ?? {};
   const served = Own ? servedAs('own', Own) : Issued && servedAs('acme', Issued);
   const ownFailure = ownFailureOf(service, record);
@@ -84,10 +115,17 @@ export function certificateOf(view: View, service: Service, host: string): Route
   if (isOver) return { State: 'ordering', ...served };
   if (!Failure)
     return { State: served && !Order && !record?.IsRenewalRequested ? 'ready' : 'ordering', ...served };
-  const { Message: Reason, Remedy, RetryAt, Kind } = Failure;
+  const { Message: Reason, Remedy, RetryAt, Kind, HookOutput } = Failure;
   // No retry time is shown for the leader's own checks, because the leader repeats them without storing a new time.
   const hasTime = !Order && Kind !== 'name' && Kind !== 'nodes';
-  return { State: 'failing', ...served, Reason, ...(Remedy && { Remedy }), ...(hasTime && { RetryAt }) };
+  return {
+    State: 'failing',
+    ...served,
+    Reason,
+    ...(Remedy && { Remedy }),
+    ...(hasTime && { RetryAt }),
+    ...(HookOutput && { HookOutput }),
+  };
 }
 
 function isAnyNodeServing(view: View): boolean {
@@ -111,6 +149,11 @@ function whyNothingIsOrdered(view: View, service: Service, host: string) {
     return {
       Reason: "no certificate is ordered until an admin accepts the certificate authority's terms",
       Remedy: 'shoal swarm update --acme-email ADDRESS --acme-agree',
+    };
+  if (isWildcard(host) && !settings.dnsHook && !isPrivateName(settings, host))
+    return {
+      Reason: 'the certificate of a wildcard is ordered by DNS-01, and the cluster has no DNS hook',
+      Remedy: `an admin sets one with "shoal swarm update --acme-dns-image IMAGE --acme-dns-secret SECRET" (docs/certificates.md); to use your own certificate: ${replaceCertificateCommand(service)}`,
     };
   if (!isPrivateName(settings, host)) return undefined;
   return {

@@ -121,6 +121,7 @@ export class OrderingCluster {
       log: { ...silentLog, warn: (fields) => void this.warnings.push(fields) },
       resolver: nameResolver([this.#pebble.dnsServer]),
       progress: () => ({ ready: [], waiting: [], [this.nodeState]: [node] }),
+      outputOf: async function* () {},
       ...options,
       acme: {
         newKey: acme.newKey,

@@ -372,7 +372,7 @@ describe('manager/certificates: ordering from the ACME server pebble', function 
     cluster.route(...hanging);
     const addresses = (name: string) =>
       new Promise<string[]>((resolve) => name === host && resolve(['127.0.0.1']));
-    begin({ resolver: { addresses, allowedIssuers: async () => [] } });
+    begin({ resolver: { ...nameResolver([pebble.dnsServer]), addresses } });
     await cluster.hurryUntil(() => cluster.calls.length > 0);
     await cluster.issued(host);
   });

@@ -38,9 +38,11 @@ export class Pebble {
   });
   #process: ChildProcess | undefined;
 
-  static async start(environment: NodeJS.ProcessEnv = {}): Promise<Pebble> {
+  /** `dnsServer` replaces the built-in DNS server. */
+  static async start(environment: NodeJS.ProcessEnv = {}, dnsServer?: string): Promise<Pebble> {
     const pebble = new Pebble();
     await pebble.#prepare();
+    if (dnsServer) pebble.dnsServer = dnsServer;
     await pebble.restart(environment);
     return pebble;
   }

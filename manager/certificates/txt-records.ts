@@ -1,0 +1,107 @@
+/**
+ * Adds and removes the TXT records of DNS-01. In: a challenge's value. Out: calls of the DNS hook. A value is stored before the hook
+ * adds it and until the hook has removed it, so that any leader can remove it. A host name has at most one value.
+ */
+import type { CertificateId } from '../../proto/objects/ids.ts';
+import type { DnsHook } from '../../proto/routes/settings.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
+import { parseDurationMs } from '../../proto/syntax/duration.ts';
+import { currentDnsHook } from '../model/dns-hook.ts';
+import type { HookFailure, TxtRecord } from '../model/kinds/certificates.ts';
+import type { NameResolver } from './authority.ts';
+import { type Fault, hookFault, missingValue } from './faults.ts';
+import { HookRunner, type HookRunnerOptions } from './hook-runner.ts';
+import { challengeName, mayForget } from './next-step.ts';
+import { pause } from './waiting.ts';
+
+/** Most providers publish a record within a minute. Slower ones need a fixed wait. */
+const spreadMs = 5 * 60_000;
+const firstPollMs = 200;
+const longestPollMs = 5_000;
+
+export interface TxtRecordsOptions extends HookRunnerOptions {
+  readonly resolver: NameResolver;
+}
+
+export class TxtRecords {
+  readonly #options: TxtRecordsOptions;
+  readonly #runner: HookRunner;
+
+  constructor(options: TxtRecordsOptions) {
+    this.#options = options;
+    this.#runner = new HookRunner(options);
+  }
+
+  /** Resolves with a fault, or with undefined once the authority can find the value. */
+  async publish(
+    host: CertificateId,
+    wanted: Pick<TxtRecord, 'Value' | 'OrderURL' | 'Hook'>,
+    signal: AbortSignal,
+  ): Promise<Fault | undefined> {
+    const { Value, OrderURL, Hook } = wanted;
+    const stored = this.#stored(host);
+    if (stored?.IsAdded && !stored.Failure && stored.Value === Value && stored.OrderURL === OrderURL)
+      return this.#awaitServers(stored, Hook, signal);
+    const unremoved = await this.remove(host, signal);
+    if (unremoved) return hookFault(`remove the earlier TXT record of ${host}`, unremoved);
+    const plain = challengeName(host);
+    const target = Hook.alias && (await this.#options.resolver.canonicalName(plain, Hook.resolver));
+    // Whoever controls a host's DNS chooses the target, so the hook follows a CNAME only into the domain that an admin has named.
+    const Name = target && `.${target}`.endsWith(`.${Hook.alias}`) ? target : plain;
+    const record = { ...wanted, Name };
+    await this.#save(host, record, signal);
+    const failure = await this.#runner.run(Hook, ['present', Name, Value], signal);
+    if (failure) return hookFault(`add the TXT record ${Name}`, failure);
+    await this.#save(host, { ...record, IsAdded: true }, signal);
+    return this.#awaitServers(record, Hook, signal);
+  }
+
+  /** Removes the host's value, if it has one. The hook that has added the value is asked first. It may be broken, so the current hook is asked next. */
+  async remove(host: CertificateId, signal: AbortSignal): Promise<HookFailure | undefined> {
+    const { store, clock, resolver } = this.#options;
+    const record = this.#stored(host);
+    if (!record) return undefined;
+    const { Name, Value, Hook } = record;
+    const hook = currentDnsHook(store) ?? Hook;
+    let failure = await this.#runner.run(Hook, ['cleanup', Name, Value], signal);
+    if (failure && JSON.stringify(hook) !== JSON.stringify(Hook))
+      failure = await this.#runner.run(hook, ['cleanup', Name, Value], signal);
+    if (failure) {
+      const { Count = 0, Since = new Date(clock.now()).toISOString() } = record.Failure ?? {};
+      const failed = { ...record, Failure: { ...failure, Count: Count + 1, Since } };
+      // A fixed wait means that the name servers which the leader finds are not the public ones.
+      const answers = hook.wait ? [] : await resolver.authoritativeTxt(Name, hook.resolver);
+      if (!mayForget(failed, answers, clock.now()))
+        return this.#save(host, failed, signal).then(() => failure);
+    }
+    await this.#save(host, undefined, signal);
+    return undefined;
+  }
+
+  /** A validation that meets a lagging server fails, and authorities allow only a few failures an hour. */
+  async #awaitServers(
+    { Name, Value }: TxtRecord,
+    hook: DnsHook,
+    signal: AbortSignal,
+  ): Promise<Fault | undefined> {
+    const { clock, resolver } = this.#options;
+    if (hook.wait) return pause(clock, signal, parseDurationMs(hook.wait) ?? 0).then(() => undefined);
+    const deadlineMs = clock.monotonicMs() + spreadMs;
+    for (let polls = 0; ; polls++) {
+      const answers = await resolver.authoritativeTxt(Name, hook.resolver);
+      const lagging = answers.filter(({ values }) => !values.includes(Value)).map(({ server }) => server);
+      if (answers.length > 0 && lagging.length === 0) return undefined;
+      if (clock.monotonicMs() > deadlineMs) return missingValue(Name, lagging);
+      await pause(clock, signal, backoffMs(polls, firstPollMs, longestPollMs));
+    }
+  }
+
+  #stored(host: CertificateId): TxtRecord | undefined {
+    return this.#options.store.get('certificate', host)?.TxtRecord;
+  }
+
+  async #save(id: CertificateId, TxtRecord: TxtRecord | undefined, signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted();
+    await this.#options.propose([{ op: 'merge', kind: 'certificate', id, fields: { TxtRecord } }]);
+  }
+}
