@@ -13,13 +13,12 @@ import {
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
+import { graceMsOf } from './services/stop-grace.ts';
 import { isRecent } from './stored-time.ts';
 import { slotKey } from './tables.ts';
 import { nodeNameById, type View } from './view.ts';
 import { volumeOnNodeOf } from './volumes/location.ts';
 import { ownerDown } from './volumes/wait-reasons.ts';
-
-const defaultStopGraceNs = 10e9;
 
 /**
  * The reason for a task's state:
@@ -193,10 +192,9 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
 
 function stoppingReason(view: View, task: Task): string {
   const since = task.Private.RetiredAt;
-  const graceNs = specOf(view, task)?.TaskTemplate.ContainerSpec.StopGracePeriod ?? defaultStopGraceNs;
   const why = task.Private.History?.findLast((moment) => moment.Desired === task.DesiredState)?.Text;
   const order = why ? ` (${why})` : '';
-  return `stopping${order}: waiting for the task to exit within its stop grace period of ${graceNs / 1e9} s${since === undefined ? '' : ` since ${time(since)}`}`;
+  return `stopping${order}: waiting for the task to exit within its stop grace period of ${graceMsOf(specOf(view, task)) / 1000} s${since === undefined ? '' : ` since ${time(since)}`}`;
 }
 
 /** Why a task with the desired state `ready` is not started yet. */

@@ -14,6 +14,7 @@ import type { Change } from '../../model/change.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
+import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
@@ -172,6 +173,7 @@ function deployPlanner(
     const warnings = [
       ...named.warnings,
       ...mountWarningsAfter(cluster.store, changes, services),
+      ...services.flatMap((spec) => stopGraceWarnings(cluster.store, spec)),
       ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
       ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
     ];

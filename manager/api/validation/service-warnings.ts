@@ -5,6 +5,7 @@ import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { blockedUpdateWarning } from '../../model/services/blocked-replacement.ts';
+import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
 import { isZero } from './fields.ts';
 import { mountFault } from './spec-validation.ts';
@@ -34,6 +35,7 @@ export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): s
     ...ignoredSwap(view, spec),
     ...portAddressWarnings(view, spec),
     ...routeWarnings(view, spec),
+    ...stopGraceWarnings(view, spec),
     ...(blocked ? [blocked] : []),
   ];
 }

@@ -441,6 +441,18 @@ describe('shoal compose', function () {
     assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes.slice(1));
   });
 
+  it('up warns when the stop grace period is longer than requests wait', async () => {
+    const web = {
+      image: 'web',
+      stop_grace_period: '70s',
+      deploy: { labels: { 'shoal.route': 'slow.example.com=80' } },
+    };
+    project = new ProjectFolder('slow', { 'compose.yaml': { services: { web } } });
+    // No node of this cluster can run a task with routes.
+    assert.match(await failure('up -d --wait-timeout 1'), /service slow_web: an update can fail requests/);
+    await out('down');
+  });
+
   it('up -V removes nothing when the managers refuse the deploy', async () => {
     const app = { image: 'app', volumes: ['/cache'] };
     project = new ProjectFolder('renewed', { 'compose.yaml': { services: { app } } });
