@@ -38,7 +38,7 @@ export function createNodeNetwork(
   const attachments = new AttachmentRequests({
     ...options,
     ready: (id) => plane.network(id),
-    onChange: () => plane.onAttachments(),
+    onChange: () => plane.onReportChange(),
     addressesInUse,
     containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
     onContainers: (containers) => dns.setContainers('others', containers),
@@ -53,7 +53,9 @@ export function createNodeNetwork(
         });
   const { haproxy, keepalived, kernel } = dataPlane;
   const nodeKey = () => options.identity.current()?.identity.keyPem ?? '';
-  const routes = haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, clock, random, log });
+  const onSessions = (): void => plane.onReportChange();
+  const routes =
+    haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, onSessions, clock, random, log });
   const lacksRoutes = () => routes?.lacksRoutes === true;
   const entry =
     keepalived && new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, clock, log });

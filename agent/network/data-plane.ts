@@ -87,6 +87,7 @@ export interface DataPlaneOptions extends ReconcilerOptions {
         follow(desired: DesiredDataPlane): void;
         drained(): Promise<unknown> | undefined;
         endSessions(addresses: readonly string[]): void;
+        readonly sessions: Pick<EndpointsReport, 'busy_addresses' | 'connected_addresses'>;
       }
     | undefined;
   readonly entry?: { follow(setting: EndpointsUpdate['entry']): void } | undefined;
@@ -255,6 +256,11 @@ export class DataPlane {
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
     this.#apply((haveNetworksChanged && hasRefusals) || this.#tasks.silent.size > 0 ? undefined : update);
     if (update.lost) this.#lost.follow(update.lost.addresses ?? []);
+  }
+
+  /** Ends the routes' requests and streams to tasks that have got their stop signal. */
+  endSessions(addresses: readonly string[]): void {
+    this.#options.routes?.endSessions(addresses);
   }
 
   async #endConnections(all: readonly LostAddress[]): Promise<void> {
@@ -470,8 +476,8 @@ export class DataPlane {
     this.#report();
   }
 
-  /** Sends the changed address requests of standalone containers to the managers. */
-  onAttachments(): void {
+  /** Tells the managers that the address requests of standalone containers or the routes' sessions have changed. */
+  onReportChange(): void {
     this.#report();
   }
 
@@ -486,6 +492,7 @@ export class DataPlane {
       problems_known: this.#hasReconciled,
       problems: reportedProblems(this.#desired, this.#allProblems(), this.#rules.refusedPorts),
       host_networks: this.#guard.reported,
+      ...this.#options.routes?.sessions,
     });
   }
 

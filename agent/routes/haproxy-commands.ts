@@ -38,9 +38,27 @@ export function parseServers(listing: string): ActualServers {
   return servers;
 }
 
-/** Parses `show servers conn`, and returns the BACKEND/SERVER of each server with a request in progress. */
+/** Parses `show servers conn`, and returns the BACKEND/SERVER of each server with a connection in use. */
 export function parseBusyServers(listing: string): string[] {
   return rowsOf(listing).flatMap(([server = '', , , , , , used]) => (Number(used) > 0 ? server : []));
+}
+
+/** Returns the number of the server's sessions in `show stat`, without its endless streams in `show table streams`. */
+export function parseRequestCount(server: string, statistics: string, streams: string): number {
+  const [, , , , sessions] =
+    statistics
+      .split('\n')
+      .map((line) => line.split(','))
+      .find((row) => row[1] === server) ?? [];
+  return Number(sessions ?? 0) - Number(/ conn_cur=(\d+)/.exec(streams)?.[1] ?? 0);
+}
+
+/** Reads `show sess`. */
+export function parseSessions(listing: string): { id: string; server: string }[] {
+  return [...listing.matchAll(/^(0x\w+): .* srv=(\S+)/gm)].map(([, id = '', server = '']) => ({
+    id,
+    server,
+  }));
 }
 
 /** Reads `show proc`. Old workers are sorted from the newest to the oldest. */

@@ -169,6 +169,9 @@ backend successor from internal
 backend latency from internal
   stick-table type string len 32 size 100k store gpc(${buckets.length}),gpt(1)
 
+backend streams from internal
+  stick-table type string len 64 size 100k expire 10s store conn_cur
+
 ${routeTables}
 
 defaults tasks
@@ -186,6 +189,11 @@ ${common}
   http-reuse always
   http-error status 503 ${plainText('503 Service Unavailable: no task of the service is running, healthy and listening on the port of this route.')}
   http-request redirect location ${origin}%[pathq] code 308 if ${needsHttps}
+  # Counts each server's endless streams. An event stream that answers a POST usually ends.
+  http-response set-var-fmt(txn.stream) %b/%s if { status 101 } || { res.hdr(content-type) -m beg -i text/event-stream } { method GET }
+  # There are only three counters. Where passwords have taken sc2, a stream is left out of the response times.
+  http-response track-sc0 var(txn.stream) table streams if { sc2_tracked }
+  http-response track-sc2 var(txn.stream) table streams
   http-response track-sc0 be_name table latency
   http-response set-var-fmt(txn.ms) %Tr
   http-response sc-set-gpt(0,0) sc_get_gpt(0,0),add(txn.ms),and(4294967295)

@@ -73,19 +73,13 @@ export class HaproxyProcess {
     return this.#exchange(files.workerSocket, command);
   }
 
-  /** Sends a command to the worker that the last reload replaced. Returns its response, or '' when it has exited. */
-  async askPredecessor(command: string): Promise<string> {
-    const pid = (await this.#processes())?.workers[1];
-    return pid === undefined ? '' : this.askReplaced(pid, command);
-  }
-
   /**
    * Returns '' when the worker has exited or does not respond. Such a worker is not asked again, because the master has only 10 connections, and each
    * unanswered command occupies one of them until the next reload.
    */
   async askReplaced(pid: number, command: string): Promise<string> {
     if (this.#silent.has(pid)) return '';
-    const relayed = `@!${pid} ${command}`;
+    const relayed = command.replace(/^|;/g, `$&@!${pid} `);
     const response = await this.#exchange(files.masterSocket, relayed, replacedTimeoutMs).catch(() => '');
     if (response !== '' && !response.startsWith("Can't connect")) return response;
     this.#silent.add(pid);

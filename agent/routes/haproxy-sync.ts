@@ -12,7 +12,6 @@ import {
   certificateCommands,
   inBatches,
   mapCommands,
-  parseBusyServers,
   parseServers,
   serverCommands,
   shutdownCommand,
@@ -28,6 +27,7 @@ import {
   type HaproxyOptions,
   programOnPort,
 } from './host-checks.ts';
+import { OpenSessions } from './open-sessions.ts';
 import { RecentRequests } from './recent-requests.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
 import {
@@ -39,7 +39,7 @@ import {
 } from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
 
-/** How long a stopping task waits for its requests in progress. An open websocket always delays the stop by this whole time. */
+/** How long the confirmation of a drain waits for requests in progress. A leader of 0.4.0 stops the task then, and a newer one waits for `sessions`. */
 const inFlightMs = 2_000;
 const inFlightPollMs = 50;
 const cleanUpMs = 10_000;
@@ -56,6 +56,7 @@ export interface HaproxySyncOptions extends ClockAndLog {
 
 export class HaproxySync {
   readonly requests: RecentRequests;
+  readonly sessions: OpenSessions;
   readonly #options: HaproxySyncOptions;
   readonly #process: HaproxyProcess;
   #host: (HostSettings & { readonly program: string }) | undefined;
@@ -75,6 +76,7 @@ export class HaproxySync {
     this.#options = options;
     this.#process = new HaproxyProcess(options.folder, options.clock);
     this.requests = new RecentRequests(this.#process, options.clock);
+    this.sessions = new OpenSessions(this.#process);
   }
 
   get isServing(): boolean {
@@ -142,16 +144,13 @@ export class HaproxySync {
   }
 
   /** Resolves when the servers that were just disabled have no request in progress, or after a short time. */
-  async awaitRequestsInProgress(): Promise<void> {
+  async awaitRequestsInProgress(readSessions: () => Promise<void>): Promise<void> {
     const { clock } = this.#options;
     const disabled = new Set(this.#disabled.splice(0));
-    const backends = new Set([...disabled].map((id) => id.split('/')[0]));
-    const command = `show servers conn ${backends.size === 1 ? [...backends][0] : ''}`;
     const untilMs = clock.monotonicMs() + inFlightMs;
-    while (disabled.size > 0 && clock.monotonicMs() < untilMs) {
-      const listing = `${await this.#process.ask(command)}\n${await this.#process.askPredecessor(command)}`;
-      if (!parseBusyServers(listing).some((id) => disabled.has(id))) return;
+    while (this.sessions.busy.some((id) => disabled.has(id)) && clock.monotonicMs() < untilMs) {
       await delay(clock, inFlightPollMs);
+      await readSessions();
     }
   }
 
@@ -160,10 +159,10 @@ export class HaproxySync {
     this.#cleanUpAtMs ??= this.#options.clock.monotonicMs() + cleanUpMs;
   }
 
-  async cleanUpIfDue(services: readonly DesiredService[]): Promise<void> {
+  async cleanUpIfDue(services: readonly DesiredService[], leaving: Iterable<string>): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs();
     if (nowMs < (this.#cleanUpAtMs ?? Infinity)) return;
-    const hasMore = await this.deleteUnusedServers(taskAddressesOf(services));
+    const hasMore = await this.deleteUnusedServers(new Set([...taskAddressesOf(services), ...leaving]));
     this.#cleanUpAtMs = hasMore ? nowMs + cleanUpMs : undefined;
   }
 
@@ -184,10 +183,11 @@ export class HaproxySync {
     return this.#unused.size > 0;
   }
 
-  /** Closes the current worker's connections to `addresses`, and their clients' connections. */
+  /** Closes all workers' connections to `addresses`, and their clients' connections. */
   async endSessions(addresses: ReadonlySet<string>): Promise<void> {
     const servers = [...parseServers(await this.#process.ask('show servers state')).keys()];
     await this.#send(servers.filter((id) => addresses.has(addressOfServer(id))).map(shutdownCommand));
+    await this.sessions.endInReplacedWorkers(addresses);
   }
 
   async #send(commands: readonly string[]): Promise<void> {

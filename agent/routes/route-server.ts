@@ -16,7 +16,7 @@ import { haproxyFolder } from './haproxy-process.ts';
 import { HaproxySync } from './haproxy-sync.ts';
 import { CannotServe, type HaproxyOptions } from './host-checks.ts';
 import { figuresOf } from './route-counters.ts';
-import { noRoutes, type RouteProblem, withDesired } from './route-table.ts';
+import { addressOfServer, noRoutes, type RouteProblem, taskAddressesOf, withDesired } from './route-table.ts';
 import { RoutesWatch } from './routes-watch.ts';
 import { ServedFile, type ServedFileOptions } from './served-file.ts';
 import { type ServedState, withRoutesUpdate } from './served-state.ts';
@@ -26,7 +26,7 @@ import { TaskProbes } from './task-probes.ts';
 /** How often a running HAProxy is checked. */
 const checkMs = 1_000;
 const retryMs = 2_000;
-/** The longest time that the leader waits for a drain. */
+/** The longest time that the leader waits for the confirmation of a drain. */
 const longestConfirmationMs = 15_000;
 /** How long requests may take to finish when HAProxy is no longer needed. */
 const graceMs = 10_000;
@@ -36,6 +36,8 @@ export interface RouteServerOptions extends ServedFileOptions {
   readonly haproxy: HaproxyOptions;
   readonly runDir: string;
   readonly clock: Clock;
+  /** Called when `sessions` has changed. */
+  readonly onSessions?: () => void;
 }
 
 /** An open stream to the leader. Its revision numbers are valid only on this stream. */
@@ -48,6 +50,8 @@ interface Connection {
 
 export class RouteServer {
   readonly stream: RoutesWatch;
+  /** The fields of EndpointsReport in data-plane.proto. */
+  sessions = { busy_addresses: [] as string[], connected_addresses: [] as string[] };
   readonly #options: RouteServerOptions;
   readonly #haproxy: HaproxySync;
   readonly #probes: TaskProbes;
@@ -63,6 +67,8 @@ export class RouteServer {
   #isKnown = false;
   #failure: RouteProblem | undefined;
   #drained: Promise<unknown> | undefined;
+  /** The addresses of removed services' tasks. They are no endpoints any more, but may be finishing requests, as after a rename. */
+  #leaving: readonly string[] = [];
 
   constructor(options: RouteServerOptions) {
     this.#options = options;
@@ -92,10 +98,13 @@ export class RouteServer {
     this.stream.setWanted(this.#hasRoutes);
     if (!this.#hasRoutes) this.#served = undefined;
     if (!this.#isInUse || (before.isCurrent && before.table === this.#routes.table)) return;
+    const ids = new Set(this.#routes.services.map(({ id }) => id));
+    this.#leaving = [...this.#leaving, ...taskAddressesOf(before.services.filter(({ id }) => !ids.has(id)))];
     const synced = this.#sync();
     // The data plane doesn't wait for an HAProxy that is known to be broken or is shutting down.
     if (this.#isUnwanted || (this.#failure && !this.#haproxy.isServing)) return;
-    const finished = synced.then(() => this.#haproxy.awaitRequestsInProgress()).catch(() => {});
+    const read = () => this.#steps.add(() => this.#readSessions());
+    const finished = synced.then(() => this.#haproxy.awaitRequestsInProgress(read)).catch(() => {});
     const drained = Promise.all([
       this.#drained,
       within(this.#options.clock, longestConfirmationMs, finished),
@@ -110,7 +119,7 @@ export class RouteServer {
     return this.#drained;
   }
 
-  /** Ends the requests and websockets of the lost tasks at `addresses`. */
+  /** Ends the requests and websockets of the lost or stopping tasks at `addresses`. */
   endSessions(addresses: readonly string[]): void {
     if (!this.#haproxy.isServing) return;
     // The next check reports an HAProxy that doesn't respond.
@@ -212,6 +221,7 @@ export class RouteServer {
         await this.#haproxy.apply(this.#routes.table.backends, served, this.#routes.desired.services);
       } finally {
         await this.#save();
+        await this.#readSessions();
       }
       this.#isKnown ||= served !== undefined;
       this.#haproxy.scheduleCleanUp();
@@ -227,13 +237,30 @@ export class RouteServer {
     if (await this.#haproxy.hasChanged()) return this.#apply();
     await this.#save();
     await this.#haproxy.requests.releaseFinished();
-    await this.#haproxy.cleanUpIfDue(this.#routes.services);
+    if (this.sessions.connected_addresses.length > 0) await this.#readSessions();
+    await this.#haproxy.cleanUpIfDue(this.#routes.services, this.#leaving);
+  }
+
+  async #readSessions(): Promise<void> {
+    const [{ sessions }, { table }] = [this.#haproxy, this.#routes];
+    await sessions.read(table.backends);
+    this.#setSessions(sessions.busy, sessions.connected);
+    if (table === this.#routes.table)
+      this.#leaving = this.#leaving.filter((address) => this.sessions.connected_addresses.includes(address));
+  }
+
+  #setSessions(busy: readonly string[], connected: readonly string[]): void {
+    const addressesOf = (servers: readonly string[]) => [...new Set(servers.map(addressOfServer))];
+    const before = JSON.stringify(this.sessions);
+    this.sessions = { busy_addresses: addressesOf(busy), connected_addresses: addressesOf(connected) };
+    if (JSON.stringify(this.sessions) !== before) this.#options.onSessions?.();
   }
 
   async #end(waitMs: number, isUrgent: () => boolean): Promise<void> {
     const { clock } = this.#options;
     const untilMs = clock.monotonicMs() + waitMs;
     this.#isKnown = false;
+    this.#setSessions([], []);
     await this.#file.remove();
     await this.#haproxy.end(() => !isUrgent() && clock.monotonicMs() < untilMs);
     this.#isInUse = this.#served?.serves === true;

@@ -1,7 +1,7 @@
 /**
  * Drains endpoints by tracking which nodes may still send new connections to a task that should stop. In: such tasks, the updates sent to nodes, and the
  * nodes' confirmations. Out: `onDrained`, after a timeout or shortly after the last confirmation. The short delay lets connections in progress arrive.
- * Only then is the task's agent told to stop the task.
+ * Only then is the task's agent told to stop the task. A node whose routes have requests in progress to the task delays that further.
  */
 import type { NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -24,11 +24,21 @@ export interface EndpointDrainsOptions extends ClockAndLog {
   readonly onDrained: (task: Task) => void;
 }
 
+/** A task's addresses for routes, and how long requests in progress to them may delay the task's stop. */
+export interface RequestGrace {
+  readonly addresses: readonly string[];
+  readonly graceMs: number;
+}
+
 interface Drain {
   readonly task: Task;
   timer: Timer;
   /** The revision that each node must confirm; undefined until the update is sent to the node. */
   readonly pending: Map<NodeId, number | undefined>;
+  /** The pending nodes that have confirmed, but have requests in progress. */
+  readonly busy: Set<NodeId>;
+  readonly addresses: readonly string[];
+  readonly graceEndMs: number;
 }
 
 export class EndpointDrains {
@@ -40,17 +50,30 @@ export class EndpointDrains {
   }
 
   /** Starts draining an endpoint. Each of `nodes` must confirm within `timeoutMs`. Does nothing if `nodes` is empty. */
-  begin(task: Task, nodes: Iterable<NodeId>, timeoutMs = drainTimeoutMs): void {
+  begin(
+    task: Task,
+    nodes: Iterable<NodeId>,
+    { addresses, graceMs }: RequestGrace,
+    timeoutMs = drainTimeoutMs,
+  ): void {
+    const { clock, log } = this.#options;
     const pending = new Map([...nodes].map((nodeId) => [nodeId, undefined] as const));
     if (pending.size === 0 || this.#byTask.has(task.ID)) return;
-    const timer = this.#options.clock.after(timeoutMs, () => {
-      this.#options.log.warn(
-        { task: task.ID, nodes: [...pending.keys()] },
-        'nodes did not confirm in time that the endpoint is drained',
-      );
-      this.#release(task.ID);
+    const timer = clock.after(timeoutMs, () => {
+      const late = [...pending.keys()].filter((nodeId) => !drain.busy.has(nodeId));
+      log.warn({ task: task.ID, nodes: late }, 'nodes did not confirm in time that the endpoint is drained');
+      for (const nodeId of late) pending.delete(nodeId);
+      this.#scheduleRelease(drain, 0);
     });
-    this.#byTask.set(task.ID, { task, timer, pending });
+    const drain: Drain = {
+      task,
+      timer,
+      pending,
+      busy: new Set(),
+      addresses,
+      graceEndMs: clock.monotonicMs() + graceMs,
+    };
+    this.#byTask.set(task.ID, drain);
   }
 
   /** Whether a node may still send connections to the task. */
@@ -68,11 +91,15 @@ export class EndpointDrains {
     }
   }
 
-  /** Records that the node has programmed `revision`. */
-  confirmed(nodeId: NodeId, revision: number): void {
-    for (const [taskId, { pending }] of this.#byTask) {
-      const revisionToConfirm = pending.get(nodeId);
-      if (revisionToConfirm !== undefined && revision >= revisionToConfirm) this.#settle(taskId, nodeId);
+  /** Records that the node has programmed `revision`, and has requests in progress to `busyAddresses`. */
+  confirmed(nodeId: NodeId, revision: number, busyAddresses?: ReadonlySet<string>): void {
+    for (const drain of this.#byTask.values()) {
+      if (revision < (drain.pending.get(nodeId) ?? Infinity)) continue;
+      if (!drain.addresses.some((address) => busyAddresses?.has(address))) this.#settle(drain, nodeId);
+      else if (!drain.busy.has(nodeId)) {
+        drain.busy.add(nodeId);
+        this.#scheduleRelease(drain, settleMs);
+      }
     }
   }
 
@@ -83,7 +110,7 @@ export class EndpointDrains {
 
   /** Stops waiting for the confirmation of a node that is down. */
   nodeDown(nodeId: NodeId): void {
-    for (const taskId of [...this.#byTask.keys()]) this.#settle(taskId, nodeId);
+    for (const drain of this.#byTask.values()) this.#settle(drain, nodeId);
   }
 
   stop(): void {
@@ -91,17 +118,20 @@ export class EndpointDrains {
     this.#byTask.clear();
   }
 
-  #settle(taskId: TaskId, nodeId: NodeId): void {
-    const drain = this.#byTask.get(taskId);
-    if (drain === undefined || !drain.pending.delete(nodeId) || drain.pending.size > 0) return;
-    drain.timer.cancel();
-    drain.timer = this.#options.clock.after(settleMs, () => this.#release(taskId));
+  #settle(drain: Drain, nodeId: NodeId): void {
+    drain.busy.delete(nodeId);
+    if (drain.pending.delete(nodeId)) this.#scheduleRelease(drain, settleMs);
   }
 
-  #release(taskId: TaskId): void {
-    const drain = this.#byTask.get(taskId);
-    if (drain === undefined) return;
-    this.#byTask.delete(taskId);
-    this.#options.onDrained(drain.task);
+  /** Does nothing until all nodes have confirmed. */
+  #scheduleRelease(drain: Drain, leastMs: number): void {
+    const { clock, onDrained } = this.#options;
+    if (drain.pending.size > drain.busy.size) return;
+    const graceLeftMs = drain.busy.size > 0 ? drain.graceEndMs - clock.monotonicMs() : 0;
+    drain.timer.cancel();
+    drain.timer = clock.after(Math.max(leastMs, graceLeftMs), () => {
+      this.#byTask.delete(drain.task.ID);
+      onDrained(drain.task);
+    });
   }
 }

@@ -19,13 +19,21 @@ import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { changesRouteServers, servicesAffectedByOptions } from '../../model/routes/route-events.ts';
+import { graceMsOf } from '../../model/services/stop-grace.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import type { NodeStream } from '../../node-streams/node-streams.ts';
 import { RequestStreams } from '../../node-streams/request-streams.ts';
 import { Coalescer } from '../coalescer.ts';
 import { AttachmentRecords } from './container-attachments.ts';
 import { drainTimeoutMs, EndpointDrains, type EndpointDrainsOptions } from './endpoint-draining.ts';
-import { isDraining, isEndpoint, networkIdsOf, nodesReaching, relevantNetworks } from './endpoint-state.ts';
+import {
+  ingressAddressesOf,
+  isDraining,
+  isEndpoint,
+  networkIdsOf,
+  nodesReaching,
+  relevantNetworks,
+} from './endpoint-state.ts';
 import { EndpointUpdates, type NodeProgress } from './endpoint-updates.ts';
 import { LostAddresses } from './lost-addresses.ts';
 import { NodeProblems, type NodeProblemsOptions } from './node-problems.ts';
@@ -37,6 +45,8 @@ const maxUnconfirmed = 1_000;
 /** A node reads its kernel's state in under a second. Managers that forward a query to the leader use a longer timeout than this. */
 export const queryTimeoutMs = 8_000;
 export const maxQueriesPerNode = 16;
+/** How long a program that is told to stop has to close its streams by itself. */
+export const closingMs = 2_000;
 
 export interface EndpointPublisherOptions extends EndpointDrainsOptions, NodeProblemsOptions {
   /** Receives the delay between a change and a node's report that it has programmed the change. */
@@ -49,6 +59,9 @@ interface Watcher extends NodeProgress, NodeStream<EndpointsUpdate> {
   changedAtMs: number | undefined;
   /** Sent updates that are not confirmed yet, with the times of their changes. */
   unconfirmed: { readonly revision: number; readonly atMs: number }[];
+  /** The node's last `busy_addresses` and `connected_addresses`. */
+  busy?: ReadonlySet<string>;
+  connected?: ReadonlySet<string>;
 }
 
 export class EndpointPublisher {
@@ -64,7 +77,7 @@ export class EndpointPublisher {
 
   constructor(options: EndpointPublisherOptions) {
     this.#options = options;
-    this.#drains = new EndpointDrains(options);
+    this.#drains = new EndpointDrains({ ...options, onDrained: (task) => this.#onDrained(task) });
     this.#problems = new NodeProblems(options);
     this.#watchers = new RequestStreams({
       clock: options.clock,
@@ -253,16 +266,34 @@ export class EndpointPublisher {
 
   /** Waits for every node that can send connections to the task, including nodes that are currently disconnected. */
   #drain(task: Task, boundMs?: number): void {
-    const nodes = nodesReaching(this.#options.store, task).filter(mustConfirm);
-    this.#drains.begin(task, new Set(nodes.map(({ ID }) => ID)), boundMs);
+    const { store, clock } = this.#options;
+    const nodes = nodesReaching(store, task).filter(mustConfirm);
+    // The grace period doesn't begin again under a new leader.
+    const usedMs = Math.max(0, clock.now() - (task.Private.RetiredAt ?? Infinity));
+    const graceMs = graceMsOf(store.get('revision', task.RevisionID)?.Spec) - usedMs;
+    const addresses = ingressAddressesOf(store, task);
+    this.#drains.begin(task, new Set(nodes.map(({ ID }) => ID)), { addresses, graceMs }, boundMs);
+  }
+
+  /** What is still open are endless streams, and requests that have had their grace period. Both would keep a program that waits for them from exiting. */
+  #onDrained(task: Task): void {
+    const { store, clock, onDrained } = this.#options;
+    onDrained(task);
+    const addresses = ingressAddressesOf(store, task);
+    for (const { nodeId, connected } of this.#watchers.byNode.values()) {
+      if (addresses.some((address) => connected?.has(address)))
+        clock.after(closingMs, () => this.#watchers.notify(nodeId, { stopping_addresses: addresses }));
+    }
   }
 
   #onReport(watcher: Watcher, report: EndpointsReport): void {
     const key = report.wireguard_public_key ?? '';
     if (key !== (this.#updates.publicKeys.get(watcher.nodeId) ?? '')) this.#onPublicKey(watcher.nodeId, key);
     watcher.confirmed = Number(report.revision || 0);
+    watcher.busy = new Set(report.busy_addresses);
+    watcher.connected = new Set(report.connected_addresses);
     this.#observeConfirmed(watcher);
-    this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
+    this.#drains.confirmed(watcher.nodeId, watcher.confirmed, watcher.busy);
     if (report.answer) this.#watchers.onResponse(watcher, Number(report.answer.question_id), report.answer);
     if (report.attachments_known) this.#attachments.request(watcher.nodeId, report.attachments ?? []);
     if (report.problems_known)
@@ -294,7 +325,7 @@ export class EndpointPublisher {
     const index = store.index;
     if (update !== undefined) watcher.sent = index;
     this.#drains.notified(watcher.nodeId, watcher.sent);
-    this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
+    this.#drains.confirmed(watcher.nodeId, watcher.confirmed, watcher.busy);
     const atMs = watcher.changedAtMs;
     watcher.changedAtMs = undefined;
     if (update === undefined) return undefined;

@@ -234,6 +234,12 @@ export function isDraining(task: Task): boolean {
   return task.DesiredState !== 'running' && task.DesiredState !== 'ready';
 }
 
+/** Returns the addresses at which routes reach the task. */
+export function ingressAddressesOf(view: View, { NetworksAttachments = [] }: Task): string[] {
+  const ingress = ingressNetwork(view)?.ID;
+  return NetworksAttachments.find(({ NetworkID }) => NetworkID === ingress)?.Addresses.map(hostOf) ?? [];
+}
+
 function endpointOf(
   view: View,
   service: Service,

@@ -5,15 +5,16 @@
  */
 
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { defaultGraceMs, isolationHoldMs } from '../../../proto/options/isolation.ts';
+import { isolationHoldMs } from '../../../proto/options/isolation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
 import { endedByItself } from '../../model/services/failures.ts';
+import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
 import { volumeOnNodeOf } from '../../model/volumes/location.ts';
@@ -25,12 +26,6 @@ const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;
 
 type TaskMerge = Extract<ChangeOf<'task'>, { op: 'merge' }>;
-
-/** Returns the stop grace period of a service's containers, in ms. */
-export function graceMsOf(spec: ServiceSpec): number {
-  const grace = spec.TaskTemplate.ContainerSpec.StopGracePeriod;
-  return grace === undefined ? defaultGraceMs : grace / 1e6;
-}
 
 /** Whether the agents guarantee that no slot of the service ever runs two tasks, even when nodes fail or are disconnected. */
 export function isFenced(service: Service): boolean {

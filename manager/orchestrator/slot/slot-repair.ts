@@ -6,14 +6,16 @@
 import type { Task } from '../../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { hasRoutes } from '../../../proto/routes/route.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
 import { endedByItself, failuresWith } from '../../model/services/failures.ts';
+import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { isAttempt } from '../../model/services/update-progress.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
-import { explainToleration, graceMsOf, stopDeadline, toleratedUntil } from './partition-policy.ts';
+import { explainToleration, stopDeadline, toleratedUntil } from './partition-policy.ts';
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
 import { createdAtMs, goalState, isAssigned, isServing, type Slot } from './slot.ts';
@@ -314,7 +316,9 @@ function startWaiting(
 
 /** Returns how long a replacement waits for the old task to stop: a minute, or as long as stopping may take. */
 function stopWaitMs(context: ServiceContext): number {
-  return Math.max(minimumStopWaitMs, graceMsOf(context.service.Spec) + stopWaitMarginMs);
+  const { Spec } = context.service;
+  // Requests in progress get a grace period before the stop signal, and the program gets another after it.
+  return Math.max(minimumStopWaitMs, graceMsOf(Spec) * (hasRoutes(Spec) ? 2 : 1) + stopWaitMarginMs);
 }
 
 function restState(context: ServiceContext, slot: Slot): 'finished' | 'dead' {

@@ -101,7 +101,7 @@ export interface Sent {
   readonly address?: string;
 }
 
-/** A task that responds with its name and what it has received. `/hold` stays open, `/refuse` gets 413 at once, and `/reset` gets no response. */
+/** A task that responds with its name and what it has received. `/hold` and the event stream `/events` stay open, `/refuse` gets 413 at once, and `/reset` gets no response. */
 export class Task {
   readonly server = http.createServer({ maxHeaderSize: 100_000 }, (request, response) =>
     this.#answer(request, response),
@@ -110,6 +110,7 @@ export class Task {
   requests = 0;
   connections = 0;
   port = 0;
+  address = '';
   readonly name: string;
 
   constructor(name: string) {
@@ -123,7 +124,7 @@ export class Task {
   /** Returns the task's endpoint for these routes. */
   at(routes: string, more: Parameters<typeof endpoint>[1] = {}) {
     const route_ports = Object.fromEntries(routes.split(',').map((route) => [route, this.port]));
-    return endpoint('127.0.0.1', { route_ports, ...more });
+    return endpoint(this.address, { route_ports, ...more });
   }
 
   kill(): void {
@@ -139,6 +140,8 @@ export class Task {
     request.on('data', (chunk: Buffer) => (bytes += chunk.length));
     request.on('end', () => {
       if (url === '/hold') this.held.push(response);
+      else if (url === '/events')
+        response.writeHead(200, { 'content-type': 'Text/Event-Stream; charset=utf-8' }).write(':\n\n');
       else if (url === '/reset') request.socket.destroy();
       else response.end(JSON.stringify({ task: this.name, url, headers, bytes }));
     });
@@ -159,6 +162,8 @@ export class RoutingNode {
   server!: RouteServer;
   report: RoutesReport = {};
   desired = emptyDataPlane;
+  /** How far the server's clock is ahead. */
+  skippedMs = 0;
   #revision = 0;
 
   /** Simulates a start of shoald before any manager is connected. */
@@ -166,8 +171,9 @@ export class RoutingNode {
     this.httpPort ||= await freePort();
     while (this.httpsPort === 0 || this.httpsPort === this.httpPort) this.httpsPort = await freePort();
     const { dataDir, runDir, programs, addresses, httpPort, httpsPort } = this;
+    const clock = { ...realClock, monotonicMs: () => realClock.monotonicMs() + this.skippedMs };
     this.server = new RouteServer({
-      ...{ dataDir, runDir, clock: realClock, random: realRandom, log: silentLog },
+      ...{ dataDir, runDir, clock, random: realRandom, log: silentLog },
       haproxy: { programs, addresses, httpPort, httpsPort },
       nodeKey: () => this.key,
     });
@@ -181,10 +187,11 @@ export class RoutingNode {
     for (const folder of [this.dataDir, this.runDir]) rmSync(folder, { recursive: true });
   }
 
-  async task(name: string): Promise<Task> {
+  async task(name: string, address = '127.0.0.1'): Promise<Task> {
     const task = new Task(name);
     this.#tasks.push(task);
-    await once(task.server.listen(0, '127.0.0.1'), 'listening');
+    await once(task.server.listen(0, address), 'listening');
+    task.address = address;
     task.port = (task.server.address() as AddressInfo).port;
     return task;
   }

@@ -11,6 +11,7 @@ import { realImage } from '../images/real-images.ts';
 import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitFor } from '../lab.ts';
 import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
 import { runAsRoot } from '../volumes/documented-commands.ts';
+import { testLongRequests } from './long-requests.ts';
 import { type Pebble, routesLabMissing, selfSigned } from './pebble.ts';
 import { proxyProjectTests } from './proxy-project.ts';
 import { projectTests, testGrpcUpdate } from './replacements.ts';
@@ -82,6 +83,9 @@ describe('lab: routes', function () {
   describe('faults', faultTests);
   describe('without routes', withoutRoutesTests);
   describe('the only route', onlyRouteTests);
+  describe('long requests', () => {
+    it('survive a redeploy, and an event stream makes no new request fail', () => testLongRequests(lab));
+  });
   describe('another proxy', traefikTests);
 });
 

@@ -1,16 +1,19 @@
 /**
  * A web application for tasks behind routes, written as users write them: Node's HTTP server with its default settings,
- * which finishes its requests on SIGTERM. The first line of each answer is the container's host name.
+ * which finishes its requests on SIGTERM, unless ON_TERM is `exit`. The first line of each answer is the container's host name.
  *
  * - A path that ends with /headers: the second line has the request's path and headers as JSON.
  * - A path that ends with /events: an event stream with one event, which stays open.
+ * - /until/NAME: the answer comes when the file /signals/NAME exists. /held returns the number of these requests and of event streams.
  * - Any other path: the second line has the number of bytes in the request's body, and the third the variable VERSION.
  * - A websocket on any path: each message comes back after the host name and a space.
  */
+import { existsSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { WebSocketServer } from 'ws';
 
@@ -49,9 +52,13 @@ export const webApp = {
 
 function serve(): void {
   const name = hostname();
-  const answer = (request: IncomingMessage, response: ServerResponse, bytes: number): void => {
+  let held = 0;
+  const answer = async (request: IncomingMessage, response: ServerResponse, bytes: number) => {
     const { url = '', headers } = request;
-    if (url.endsWith('/headers')) response.end(`${name}\n${JSON.stringify({ url, ...headers })}\n`);
+    if (/^\/until\/|\/events$/.test(url)) held++;
+    while (url.startsWith('/until/') && !existsSync(url.replace('until', 'signals'))) await sleep(100);
+    if (url === '/held') response.end(String(held));
+    else if (url.endsWith('/headers')) response.end(`${name}\n${JSON.stringify({ url, ...headers })}\n`);
     else if (!url.endsWith('/events')) response.end(`${name}\n${bytes}\n${process.env.VERSION ?? ''}\n`);
     else response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(`data: ${name}\n\n`);
   };
@@ -69,6 +76,7 @@ function serve(): void {
   });
   server.listen(port);
   process.on('SIGTERM', () => {
+    if (process.env.ON_TERM === 'exit') process.exit(143);
     server.close();
     for (const socket of websockets.clients) socket.close(1001);
   });

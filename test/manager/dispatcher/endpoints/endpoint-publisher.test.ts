@@ -332,7 +332,7 @@ describe('draining an endpoint', () => {
     const onDrained = ({ ID }: Task) => drained.push(ID);
     const drains = new EndpointDrains({ clock, log: silentLog, onDrained });
     const [one, two] = [asId<NodeId>('n1'), asId<NodeId>('n2')];
-    drains.begin(overlayTask('t1', 'n1', '10.1.0.11'), [one, two]);
+    drains.begin(overlayTask('t1', 'n1', '10.1.0.11'), [one, two], { addresses: [], graceMs: 0 });
     for (const node of [one, two]) drains.notified(node, 7);
     drains.confirmed(one, 7);
     await clock.run(drainTimeoutMs - 1);

@@ -87,6 +87,25 @@ describe('manager/orchestrator: replacing a task in a stop-first update', () => 
     assert.equal(world.task(old).Status.State, 'running');
   });
 
+  it('with routes, the new task waits for the grace periods of the requests and of the program', () => {
+    const specOf = (Image: string) =>
+      makeSpec({
+        Labels: { 'shoal.route': 'a.test=80' },
+        TaskTemplate: { ContainerSpec: { Image, StopGracePeriod: 70e9 } },
+      });
+    const world = new World(1).createService('s', specOf('web:1')).run();
+    const old = world.active('s')[0]!.ID;
+    world
+      .updateService('s', () => specOf('web:2'))
+      .settle()
+      .schedule()
+      .settle();
+    const next = world.active('s').find(({ ID }) => ID !== old)!.ID;
+    world.report(next, 'ready').settle().pass(149_000);
+    assert.deepEqual(desired(world, old, next), ['shutdown', 'ready']);
+    assert.deepEqual(desired(world.pass(1_000), old, next), ['shutdown', 'running']);
+  });
+
   it('no serving task is stopped while a task from an earlier update is still starting', () => {
     const [world, old, next] = swapping(2);
     world.report(next, 'ready').settle().report(old, 'shutdown');
