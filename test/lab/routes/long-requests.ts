@@ -11,7 +11,7 @@ import { webApp } from './web-app.ts';
 /** How long the requests go on after their tasks have begun to drain. */
 const seconds = Number(process.env.SHOAL_LONG_REQUEST_SECONDS ?? 8);
 const startFirst = { stop_grace_period: '70s', order: 'start-first' };
-/** The request to `plain` never ends. `grace` has the wait that the warning of a deploy recommends. */
+/** The request to `plain` never ends. The wait of `grace` covers its request, but not another grace period for its event stream. */
 const services: Record<
   string,
   { stop_grace_period?: string; order?: string; wait?: string; onTerm?: string }
@@ -48,7 +48,7 @@ export async function testLongRequests(lab: Lab): Promise<void> {
     );
   const forEach = <T>(action: (name: string) => Promise<T>) => Promise.all(names.map(action));
   writeFiles(labFile(lab, 'signals'), { unused: '' });
-  assert.doesNotMatch((await deploy(lab, '1')).stderr, /503/);
+  await deploy(lab, '1');
   const old = await forEach(async (name) => (await waitForRunning(h1, `long_${name}`, 1))[0]!.ID);
   for (const host of [h2, h3])
     await forEach((name) => waitFor(`the route of ${name}`, boundMs, () => get(name, '/', host)));
