@@ -40,6 +40,11 @@ export function chooseHost(flag: string | undefined, localHost = defaultHost): C
   const named = flag ?? (process.env.SHOAL_HOST || undefined);
   const saved = named === undefined && isAbsent(localHost.replace('unix://', '')) ? savedHost() : undefined;
   if (saved === undefined) return { text: named ?? localHost, origin: '' };
+  if (/\n|\s#/.test(saved))
+    throw new ShoalError(
+      'failed-precondition',
+      `the saved connection in ${savedHostFile()} must be one line without a comment, such as ssh://USER@HOST. Correct the file, or select a manager with -H or SHOAL_HOST`,
+    );
   return {
     text: saved,
     origin: `\nThis host is the saved connection in ${savedHostFile()}. To use another manager, pass -H ssh://USER@HOST, set SHOAL_HOST, or edit that file.`,

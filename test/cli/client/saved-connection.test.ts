@@ -43,6 +43,15 @@ describe('the saved connection', function () {
     assert.equal(chooseHost('ssh://flag').text, 'ssh://flag');
   });
 
+  it('refuses a second line or a comment, which would become part of a socket’s path', async () => {
+    for (const more of ['\nssh://other', ' # production']) {
+      await saveHost(`unix:///a b.sock${more}`);
+      assert.throws(() => chooseHost(undefined, `unix://${home}/none`), /\.shoal\/host must be one line/);
+    }
+    await saveHost('unix:///a b.sock');
+    assert.equal(chooseHost(undefined, `unix://${home}/none`).text, 'unix:///a b.sock');
+  });
+
   describe('on a machine without a daemon', () => {
     before(function () {
       if (existsSync(defaultHost.replace('unix://', ''))) this.skip();
