@@ -77,7 +77,7 @@ function requiring<T>(read: (value: string) => T | undefined, form: string): Par
   };
 }
 
-export function listOf<T>(parse: Parser<T>): Parser<T[]> {
+function listOf<T>(parse: Parser<T>): Parser<T[]> {
   return (value) => value.split(',').map((part) => parse(part.trim()));
 }
 
@@ -95,6 +95,12 @@ export const parseSecurityOptions = listOf(
   requiring(
     parseSecurityOption,
     'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, separated by commas (seccomp profile files are not supported)',
+  ),
+);
+export const parseMountTargets = listOf(
+  requiring(
+    (path) => (path.startsWith('/') ? path : undefined),
+    'must be absolute paths, separated by commas',
   ),
 );
 export const parseKeep = requiring(parseRetention, `must be ${retentionForm}`);

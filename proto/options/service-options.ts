@@ -287,7 +287,7 @@ const table = {
   ),
   'backup.exclude': list(
     '<paths>',
-    values.listOf(values.parsePath),
+    values.parseMountTargets,
     'mount targets to exclude from backups, separated by commas',
   ),
   'backup.dump': optional(

@@ -18,6 +18,12 @@ describe('options of services in labels', () => {
     assert.deepEqual(readServiceOptions({ 'com.example.team': 'x', shoal: 'y' }), none);
   });
 
+  it('any absolute path can be excluded from backups', () => {
+    const read = (value: string) => readServiceOptions({ 'shoal.backup.exclude': value })['backup.exclude'];
+    assert.deepEqual(read('/my films, /média'), ['/my films', '/média']);
+    assert.throws(() => read('/a,films'), /must be absolute paths/);
+  });
+
   it('reads the labels', () => {
     const labels = {
       'shoal.ingress': 'local',
