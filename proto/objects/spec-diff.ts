@@ -33,10 +33,10 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
 export function lineWithoutVariables(change: FieldChange): string {
   const { Field, From, To, Removed, Added, IsReordered } = change;
   if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(change);
-  const [before, after] = [Removed ?? From, Added ?? To].map((pairs) =>
-    isWordList(pairs) ? pairs.map((pair) => pair.split('=', 1)[0]!) : [],
+  const [before, after] = [Removed ?? From, Added ?? To].map(
+    (pairs) => new Set(isWordList(pairs) ? pairs.map((pair) => pair.split('=', 1)[0]!) : []),
   );
-  const sign = (name: string) => (!before!.includes(name) ? '+' : after!.includes(name) ? '~' : '-');
+  const sign = (name: string) => (!before!.has(name) ? '+' : after!.has(name) ? '~' : '-');
   return [
     `${Field}:`,
     ...[...new Set([...before!, ...after!])].map((name) => sign(name) + name),
@@ -93,13 +93,15 @@ function compare(path: string, before: unknown, after: unknown): FieldChange[] {
     return [
       { ...field, ...(before !== undefined && { From: before }), ...(after !== undefined && { To: after }) },
     ];
-  const Removed = before.filter((one) => !after.includes(one));
-  const Added = after.filter((one) => !before.includes(one));
+  const [had, has] = [new Set(before), new Set(after)];
+  const Removed = before.filter((one) => !has.has(one));
+  const Added = after.filter((one) => !had.has(one));
   return Removed.length + Added.length > 0 ? [{ ...field, Removed, Added }] : reordered;
 }
 
 /** `secretFields` matches the paths of fields whose values are hidden, as in the audit log. `secretKeys` matches keys inside a value. */
-const secretFields = /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver/;
+const secretFields =
+  /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver|\.backup\.(dump|load)$/;
 const secretKeys = /"(Test|Options|DriverOpts)":/;
 
 /** Lists of strings whose items are independent of each other. */

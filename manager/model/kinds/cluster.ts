@@ -3,7 +3,7 @@
 import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
 import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
-import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import { dnsHookLabels, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { redactedDriver } from '../services/redaction.ts';
 import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
 
@@ -22,19 +22,30 @@ export const cluster: StoredKind<Cluster> = {
   },
   events: false,
   audit: (before, after) => [
-    ...specDifferences(before && withoutLogOptions(before), withoutLogOptions(after, before)),
+    ...specDifferences(before && audited(before), audited(after, before)),
     ...changedKeys(before ?? after, after),
   ],
 };
+
+/** Also hides the DNS hook's command, which may contain a token. */
+function audited(cluster: Cluster, before = cluster): Cluster {
+  const { Spec } = withoutLogOptions(cluster, before);
+  const label = dnsHookLabels.command;
+  const shown = Spec.Labels[label] === before.Spec.Labels[label] ? '(hidden)' : '(new value)';
+  return {
+    ...cluster,
+    Spec: { ...Spec, Labels: { ...Spec.Labels, ...(Spec.Labels[label] && { [label]: shown }) } },
+  };
+}
 
 /** Hides the default log driver's options, which may contain a token. Marks the options that differ from `before`. */
 function withoutLogOptions(cluster: Cluster, before = cluster): Cluster {
   const { LogDriver } = cluster.Spec.TaskDefaults;
   if (!LogDriver) return cluster;
-  const known = Object.entries(before.Spec.TaskDefaults.LogDriver?.Options ?? {}).map((pair) =>
-    pair.join('='),
+  const known = new Set(
+    Object.entries(before.Spec.TaskDefaults.LogDriver?.Options ?? {}).map((pair) => pair.join('=')),
   );
-  const shown = redactedDriver(LogDriver, (pair) => (known.includes(pair) ? '(hidden)' : '(new value)'));
+  const shown = redactedDriver(LogDriver, (pair) => (known.has(pair) ? '(hidden)' : '(new value)'));
   return { ...cluster, Spec: { ...cluster.Spec, TaskDefaults: { LogDriver: shown } } };
 }
 

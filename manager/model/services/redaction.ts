@@ -1,10 +1,15 @@
 /** Redacts the service fields that often contain passwords, for the role `view` and the audit log. */
+
 import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
 import type { FieldChange, ServiceChangeRecord } from '../../../proto/objects/service.ts';
 import { changeLine, fieldChanges, updateLine } from '../../../proto/objects/spec-diff.ts';
+import { optionDescriptions } from '../../../proto/options/service-options.ts';
 
 const hidden = '(hidden)';
+const commandLabels = optionDescriptions.flatMap(({ label, argument }) =>
+  argument === '<command>' ? label : [],
+);
 
 /** Returns the text to show instead of the value in NAME=VALUE. */
 type Hide = (pair: string) => string;
@@ -98,7 +103,7 @@ function withoutValues(spec: ServiceSpec, hide: Hide): ServiceSpec {
     Object.fromEntries(
       Object.entries(all).map(([key, value]) => [
         key,
-        /^(shoal|com\.docker)\./.test(key) ? value : hide(`${key}=${value}`),
+        /^(shoal|com\.docker)\./.test(key) && !commandLabels.includes(key) ? value : hide(`${key}=${value}`),
       ]),
     );
   const words = (name: string, all: string[]) =>

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { auditedChanges } from '../../../../manager/model/access/audited-changes.ts';
 import { keptAuditRecords } from '../../../../manager/store/audit-log.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import type { AuditRecord } from '../../../../proto/objects/access.ts';
@@ -66,6 +67,11 @@ describe('audit log', () => {
         'X-Registry-Auth': base64(password),
       }),
     );
+    const Labels = {
+      'shoal.backup.dump': `mysqldump -p${password}`,
+      'shoal.backup.load': `mysql -p${password}`,
+    };
+    await succeeds(local.post('/services/create', { ...serviceSpec('dumped', undefined), Labels }));
     for (const path of ['/secrets/bank_key', '/configs/bank_settings'])
       await succeeds(local.post(`${path}/versions`, { Data: base64(password) }));
     await succeeds(
@@ -73,7 +79,13 @@ describe('audit log', () => {
         EncryptionConfig: { AutoLockManagers: true },
       }),
     );
-    const all = JSON.stringify([await records(), cluster.written]);
+    const stored = host.store.cluster()!;
+    const Spec = { ...stored.Spec, Labels: { 'shoal.acme.dns.command': `hook --token ${password}` } };
+    const ofHook = auditedChanges(host.store, [
+      { op: 'update', kind: 'cluster', object: { ...stored, Spec } },
+    ]);
+    const all = JSON.stringify([await records(), cluster.written, ofHook]);
+    assert.match(all, /dns\.command: \(not set\) → \(new value\)/);
     assert.match(all, /the unlock key changed/);
     assert.ok(
       !hasPassword(all, 'shop') && !hasPassword(all, 'bank') && !/SWM(KEY|TKN)|TOP-SECRET/.test(all),
