@@ -16,8 +16,8 @@ export interface Dialect<Value> {
   follow(from: Value, path: readonly string[], pipe: Pipe, isTrial: boolean): Value;
   call(name: string, args: readonly Value[], pipe: Pipe): Value;
   unknownVariable(name: string, pipe: Pipe): Error;
-  /** Called with the number of steps taken and the length of the output. Throws when either exceeds its limit. */
-  checkLimits?(node: Node, steps: number, characters: number): void;
+  /** Called after each node and each round of a range, with the length of the output. Throws when the work or the output exceeds its limit. */
+  checkLimits?(node: Node, characters: number): void;
   /** Whether to try both branches of each condition, and the body of a range even without elements. */
   readonly triesAll?: boolean;
 }
@@ -26,24 +26,22 @@ type Block = Extract<Node, { names: readonly string[] }>;
 
 interface Scope<Value> {
   readonly dot: Value;
-  readonly variables: ReadonlyMap<string, Value>;
+  /** The variables of each enclosing block, with the innermost block last. */
+  readonly variables: readonly Map<string, Value>[];
   readonly isTrial: boolean;
 }
 
 /** Fills a template. The type `Value` must include strings, numbers and booleans, because templates have such literals. */
 export function fillTemplate<Value>(nodes: readonly Node[], root: Value, dialect: Dialect<Value>): string {
-  return new Filling(dialect).fill(nodes, { dot: root, variables: new Map([['$', root]]), isTrial: false });
+  return new Filling(dialect).fill(nodes, { dot: root, variables: [new Map([['$', root]])], isTrial: false });
 }
 
 function bound<Value>(scope: Scope<Value>, names: readonly string[], values: readonly Value[]): Scope<Value> {
-  const variables = new Map(scope.variables);
-  for (const [index, name] of names.entries()) variables.set(name, values[index]!);
-  return { ...scope, variables };
+  return { ...scope, variables: [...scope.variables, new Map(names.map((name, at) => [name, values[at]!]))] };
 }
 
 class Filling<Value> {
   readonly #dialect: Dialect<Value>;
-  #steps = 0;
 
   constructor(dialect: Dialect<Value>) {
     this.#dialect = dialect;
@@ -51,14 +49,13 @@ class Filling<Value> {
 
   fill(nodes: readonly Node[], outer: Scope<Value>): string {
     let text = '';
-    let scope = outer;
+    const scope = bound(outer, [], []);
     for (const node of nodes) {
-      this.#steps += 1;
       if (node.kind === 'text') text += node.text;
       else if (node.kind === 'show') text += this.#dialect.show(this.#evaluate(node.pipe, scope), node.pipe);
-      else if (node.kind === 'set') scope = bound(scope, [node.name], [this.#evaluate(node.pipe, scope)]);
+      else if (node.kind === 'set') scope.variables.at(-1)!.set(node.name, this.#evaluate(node.pipe, scope));
       else text += node.kind === 'range' ? this.#range(node, scope) : this.#condition(node, scope);
-      this.#dialect.checkLimits?.(node, this.#steps, text.length);
+      this.#dialect.checkLimits?.(node, text.length);
     }
     return text;
   }
@@ -80,13 +77,17 @@ class Filling<Value> {
       const values = node.names.length > 1 ? [key, item] : [item];
       return this.fill(node.body, { ...bound(around, node.names, values), dot: item });
     };
-    if (entries.length > 0) return entries.map((entry) => round(entry, scope)).join('');
+    let text = '';
+    for (const entry of entries) {
+      text += round(entry, scope);
+      this.#dialect.checkLimits?.(node, text.length);
+    }
+    if (entries.length > 0) return text;
     if (this.#dialect.triesAll) round(['', ''] as [Value, Value], { ...scope, isTrial: true });
     return this.fill(node.otherwise, scope);
   }
 
   #evaluate(pipe: Pipe, scope: Scope<Value>): Value {
-    this.#steps += 1;
     const read = (operand: Operand) => this.#operand(operand, pipe, scope);
     let piped: readonly Value[] = [];
     for (const command of pipe.commands) {
@@ -105,9 +106,11 @@ class Filling<Value> {
         return operand.value as Value;
       case 'dot':
         return follow(scope.dot, operand.path, pipe, scope.isTrial);
-      case 'variable':
-        if (!scope.variables.has(operand.name)) throw unknownVariable(operand.name, pipe);
-        return follow(scope.variables.get(operand.name)!, operand.path, pipe, scope.isTrial);
+      case 'variable': {
+        const block = scope.variables.findLast((one) => one.has(operand.name));
+        if (!block) throw unknownVariable(operand.name, pipe);
+        return follow(block.get(operand.name)!, operand.path, pipe, scope.isTrial);
+      }
       case 'pipe':
         return follow(this.#evaluate(operand.pipe, scope), operand.path, pipe, scope.isTrial);
       default:

@@ -62,19 +62,21 @@ export function actionError(action: string, reason: string): ShoalError {
 
 // ---------------------------------------------------------------- actions and text
 
-const actionForm = /\{\{((?:"(?:\\.|[^"\\])*"|`[^`]*`|\/\*[\s\S]*?\*\/|[^}"`]|\}(?!\}))*?)\}\}/g;
+/** Matches an action of comments, any other action, or the start of one that is not closed. A text can match in only one way, so nothing backtracks. */
+const actionForm =
+  /\{\{(?:(-?(?:\s*\/\*(?:[^*]|\*(?!\/))*\*\/)+\s*-?|(?!-?\s*\/\*)(?:"(?:\\.|[^"\\])*"|`[^`]*`|[^}"`]|\}(?!\}))*?)\}\})?/g;
 
 function tokenize(source: string): Token[] {
   const tokens: Token[] = [];
   let end = 0;
   let trims = false;
   const addText = (text: string): void => {
-    if (text.includes('{{')) throw actionError(text.slice(text.indexOf('{{') + 2), 'it is not closed');
     const kept = trims ? text.trimStart() : text;
     if (kept !== '') tokens.push({ kind: 'text', text: kept });
   };
   for (const match of source.matchAll(actionForm)) {
-    let body = match[1]!;
+    let body = match[1];
+    if (body === undefined) throw actionError(source.slice(match.index + 2), 'it is not closed');
     let before = source.slice(end, match.index);
     if (/^-\s/.test(body)) {
       before = before.trimEnd();

@@ -33,8 +33,10 @@ export type TemplateFunctions = Readonly<Record<string, (argument: string) => st
 type Value = string | number | boolean | TemplateValues;
 
 /** Limits of an expansion, because a template with nested loops would block the event loop. */
-const maxSteps = 100_000;
+const maxSteps = 300_000;
 const maxCharacters = 4 * 1024 * 1024;
+/** An argument of this length costs one more step. Otherwise a few calls that double a text would fill the memory. */
+const charactersPerStep = 200;
 
 /** Expands `text`. Throws `invalid-argument` that names the action that failed. */
 export function expand(text: string, values: TemplateValues, functions: TemplateFunctions = {}): string {
@@ -44,27 +46,46 @@ export function expand(text: string, values: TemplateValues, functions: Template
 
 /**
  * Throws any error that `expand` could throw for some task, regardless of its node, slot or labels. To find these errors, it tries both branches of each
- * condition, and the body of a range even without elements.
+ * condition, and the body of a range even without elements. It adds its steps to `work`.
  */
-export function checkTemplate(text: string, values: TemplateValues, functions: TemplateFunctions = {}): void {
+export function checkTemplate(
+  text: string,
+  values: TemplateValues,
+  functions: TemplateFunctions = {},
+  work = { steps: 0 },
+): void {
   if (text.includes('{{'))
-    fillTemplate(parseTemplate(text), values, { ...dialectOf(functions), triesAll: true });
+    fillTemplate(parseTemplate(text), values, { ...dialectOf(functions, work), triesAll: true });
 }
 
-function dialectOf(functions: TemplateFunctions): Dialect<Value> {
+function dialectOf(functions: TemplateFunctions, work = { steps: 0 }): Dialect<Value> {
+  const lastStep = work.steps + maxSteps;
+  const spend = (steps: number, action: string) => {
+    work.steps += steps;
+    if (work.steps > lastStep) throw actionError(action, `it takes more than ${maxSteps} steps`);
+  };
   return {
     isTrue,
     show,
-    follow,
+    follow(from, path, pipe, isTrial) {
+      spend(1, pipe.text);
+      return follow(from, path, pipe, isTrial);
+    },
     nil(pipe) {
       throw actionError(pipe.text, 'nil is not supported');
     },
     unknownVariable: (name, pipe) => actionError(pipe.text, `there is no variable ${name}`),
     entries(value, pipe) {
       if (typeof value !== 'object') throw actionError(pipe.text, 'range cannot iterate over a single value');
-      return Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1));
+      return entriesOf(value);
     },
     call(name, args, pipe) {
+      // join repeats one argument between all others.
+      const longest = args.reduce<number>(
+        (most, one) => Math.max(most, typeof one === 'string' ? one.length : 0),
+        0,
+      );
+      spend(args.length * (1 + Math.floor(longest / charactersPerStep)), pipe.text);
       if (Object.hasOwn(functions, name)) {
         if (args.length !== 1) throw actionError(pipe.text, `${name} takes one argument`);
         return functions[name]!(show(args[0]!, pipe));
@@ -73,12 +94,8 @@ function dialectOf(functions: TemplateFunctions): Dialect<Value> {
         throw actionError(pipe.text, `"${name}" is not valid here: there is no such function`);
       return builtIns[name]!(args, (reason) => actionError(pipe.text, `${name}: ${reason}`));
     },
-    checkLimits(node, steps, characters) {
-      if (steps > maxSteps)
-        throw actionError(
-          node.kind === 'text' ? '…' : node.pipe.text,
-          `it takes more than ${maxSteps} steps`,
-        );
+    checkLimits(node, characters) {
+      spend(1, node.kind === 'text' ? '…' : node.pipe.text);
       if (characters > maxCharacters)
         throw actionError('…', `it produces more than ${maxCharacters} characters`);
     },
@@ -99,8 +116,20 @@ function follow(from: Value, path: readonly string[], { text }: Pipe, isTrial: b
   return found;
 }
 
+const knownEntries = new WeakMap<TemplateValues, [string, Value][]>();
+
+/** The entries are sorted once, because a loop may ask for those of thousands of labels in every step. */
+function entriesOf(map: TemplateValues): [string, Value][] {
+  if (!knownEntries.has(map))
+    knownEntries.set(
+      map,
+      Object.entries(map).sort(([a], [b]) => (a < b ? -1 : 1)),
+    );
+  return knownEntries.get(map)!;
+}
+
 function isTrue(value: Value): boolean {
-  return typeof value === 'object' ? Object.keys(value).length > 0 : Boolean(value);
+  return typeof value === 'object' ? entriesOf(value).length > 0 : Boolean(value);
 }
 
 function show(value: Value, pipe: Pipe): string {
@@ -126,7 +155,7 @@ const builtIns: Readonly<Record<string, BuiltIn>> = {
   len: ([value, ...more], fault) => {
     if (value === undefined || more.length > 0 || typeof value === 'number' || typeof value === 'boolean')
       throw fault('it takes a string, map or list');
-    return typeof value === 'string' ? Buffer.byteLength(value) : Object.keys(value).length;
+    return typeof value === 'string' ? Buffer.byteLength(value) : entriesOf(value).length;
   },
   eq: ([first, ...others], fault) => {
     if (first === undefined || others.length === 0) throw fault('it takes two values or more');

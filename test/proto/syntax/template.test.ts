@@ -77,7 +77,7 @@ describe('template', () => {
     const open = '{{range $.Service.Labels}}'.repeat(5);
     assert.throws(
       () => expand(`${open}x${'{{end}}'.repeat(5)}`, exampleValues({ Name: 'web', Labels })),
-      /more than 100000 steps/,
+      /more than 300000 steps/,
     );
   });
 
