@@ -18,7 +18,7 @@ import { isRemovedCopy, reportsVolumes } from '../model/volumes/copies.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { labelledCopies, refusalOfMirrors } from '../model/volumes/pairs.ts';
 import { newVolume } from '../model/volumes/records.ts';
-import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
+import { placedWith } from '../model/volumes/users.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
@@ -49,14 +49,13 @@ export class VolumePlacement {
    */
   preferred({ volumes }: TaskGroup, task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
     const view = this.#view;
-    const names = volumes.length > 0 ? namesPlacedWith(view, volumes[0]!) : [];
+    const { names = [], services = [] } = volumes.length > 0 ? placedWith(view, volumes[0]!) : {};
     const [owner] = names.flatMap((name) => this.#reservations.get(name) ?? candidatesFor(view, name));
     const nodeId = owner ?? task.Private.PreferredNode;
     if (nodeId) return entries.filter(({ id }) => id === nodeId);
-    const expressions = names
-      .flatMap((name) => boundUsersOf(view, name))
-      .filter(({ service }) => service.ID !== task.ServiceID)
-      .flatMap(({ service }) => service.Spec.TaskTemplate.Placement?.Constraints ?? []);
+    const expressions = services
+      .filter(({ ID }) => ID !== task.ServiceID)
+      .flatMap(({ Spec }) => Spec.TaskTemplate.Placement?.Constraints ?? []);
     const needsMirror = names.length > 0 && labelledCopies(view, names[0]!)?.copies === 2;
     if (expressions.length === 0 && !needsMirror) return undefined;
     const constraints = parseConstraints([...new Set(expressions)]);

@@ -165,11 +165,11 @@ export class Claims implements ClaimsView {
       this.#noteNewTask(after as ObjectOf['task']);
       return;
     }
-    const had = before ? claimsOf(kind, before) : [];
-    const has = after ? claimsOf(kind, after) : [];
+    const had = new Set(before && claimsOf(kind, before));
+    const has = new Set(after && claimsOf(kind, after));
     const id = (after ?? before)!.ID;
-    for (const claim of had) if (!has.includes(claim)) this.#release(claim, id, now);
-    for (const claim of has) if (!had.includes(claim)) this.#take(claim, { kind, id });
+    for (const claim of had) if (!has.has(claim)) this.#release(claim, id, now);
+    for (const claim of has) if (!had.has(claim)) this.#take(claim, { kind, id });
     if (kind !== 'network') return;
     if (after) this.#networks.add(id as NetworkId);
     else this.#forget(id as NetworkId);

@@ -19,6 +19,8 @@ export class SpeculativeView implements View {
   readonly #base: View;
   /** Objects changed by the entries; null where they were removed. */
   readonly #changed = new Map<Kind, Map<string, AnyObject | null>>();
+  /** The indexes that were searched so far, for the changed objects. Without them, each search would read all these objects. */
+  readonly #indexes = new Map<Kind, Map<string, ChangedIndex>>();
   #lastIndex: number;
 
   constructor(base: View) {
@@ -39,7 +41,7 @@ export class SpeculativeView implements View {
   }
 
   list<K extends Kind>(kind: K): ObjectOf[K][] {
-    return this.#withChanges(kind, this.#base.list(kind), () => true);
+    return this.#withChanges(kind, this.#base.list(kind), this.#changed.get(kind)?.keys() ?? []);
   }
 
   count(kind: Kind): number {
@@ -53,9 +55,15 @@ export class SpeculativeView implements View {
 
   find<K extends Kind>(kind: K, index: string, key: string): ObjectOf[K][] {
     const found = this.#base.find(kind, index, key);
-    return this.#withChanges(kind, found, (object) =>
-      tables[kind].indexes[index]!.keysOf(object).includes(key),
-    );
+    const changed = this.#changed.get(kind);
+    if (changed === undefined) return found;
+    const indexes = this.#indexes.get(kind) ?? new Map<string, ChangedIndex>();
+    if (!indexes.has(index)) {
+      const built = new ChangedIndex((object) => tables[kind].indexes[index]!.keysOf(object as ObjectOf[K]));
+      for (const [id, object] of changed) built.set(id, object);
+      this.#indexes.set(kind, indexes.set(index, built));
+    }
+    return this.#withChanges(kind, found, indexes.get(index)!.idsWith(key));
   }
 
   cluster(): ObjectOf['cluster'] | undefined {
@@ -75,32 +83,51 @@ export class SpeculativeView implements View {
     for (const { kind, op, object } of transaction.events) {
       const changed = this.#changed.get(kind) ?? new Map<string, AnyObject | null>();
       this.#changed.set(kind, changed.set(object.ID, op === 'remove' ? null : object));
+      for (const index of this.#indexes.get(kind)?.values() ?? [])
+        index.set(object.ID, changed.get(object.ID)!);
     }
     for (const { kind, before, after } of transaction.effects())
       this.claims.note(kind, before, after, entry.now);
     return { ok: true, events: transaction.events };
   }
 
-  /** Applies the entries' changes to `found`. A changed object is replaced, removed or added, depending on `belongs`. */
-  #withChanges<K extends Kind>(
-    kind: K,
-    found: ObjectOf[K][],
-    belongs: (object: ObjectOf[K]) => boolean,
-  ): ObjectOf[K][] {
+  /** Applies the entries' changes to `found`. `ids` are the changed objects that belong in the result. */
+  #withChanges<K extends Kind>(kind: K, found: ObjectOf[K][], ids: Iterable<string>): ObjectOf[K][] {
     const changed = this.#changed.get(kind) as ReadonlyMap<string, ObjectOf[K] | null> | undefined;
     if (changed === undefined) return found;
-    const result: ObjectOf[K][] = [];
-    const known = new Set<string>();
-    for (const object of found) {
-      const now = changed.get(object.ID);
-      if (now !== undefined) known.add(object.ID);
-      if (now === undefined) result.push(object);
-      else if (now !== null && belongs(now)) result.push(now);
-    }
-    for (const [id, object] of changed) {
-      if (object !== null && !known.has(id) && belongs(object)) result.push(object);
-    }
-    return result;
+    const added = new Set(ids);
+    const kept = found.map((object) => {
+      if (!changed.has(object.ID)) return object;
+      return added.delete(object.ID) ? changed.get(object.ID) : null;
+    });
+    return [...kept, ...[...added].map((id) => changed.get(id))].filter((one): one is ObjectOf[K] =>
+      Boolean(one),
+    );
+  }
+}
+
+/** One index of the changed objects of one kind. */
+class ChangedIndex {
+  readonly #keysOf: (object: AnyObject) => readonly string[];
+  readonly #ids = new Map<string, Set<string>>();
+  readonly #entries = new Map<string, { readonly order: number; readonly keys: readonly string[] }>();
+
+  constructor(keysOf: (object: AnyObject) => readonly string[]) {
+    this.#keysOf = keysOf;
+  }
+
+  set(id: string, object: AnyObject | null): void {
+    const { order = this.#entries.size, keys: former = [] } = this.#entries.get(id) ?? {};
+    const keys = object ? this.#keysOf(object) : [];
+    for (const key of former) this.#ids.get(key)!.delete(id);
+    for (const key of keys) this.#ids.set(key, (this.#ids.get(key) ?? new Set<string>()).add(id));
+    this.#entries.set(id, { order, keys });
+  }
+
+  /** Returns the ids in the order of their first change. */
+  idsWith(key: string): string[] {
+    const orderOf = (id: string) => this.#entries.get(id)!.order;
+    return [...(this.#ids.get(key) ?? [])].sort((one, other) => orderOf(one) - orderOf(other));
   }
 }
 
@@ -149,16 +176,16 @@ class SpeculativeClaims implements ClaimsView {
 
   note(kind: Kind, before: AnyObject | undefined, after: AnyObject | undefined, now: number): void {
     if (before && after && hasSameClaims(kind, before, after)) return;
-    const had = before ? claimsOf(kind, before) : [];
-    const has = after ? claimsOf(kind, after) : [];
+    const had = new Set(before && claimsOf(kind, before));
+    const has = new Set(after && claimsOf(kind, after));
     const id = (after ?? before)!.ID;
     for (const claim of had) {
-      if (has.includes(claim) || this.holder(claim)?.id !== id) continue;
+      if (has.has(claim) || this.holder(claim)?.id !== id) continue;
       this.#changed.set(claim, undefined);
       this.#noteAddress(claim, false, -1, now);
     }
     for (const claim of has) {
-      if (had.includes(claim)) continue;
+      if (had.has(claim)) continue;
       // The claim may still have a holder, because the object that releases it may come later in the same entry.
       const step = this.holder(claim) === undefined ? 1 : 0;
       this.#changed.set(claim, { kind, id });

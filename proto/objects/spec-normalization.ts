@@ -103,7 +103,7 @@ function canonicalPorts(ports: readonly PortConfig[] = []): PortConfig[] {
 
 /** Consistency is for Docker Desktop: it changes nothing on Linux. */
 function canonicalMount({ Consistency: _, ...mount }: Mount): Mount {
-  return mount.Source ? { ...mount, Source: mount.Source.replace(/(?<=.)\/+$/, '') } : mount;
+  return mount.Source ? { ...mount, Source: mount.Source.replace(/(?<=^\/|[^/])\/+$/, '') } : mount;
 }
 
 /** Returns the mode's name and numbers. The name is needed because a spec identifies its mode by a key whose value may be `{}`. */

@@ -67,9 +67,10 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
     }
   };
   const { Name: driver, Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
+  const firstName = nameIn(1);
   const variants = { task: nameIn(1, 'NODE', ''), node: nameIn(1, ''), slot: nameIn(2) };
   return {
-    scope: (['task', 'node', 'slot'] as const).find((one) => variants[one] !== nameIn(1)) ?? 'service',
+    scope: (['task', 'node', 'slot'] as const).find((one) => variants[one] !== firstName) ?? 'service',
     isLocal: isLocalVolume(driver, Options),
     isWritable: mount.ReadOnly !== true,
     target: mount.Target,
@@ -77,7 +78,8 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
       (count) => mount.VolumeOptions?.Labels?.[optionLabel('volume.copies')] === String(count),
     ),
     path: isDirectoryName(source) && hostPathOf(mount) === Options.device ? Options.device : undefined,
-    nameIn: (slot) => nameIn(slot),
+    // Most callers ask for the first slot, some of them for each pair of mounts.
+    nameIn: (slot) => (slot === 1 ? firstName : nameIn(slot)),
   };
 }
 
@@ -113,7 +115,7 @@ export function writableBinds(spec: ServiceSpec): string[] {
 
 /** Whether the mount at `target` is excluded from the service's backups. */
 export function isExcluded({ Labels }: ServiceSpec, target: string): boolean {
-  const plain = (path: string) => path.replace(/\/+$/, '');
+  const plain = (path: string) => path.replace(/(?<!\/)\/+$/, '');
   return serviceOption(Labels, 'backup.exclude').some((one) => plain(one) === plain(target));
 }
 

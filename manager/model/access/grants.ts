@@ -18,8 +18,9 @@ export function isGrant(text: string): boolean {
 
 /** Returns the grants needed for the host access that a service's tasks and ports get. */
 export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
+  const reserved = spec.EndpointSpec?.Ports?.length ? hostPorts(view) : undefined;
   const port = spec.EndpointSpec?.Ports?.find(
-    (one) => one.PublishedPort && isHostPort(view, one.PublishedPort) && !mayKeep(view, spec.Name, one),
+    (one) => one.PublishedPort && reserved?.has(one.PublishedPort) && !mayKeep(view, spec.Name, one),
   );
   const ofPort: Need = [
     'host-network',
@@ -29,16 +30,16 @@ export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
 }
 
 /** A published port captures connections on every address of every node, so it would hide a host daemon that listens on the same port. */
-function isHostPort(view: View, port: number): boolean {
-  if (usualHostPorts.includes(port) || view.cluster()?.DataPathPort === port) return true;
-  if (port === httpPort || port === httpsPort) return view.find('service', 'routes', 'true').length > 0;
-  return view
+function hostPorts(view: View): Set<number> {
+  const ofNodes = view
     .list('node')
-    .some(
-      ({ ManagerStatus, Description }) =>
-        ManagerStatus?.Addr.endsWith(`:${port}`) ||
-        Description.Engine.Labels[daemonPortsLabel]?.split(',').includes(String(port)),
-    );
+    .flatMap(({ ManagerStatus, Description }) => [
+      ManagerStatus?.Addr.split(':').at(-1),
+      ...(Description.Engine.Labels[daemonPortsLabel]?.split(',') ?? []),
+    ]);
+  const ofRoutes = view.find('service', 'routes', 'true').length > 0 ? [httpPort, httpsPort] : [];
+  const others = ofNodes.map(Number).filter((port) => port !== httpPort && port !== httpsPort);
+  return new Set([...usualHostPorts, view.cluster()?.DataPathPort ?? 0, ...ofRoutes, ...others]);
 }
 
 /** Without this exception, an upgrade would take a service from the user who deployed it. */

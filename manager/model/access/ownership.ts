@@ -31,12 +31,15 @@ export function grantFor(kind: string, name: string): string {
   return `${kind}:${withoutNumber(name)}`;
 }
 
+/** The API accepts no longer name for a user's stack. */
+const longestStackName = 255;
+
 /**
  * Returns the stack for which a name such as `shop_db` is reserved. Only stacks that exist or are assigned to a user count.
  * `shop_eu_db` belongs to `shop_eu` if there is such a stack, and otherwise to `shop`.
  */
 export function stackOfName(view: View, name: string): string | undefined {
-  for (let end = name.lastIndexOf('_'); end > 0; end = name.lastIndexOf('_', end - 1)) {
+  for (let end = name.lastIndexOf('_', longestStackName); end > 0; end = name.lastIndexOf('_', end - 1)) {
     const stack = name.slice(0, end);
     const isKnown =
       findUser(view, 'stack', stack) !== undefined || view.find('service', 'stack', stack).length > 0;

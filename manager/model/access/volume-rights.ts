@@ -43,12 +43,13 @@ type Names = string | RegExp;
 function namesOfSource(spec: ServiceSpec, source: string): Names {
   const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
   if (!named.includes('{{')) return named;
-  const parts = named.split(/(\{\{.*?\}\})/).map((part) => {
+  const parts = named.split(/(\{\{.*?\}\})/s).map((part) => {
     if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
     if (part.includes('.Task.Slot')) return '\\d+';
     return /^\{\{\s*\.(Task\.ID|Node\.(ID|Hostname))\s*\}\}$/.test(part) ? '[^_]+' : '.*';
   });
-  return new RegExp(`^${parts.join('')}$`);
+  // Each further repetition multiplies the time of a match, so more than three templates count as one that yields anything.
+  return new RegExp(`^${(parts.length > 7 ? [parts[0], '.*', parts.at(-1)] : parts).join('')}$`);
 }
 
 function copiesOf(view: View, names: Names): VolumeCopy[] {

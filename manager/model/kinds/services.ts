@@ -58,9 +58,13 @@ export const service: StoredKind<Service> = {
     routeSecret: by(['Spec'], ({ Spec }) => unique(routeSecretNames(Spec.Labels))),
     /** Indexes services by the names of their possible dependencies; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
-    /** Indexes services by the volumes that they mount; see volumeKey. */
+    /** Indexes services by the names of the volumes that they mount, or by volumeKey if the name depends on the task. */
     volume: by(['ID', 'Spec'], ({ ID, Spec }) =>
-      unique(volumeMountsOf(Spec, ID).map(({ nameIn }) => volumeKey(nameIn(1)))),
+      unique(
+        volumeMountsOf(Spec, ID).map(({ scope, nameIn }) =>
+          scope === 'service' ? nameIn(1) : volumeKey(nameIn(1)),
+        ),
+      ),
     ),
     mode: by(['Spec'], ({ Spec }) => [modeName(Spec.Mode)]),
   },

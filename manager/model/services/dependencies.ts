@@ -65,19 +65,21 @@ function describeUnmet({ service, condition }: Dependency, reason: string): stri
 export function startingDependencies(
   view: View,
   service: Pick<Service, 'Spec'>,
-  seen: ReadonlySet<string> = new Set(),
+  known = new Map<string, boolean>(),
 ): string[] {
-  const path = new Set([...seen, service.Spec.Name]);
+  // Each service is examined once, because many paths may lead to it. In a cycle, it counts as not starting.
+  known.set(service.Spec.Name, false);
   return serviceOption(service.Spec.Labels, 'dependsOn').flatMap((dependency) => {
     const found = findDependency(view, service.Spec, dependency);
-    if (!found || path.has(found.Spec.Name) || !isStarting(view, found, path)) return [];
+    if (found && !known.has(found.Spec.Name)) known.set(found.Spec.Name, isStarting(view, found, known));
+    if (!found || !known.get(found.Spec.Name)) return [];
     const reason = unmetReason(view, service.Spec, dependency, 'move');
     return reason === undefined ? [] : [describeUnmet(dependency, reason)];
   });
 }
 
 /** Whether a service has a task that is probably about to run. */
-function isStarting(view: View, service: Service, seen: ReadonlySet<string>): boolean {
+function isStarting(view: View, service: Service, known: Map<string, boolean>): boolean {
   const next = relevantTasks(view, service).filter((task) => {
     const { Status, Private } = task;
     const isBefore = compareTaskStates(Status.State, 'running') < 0;
@@ -85,7 +87,7 @@ function isStarting(view: View, service: Service, seen: ReadonlySet<string>): bo
   });
   if (next.some((task) => task.DesiredState !== 'ready')) return true;
   const isHeld = unmetDependencies(view, service).length > 0;
-  return next.length > 0 && (!isHeld || startingDependencies(view, service, seen).length > 0);
+  return next.length > 0 && (!isHeld || startingDependencies(view, service, known).length > 0);
 }
 
 function unmetReason(
@@ -216,13 +218,13 @@ export function dependencyCycle(view: View, specs: readonly ServiceSpec[]): stri
   const changed = new Map(specs.map((spec) => [spec.Name, spec]));
   const specOf = (name: string) => changed.get(name) ?? view.find('service', 'name', name)[0]?.Spec;
   const checked = new Set<string>();
-  const visit = (spec: ServiceSpec, path: readonly string[]): string[] | undefined => {
-    const at = path.indexOf(spec.Name);
-    if (at >= 0) return [...path.slice(at), spec.Name];
+  const visit = (spec: ServiceSpec, before: readonly string[]): string[] | undefined => {
     if (checked.has(spec.Name)) return undefined;
+    const path = [...before, spec.Name];
+    if (before.includes(spec.Name)) return path.slice(before.indexOf(spec.Name));
     for (const dependency of serviceOption(spec.Labels, 'dependsOn')) {
       const name = namesOfDependency(spec.Labels, dependency).find((one) => specOf(one) !== undefined);
-      const cycle = name && visit(specOf(name)!, [...path, spec.Name]);
+      const cycle = name && visit(specOf(name)!, path);
       if (cycle) return cycle;
     }
     checked.add(spec.Name);

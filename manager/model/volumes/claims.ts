@@ -12,7 +12,7 @@ import {
   writableBinds,
 } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
-import { modeName, volumeKey } from '../tables.ts';
+import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 import { isExternal } from './copies.ts';
 
@@ -105,19 +105,28 @@ export function prefersLastNode(spec: ServiceSpec): boolean {
   return hasBind && isSingle(spec) && serviceOption(spec.Labels, 'volume.sticky') !== false;
 }
 
+const knownWritten = new WeakMap<readonly VolumeMount[], Set<string>>();
+
+/** The result is kept, because it is needed for each mount of each task. */
+function writtenNames(mounts: readonly VolumeMount[]): Set<string> {
+  if (!knownWritten.has(mounts)) {
+    const written = mounts.filter(
+      ({ isWritable, isLocal, scope }) => isWritable && isLocal && scope === 'service',
+    );
+    knownWritten.set(mounts, new Set(written.map(({ nameIn }) => nameIn(1))));
+  }
+  return knownWritten.get(mounts)!;
+}
+
 /** Whether a service with one replica writes to the volume. Other services that mount it then run on its node. */
 function hasSingleWriter(view: View, name: string): boolean {
-  const writes = ({ ID, Spec }: Service) =>
-    volumeMountsOf(Spec, ID).some(
-      (mount) => mount.isWritable && mount.isLocal && mount.scope === 'service' && mount.nameIn(1) === name,
-    );
   return view
-    .find('service', 'volume', volumeKey(name))
+    .find('service', 'volume', name)
     .some(
       (service) =>
         isSingle(service.Spec) &&
         service.Spec.Mode.Replicated?.Replicas !== 0 &&
         serviceOption(service.Spec.Labels, 'volume.sticky') !== false &&
-        writes(service),
+        writtenNames(volumeMountsOf(service.Spec, service.ID)).has(name),
     );
 }

@@ -20,7 +20,7 @@ import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.ts';
 import { damageOf, ownerName } from './copies.ts';
-import { boundUsersOf, liveTasksOf, namesPlacedWith, usersOf } from './users.ts';
+import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf } from './users.ts';
 
 /** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
 export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {
@@ -144,8 +144,7 @@ export function refusalOfNewDirectories(
 
 /** Describes an unrecorded path or volume that the directory's services would lose by moving to another node. */
 function leftBehind(view: View, name: string): string | undefined {
-  const users = namesPlacedWith(view, name).flatMap((one) => boundUsersOf(view, one));
-  for (const { ID, Spec } of users.map(({ service }) => service)) {
+  for (const { ID, Spec } of placedWith(view, name).services) {
     const mounts = volumeMountsOf(Spec, ID);
     const recorded = mounts.flatMap((mount) => directoryOf(view, mount)?.Path ?? []);
     const path = pathsOf(Spec).find((one) => !recorded.some((directory) => isWithin(directory, one)));

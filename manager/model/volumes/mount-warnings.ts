@@ -189,9 +189,10 @@ export function unsavedData(view: View, service: Service, now?: number): MountWa
         'mount a named volume at each path where the service keeps data, including any VOLUME of its image',
       ]),
     ];
+  const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
   const unsaved = written.flatMap((mount): Warning[] => {
     const named = volumeMountsOf(Spec, ID).find(({ target }) => target === mount.Target);
-    const [fault, remedy] = faultOf(view, service, mount, named, now) ?? [];
+    const [fault, remedy] = faultOf(view, service, mount, named, claims, now) ?? [];
     const silence = `add ${mount.Target} to the label shoal.backup.exclude if it needs no backup`;
     return fault ? [[`${fault}, so it is not backed up`, `${remedy}, or ${silence}`]] : [];
   });
@@ -208,9 +209,10 @@ function faultOf(
   service: Service,
   mount: Mount,
   named: VolumeMount | undefined,
+  claims: readonly string[],
   now?: number,
 ): Warning | undefined {
-  const { ID, Spec } = service;
+  const { Spec } = service;
   const path = hostPathOf(mount);
   if (!named && !path) return [`the volume at ${mount.Target} has no name`, useVolume];
   if (path && mount.VolumeOptions?.Subpath) return [`${path} is a single file`, useDirectory];
@@ -223,7 +225,7 @@ function faultOf(
       'back it up on the system that stores its data',
     ];
   const isGlobal = Spec.Mode.Global ?? Spec.Mode.GlobalJob;
-  if (isGlobal || !claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec).includes(name))
+  if (isGlobal || !claims.includes(name))
     return [
       `volume ${name} is not recorded on one node`,
       'run one replica, or give each replica its own volume, without shoal.volume.sticky=false',

@@ -14,7 +14,7 @@ import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { copyOn } from './copies.ts';
-import { boundUsersOf, namesPlacedWith, volumesPlacedWith } from './users.ts';
+import { placedWith, volumesPlacedWith } from './users.ts';
 
 export const replicationVersion = 3;
 const defaultHeadroom = 2 ** 30;
@@ -52,11 +52,7 @@ export function refusalOfMirrors(node: ClusterNode): string | undefined {
 
 /** Returns the services that mount the volume, or a volume that is placed with it. */
 export function servicesWith(view: View, name: string): Service[] {
-  return [
-    ...new Set(
-      namesPlacedWith(view, name).flatMap((one) => boundUsersOf(view, one).map(({ service }) => service)),
-    ),
-  ];
+  return placedWith(view, name).services;
 }
 
 /** Returns the number of copies that labels ask for, with a service that asks. Volumes that are mounted together have the same number. */

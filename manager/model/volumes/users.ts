@@ -22,7 +22,12 @@ export function usersOf(view: View, name: string): VolumeUser[] {
     const services = view.find('service', 'name', serviceName);
     return services.map((service) => ({ service, slot: Number(slot), isWritable: true }));
   }
-  return view.find('service', 'volume', volumeKey(name)).flatMap((service) => {
+  const found = [name, volumeKey(name)].flatMap((key) => view.find('service', 'volume', key));
+  const services = [...new Map(found.map((one) => [one.ID, one])).values()];
+  services.sort(
+    (one, other) => Number(one.CreatedAt > other.CreatedAt) - Number(one.CreatedAt < other.CreatedAt),
+  );
+  return services.flatMap((service) => {
     const mounts = volumeMountsOf(service.Spec, service.ID).filter(
       (one) => slotWith(one, name) !== undefined,
     );
@@ -53,14 +58,26 @@ function claimsOfUser(view: View, { service, slot = 1 }: VolumeUser): readonly s
 
 /** Returns `name` and the names of all volumes that tasks mount together with that volume, directly or transitively. */
 export function namesPlacedWith(view: View, name: string): string[] {
+  return placedWith(view, name).names;
+}
+
+/** Like namesPlacedWith, but also returns the services that are bound to these volumes. */
+export function placedWith(view: View, name: string): { names: string[]; services: Service[] } {
   const names = new Set([name]);
+  const services = new Set<Service>();
+  // A service is found again through each of its volumes, but its claims are computed only once.
+  const followed = new Set<string>();
   for (const next of names) {
-    for (const user of boundUsersOf(view, next)) {
+    for (const user of usersOf(view, next)) {
+      const key = `${user.service.ID} ${user.slot}`;
+      if (followed.has(key) || !claimsOfUser(view, user).includes(next)) continue;
+      followed.add(key);
+      services.add(user.service);
       const slots = user.slot === undefined ? slotsOf(user.service) : [user.slot];
       for (const slot of slots) for (const other of claimsOfUser(view, { ...user, slot })) names.add(other);
     }
   }
-  return [...names];
+  return { names: [...names], services: [...services] };
 }
 
 /** The slots in which a service may mount different volumes. */

@@ -1,6 +1,10 @@
 /** Tests services with dependencies during creation, updates and restarts, and after a power failure. */
 import assert from 'node:assert/strict';
-import { dependencyCycle, unmetDependencies } from '../../../manager/model/services/dependencies.ts';
+import {
+  dependencyCycle,
+  startingDependencies,
+  unmetDependencies,
+} from '../../../manager/model/services/dependencies.ts';
 import { startChanges } from '../../../manager/model/services/stop-start.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
@@ -29,6 +33,19 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     world.report(db!.ID, 'running').settle();
     assert.equal(world.active('web')[0]?.DesiredState, 'running');
     assert.deepEqual(world.unsettled(), []);
+  });
+
+  it('examines each waiting dependency once, however many paths lead to it', () => {
+    const world = new World(1);
+    const names = ['missing'];
+    while (names.length < 24) {
+      world.createService(`s${names.length}`, spec(`s${names.length}`, names.join()));
+      names.push(`s${names.length}`);
+    }
+    const { store } = world.run();
+    const before = process.cpuUsage();
+    assert.deepEqual(startingDependencies(store, store.find('service', 'name', 's23')[0]!), []);
+    assert.ok(process.cpuUsage(before).user < 500_000, 'there are 4 million paths');
   });
 
   it('treats service_started as met once the dependency’s container has started, before its health check passes', () => {
