@@ -1,4 +1,4 @@
-/** `npm run docs` generates the pages in docs/reference from the declarations of commands, labels, metrics and API paths. */
+/** `npm run docs` generates the pages in docs/reference from the declarations of commands, labels, limits, metrics and API paths. */
 import { writeFileSync } from 'node:fs';
 import { pages } from './pages.ts';
 

@@ -78,7 +78,7 @@ import { whenClosed } from './http/response-stream.ts';
 import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-destination.ts';
 
 /** This limit fits any spec: a config of 1000 KiB is about 1.3 MiB in base64. */
-const maximumBodyBytes = 4 * 1024 * 1024;
+export const maximumBodyBytes = 4 * 1024 * 1024;
 const maximumDrainedBytes = 64 * 1024 * 1024;
 const maximumLineBytes = 16 * 1024;
 const tooLarge = `the request's body is larger than ${maximumBodyBytes} bytes`;

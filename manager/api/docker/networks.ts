@@ -24,10 +24,10 @@ import {
 } from '../engine/engine-networks.ts';
 import {
   checkFilters,
+  filterByPattern,
   filterWords,
   hasLabels,
   matchesExactly,
-  matchesFilter,
   readFilters,
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
@@ -97,15 +97,17 @@ async function listNetworks(host: ApiHost, engine: EngineClient, request: Reques
     engineNetworks(engine, request, query(request, 'filters')),
   ]);
   const passes = (one: NetworkResource): boolean =>
-    matchesFilter(filters, 'name', one.Name) &&
-    matchesFilter(filters, 'id', one.Id) &&
     matchesExactly(filters, 'driver', one.Driver) &&
     matchesExactly(filters, 'scope', one.Scope) &&
     hasLabels(filters, 'label', one.Labels ?? {}) &&
     (types.length === 0 ||
       types.includes(one.Scope === 'local' && isPredefined(one.Name) ? 'builtin' : 'custom'));
-  const own = local.filter((one) => clusterNetworkId(one) === undefined && passes(one));
-  if (!cluster) return [...(await implementedNetworks(host, engine, request)).filter(passes), ...own];
+  const matching = (all: NetworkResource[]) => {
+    const named = filterByPattern(filters, 'name', all.filter(passes), ({ Name }) => Name);
+    return filterByPattern(filters, 'id', named, ({ Id }) => Id);
+  };
+  const own = local.filter((one) => clusterNetworkId(one) === undefined);
+  if (!cluster) return matching([...(await implementedNetworks(host, engine, request)), ...own]);
   const wantsUsed = dangling.map((word) => word === 'false' || word === '0');
   const ofCluster = cluster.networks
     .filter(
@@ -113,7 +115,7 @@ async function listNetworks(host: ApiHost, engine: EngineClient, request: Reques
         wantsUsed.length === 0 || wantsUsed.includes(networkUser(cluster.view, network) !== undefined),
     )
     .map((network) => listedResponse(network) as unknown as NetworkResource);
-  return [...ofCluster.filter(passes), ...own];
+  return matching([...ofCluster, ...own]);
 }
 
 /** Formats a network for a list, where Docker omits containers and writes empty labels as null. */

@@ -8,6 +8,7 @@ import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-l
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { checkLimits } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
@@ -117,6 +118,7 @@ async function updateNode(host: ApiHost, request: Request): Promise<void> {
   const Availability = readWord('Availability', spec.Availability, availabilities);
   const cluster = await managedCluster(host, request);
   const node = lookupNode(cluster, pathParameter(request, 'id'));
+  checkLimits(spec, 'NodeSpec', () => [node.Spec]);
   if (node.Spec.Role === 'manager' && Role === 'worker') checkDemotion(cluster.store, node);
   if (node.Spec.Role === 'worker' && Role === 'manager') {
     checkPromotion(cluster.store, node);

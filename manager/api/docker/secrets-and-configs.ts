@@ -1,8 +1,10 @@
 /** Handlers for /secrets and /configs. Both kinds share the same rules, except for those in `differences`. */
+
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/objects/objects.ts';
+import { checkLimits } from '../../../proto/options/limits.ts';
 import { type Change, newMeta } from '../../model/change.ts';
 import { type DataKind, earlierRemovals } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
@@ -33,6 +35,7 @@ import {
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { refuseUsedData } from '../validation/removal-check.ts';
 import { dataRemoval } from '../validation/removal-intents.ts';
+import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 type DataSpec = SecretSpec | ConfigSpec;
@@ -101,6 +104,7 @@ async function createObject(host: ApiHost, kind: DataKind, request: Request): Pr
   const Spec = readSpec(jsonBody(request));
   refuseEarlyTemplating(kind, Spec.Templating, apiVersion(request));
   const cluster = await managedCluster(host, request);
+  checkSpecLimits(cluster.store, kind, [Spec]);
   checkSpec(Spec);
   if (cluster.store.find(kind, 'name', Spec.Name).length > 0) {
     throw swarmError('already-exists', `${kind} ${Spec.Name} already exists`);
@@ -121,6 +125,7 @@ async function updateLabels(host: ApiHost, kind: DataKind, request: Request): Pr
     throw swarmError('invalid-argument', 'only updates to Labels are allowed');
   }
   const Spec = { ...current.Spec, Labels: spec.Labels };
+  checkLimits(Spec, 'Spec', () => [current.Spec]);
   if (kind === 'secret') checkBackupSecret(cluster.store, Spec);
   const object = { ...current, Spec, Version: { Index: version } };
   await commit(cluster, [{ op: 'update', kind, object } as Change]);

@@ -57,6 +57,7 @@ import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { serviceWarnings } from '../validation/service-warnings.ts';
+import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 
 /** The first API version in which the list of services can include each service's status. */
@@ -186,6 +187,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   requireOwnStack(request, 'service', named);
   const credentials = registryAuthOf(request);
   const cluster = await managedCluster(host, request);
+  checkSpecLimits(cluster.store, 'service', [named]);
   const spec = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
   if (cluster.store.find('service', 'name', spec.Name).length > 0) {
     throw swarmError(
@@ -219,6 +221,7 @@ async function planUpdate(host: ApiHost, request: Request): Promise<PlannedUpdat
   const cluster = await managedCluster(host, request);
   const current = lookup(cluster.store, 'service', pathParameter(request, 'id'));
   if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
+  if (rollback !== 'previous') checkSpecLimits(cluster.store, 'service', [read]);
   const update: ServiceUpdate =
     rollback === 'previous'
       ? { rollback: 'previous' }

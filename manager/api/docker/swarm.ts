@@ -11,6 +11,7 @@ import {
   checkBackupSettings,
 } from '../../../proto/options/backup-options.ts';
 import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
+import { checkLimits } from '../../../proto/options/limits.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { entryAddressesOf, withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
@@ -184,6 +185,7 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   };
   const managed = await managedCluster(host, request);
   const cluster = clusterObject(managed.store);
+  checkLimits(change, 'Spec', () => [cluster.Spec]);
   const Spec = mergedSpec(cluster.Spec, change);
   checkSwarmSpec(cluster.Spec, Spec);
   checkBackupTarget(managed.store, cluster.Spec.Labels, Spec.Labels);

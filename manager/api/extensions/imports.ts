@@ -3,14 +3,18 @@
 import { Router, raw } from 'express';
 import * as z from 'zod';
 import type { ImportBody, Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
+import { checkLimits, limits } from '../../../proto/options/limits.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import type { View } from '../../model/view.ts';
 import { type ImportedObjects, planImport } from '../../stack/cluster-import.ts';
 import type { ApiHost } from '../api-host.ts';
-import { commit, idMaker, jsonBody, managedCluster } from '../http/request.ts';
+import { commit, idMaker, managedCluster, uncheckedBody } from '../http/request.ts';
 import { readConfigSpec, readNetworkSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { check } from '../validation/fields.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
+import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
+import type { Spec } from '../validation/template-validation.ts';
 
 const maximumBodyBytes = 256 * 1024 * 1024;
 
@@ -36,10 +40,14 @@ export function importHandlers(host: ApiHost): Router {
     '/swarm/import',
     raw({ type: () => true, limit: maximumBodyBytes }),
     async (request, response) => {
-      const body = check<ImportRequest>(importRequest, jsonBody(request), 'Import');
+      const body = check<ImportRequest>(
+        importRequest,
+        uncheckedBody(request, { ...limits.body, most: Infinity }),
+        'Import',
+      );
       const unreadable: Refusal[] = [];
-      const objects = readObjects(body, unreadable);
       const cluster = await managedCluster(host, request);
+      const objects = readObjects(cluster.store, body, unreadable);
       const { changes, summary } = planImport(cluster.store, objects, {
         now: host.clock.now(),
         newId: idMaker(host),
@@ -53,12 +61,18 @@ export function importHandlers(host: ApiHost): Router {
   return router;
 }
 
-/** An object that can't be parsed is reported in `unreadable`, and the other objects are still imported. */
-function readObjects(body: ImportRequest, unreadable: Refusal[]): ImportedObjects {
-  const read = <T>(kind: StackObjectKind, bodies: readonly unknown[], reader: (one: unknown) => T): T[] =>
+/** An object that can't be parsed or exceeds a limit is reported in `unreadable`, and the other objects are still imported. */
+function readObjects(view: View, body: ImportRequest, unreadable: Refusal[]): ImportedObjects {
+  const read = <T extends Spec>(
+    kind: StackObjectKind,
+    bodies: readonly unknown[],
+    reader: (one: unknown) => T,
+  ): T[] =>
     bodies.flatMap((one) => {
       try {
-        return [reader(one)];
+        const spec = reader(one);
+        checkSpecLimits(view, kind, [spec]);
+        return [spec];
       } catch (error) {
         if (!isShoalError(error)) throw error;
         const name = String((one as { Name?: unknown } | null)?.Name ?? '');
@@ -66,6 +80,7 @@ function readObjects(body: ImportRequest, unreadable: Refusal[]): ImportedObject
         return [];
       }
     });
+  for (const [node, Labels] of Object.entries(body.NodeLabels)) checkLimits({ Labels }, `node ${node}: Spec`);
   return {
     networks: read('network', body.Networks, readNetworkSpec),
     configs: read('config', body.Configs, readConfigSpec),

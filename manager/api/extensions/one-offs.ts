@@ -2,6 +2,7 @@
  * Handlers for one-off containers. Not part of Docker's API. A client creates a job, attaches to its task while the task waits in the state
  * `ready`, and only then starts the task, so that no output is lost. The client renews a lease until it removes the job.
  */
+
 import { type Request, Router } from 'express';
 import * as z from 'zod';
 import type { OneOffOverrides } from '../../../proto/api/services.ts';
@@ -21,14 +22,15 @@ import {
   authorOf,
   commit,
   idMaker,
-  jsonBody,
   managedCluster,
   pathParameter,
   requireOwnStack,
+  uncheckedBody,
   unrestrictedCluster,
 } from '../http/request.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
+import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { acceptServiceSpec } from '../validation/spec-validation.ts';
 import { createStream } from './execs.ts';
 
@@ -83,7 +85,7 @@ export function oneOffHandlers(host: ApiHost): Router {
 }
 
 async function createJob(host: ApiHost, request: Request): Promise<Service> {
-  const { data: body, error } = runRequest.safeParse(jsonBody(request));
+  const { data: body, error } = runRequest.safeParse(uncheckedBody(request));
   if (!body) throw new ShoalError('invalid-argument', z.prettifyError(error));
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
@@ -93,6 +95,9 @@ async function createJob(host: ApiHost, request: Request): Promise<Service> {
       ? lookup(store, 'service', body.Service ?? '').Spec
       : withDataIds(store, readServiceSpec(body.Spec));
   requireOwnStack(request, 'service', source);
+  const overridden = { Image: '', ...(body.Overrides as OneOffOverrides) };
+  for (const TaskTemplate of [source.TaskTemplate, { ContainerSpec: overridden }])
+    checkSpecLimits(store, 'service', [{ ...source, TaskTemplate }]);
   const [deployed] = store.find('service', 'name', source.Name);
   const newId = idMaker(host);
   const job = oneOffSpec(store, source, deployed, body.Overrides as OneOffOverrides, newId().slice(0, 8));

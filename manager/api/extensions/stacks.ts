@@ -24,12 +24,12 @@ import {
   authorOf,
   commit,
   idMaker,
-  jsonBody,
   managedCluster,
   pathParameter,
   query,
   scopeOf,
   strictFlag,
+  uncheckedBody,
 } from '../http/request.ts';
 import {
   readConfigSpec,
@@ -41,6 +41,7 @@ import {
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
+import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
 
 const maxAttempts = 10;
@@ -145,11 +146,11 @@ function deployPlanner(
 ): (cluster: ManagedCluster) => PlannedDeploy {
   const name = pathParameter(request, 'name');
   checkStackName(name);
-  const body = readStack(jsonBody(request));
-  const compiled = readCompiled(name, body);
+  const body = readStack(uncheckedBody(request));
   const credentials = registryAuthOf(request);
   const { caller } = scopeOf(request);
   return (cluster) => {
+    const compiled = readCompiled(cluster.store, name, body);
     const services = compiled.services.map((spec) => {
       const existing = cluster.store.find('service', 'name', spec.Name)[0];
       const given = body.Credentials?.[spec.Name] ?? credentials;
@@ -181,7 +182,8 @@ function deployPlanner(
   };
 }
 
-function readCompiled(name: string, { Compiled, Source }: StackRequest): CompiledStack {
+function readCompiled(view: View, name: string, { Compiled, Source }: StackRequest): CompiledStack {
+  checkStackSize(view, name, Compiled);
   const read = <T extends { Labels: Labels }>(
     part: keyof StackRequest['Compiled'],
     reader: (body: unknown, what: string) => T,
@@ -192,7 +194,7 @@ function readCompiled(name: string, { Compiled, Source }: StackRequest): Compile
       if (spec.Labels[stackLabel] === name) return spec;
       throw new ShoalError('invalid-argument', `${what}.Labels: ${stackLabel} must be "${name}"`);
     });
-  return {
+  const compiled = {
     services: read('Services', (service, what) => withoutReplicas(readServiceSpec(service, what), service)),
     networks: read('Networks', readNetworkSpec),
     secrets: read('Secrets', readSecretSpec),
@@ -202,6 +204,9 @@ function readCompiled(name: string, { Compiled, Source }: StackRequest): Compile
     places: new Map(Object.entries(Compiled.Places ?? {})),
     source: Source,
   };
+  for (const kind of parts) checkSpecLimits(view, kind, compiled[`${kind}s`]);
+  checkStackReplicas(view, name, compiled.services);
+  return compiled;
 }
 
 /** Removes the default replica count from `spec` if `body` has no count, so that the stack's plan chooses the count. */

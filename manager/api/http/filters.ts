@@ -1,7 +1,9 @@
 /** Parses, checks and matches the `filters` parameter of list requests, as the Docker Engine does. */
+
 import { createContext, Script } from 'node:vm';
 import type { Request } from 'express';
 import type { Labels } from '../../../proto/objects/objects.ts';
+import { limits, refuseAbove } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { jsonFault } from './json.ts';
@@ -23,7 +25,10 @@ export function readFilters(request: Request): Filters {
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) {
     throw new ShoalError('invalid-argument', 'invalid filters: expected an object with filter names as keys');
   }
-  return new Map(Object.entries(parsed).map(([name, values]) => [name, readValues(name, values)]));
+  const filters = new Map(Object.entries(parsed).map(([name, values]) => [name, readValues(name, values)]));
+  for (const [name, { length }] of filters)
+    refuseAbove(name.includes('label') ? limits.labelFilter : limits.filter, `the filter '${name}'`, length);
+  return filters;
 }
 
 function readValues(name: string, values: unknown): string[] {
@@ -59,33 +64,47 @@ export function matchesExactly(filters: Filters, name: string, value: string): b
  * JavaScript's regular expressions backtrack, so some patterns would take years for a name of sixty letters. Docker uses Go's
  * regular expressions, which don't backtrack.
  */
-const longestMatchMs = 500;
-const match = new Script('new RegExp(pattern).test(value)');
-const matchContext = createContext({ pattern: '', value: '' });
-
-/** Throws 'invalid-argument' when matching takes too long. */
-function matches(filter: string, pattern: string, value: string): boolean {
-  const canTakeLong = /[*+?{(|]/.test(pattern);
-  try {
-    if (!canTakeLong) return new RegExp(pattern).test(value);
-    Object.assign(matchContext, { pattern, value });
-    return match.runInContext(matchContext, { timeout: longestMatchMs }) === true;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') return false;
-    throw new ShoalError(
-      'invalid-argument',
-      `invalid filter '${filter}': the pattern ${JSON.stringify(pattern)} takes too long: avoid nested repetitions`,
-    );
-  }
-}
+export const longestMatchMs = 500;
+const search = new Script('search()');
+const searchContext = createContext({});
 
 /**
- * Whether one of the filter's values equals `value`, or matches it as a regular expression. An invalid expression
- * matches nothing. True when the request does not have the filter.
+ * Returns the items whose text equals one of the filter's values, or matches it as a regular expression. An invalid expression
+ * matches nothing. Throws 'invalid-argument' when all patterns and items together take too long.
  */
-export function matchesFilter(filters: Filters, name: string, value: string): boolean {
-  const values = filterValues(filters, name);
-  return values.length === 0 || values.some((one) => value === one || matches(name, one, value));
+export function filterByPattern<T>(
+  filters: Filters,
+  name: string,
+  items: T[],
+  textOf: (item: T) => string,
+): T[] {
+  if (filterValues(filters, name).length === 0) return items;
+  const found = new Set<T>();
+  let pattern = '';
+  searchContext.search = () => {
+    for (pattern of filterValues(filters, name)) {
+      const form = parsePattern(pattern);
+      for (const item of items) if (textOf(item) === pattern || form?.test(textOf(item))) found.add(item);
+    }
+  };
+  try {
+    search.runInContext(searchContext, { timeout: longestMatchMs });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
+    throw new ShoalError(
+      'invalid-argument',
+      `invalid filter '${name}': the pattern ${JSON.stringify(pattern)} takes too long: avoid nested repetitions, or use fewer patterns`,
+    );
+  }
+  return items.filter((item) => found.has(item));
+}
+
+function parsePattern(pattern: string): RegExp | undefined {
+  try {
+    return new RegExp(pattern);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Whether `value` begins with one of the filter's values. True when the request does not have the filter. */

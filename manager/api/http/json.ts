@@ -1,14 +1,16 @@
 /** Parses clients' JSON. Errors give the position of the fault, with the messages of the Docker Engine (Go's JSON decoder). */
+import { type Limit, refuseAbove } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
 /** No object of the API is nested this deeply. The depth is checked first, because recursive code would overflow the stack. */
-const maximumDepth = 64;
+export const maximumDepth = 64;
 const space = /[ \t\r\n]/;
 
 /** Parses `text`. Throws ShoalError 'invalid-argument' that says what is wrong and where. */
-export function parseJson(text: string): unknown {
-  const tooDeep = depthOf(text) > maximumDepth;
-  if (tooDeep) throw invalid(`nested deeper than ${maximumDepth} levels`);
+export function parseJson(text: string, valueLimit: Limit): unknown {
+  const { depth, values } = sizeOf(text);
+  if (depth > maximumDepth) throw invalid(`nested deeper than ${maximumDepth} levels`);
+  refuseAbove(valueLimit, "the request's body", values);
   try {
     return JSON.parse(text);
   } catch {
@@ -19,7 +21,7 @@ export function parseJson(text: string): unknown {
 
 /** Returns Docker's message for the syntax error in `text`, without the position; undefined when the JSON is valid. */
 export function jsonFault(text: string): string | undefined {
-  if (depthOf(text) > maximumDepth) return 'exceeded max depth';
+  if (sizeOf(text).depth > maximumDepth) return 'exceeded max depth';
   return new Reader(text).fault()?.message;
 }
 
@@ -34,21 +36,22 @@ function positionOf(text: string, offset: number): string {
   return ` (line ${line}, column ${column})`;
 }
 
-/** The deepest nesting of brackets in `text`, outside of strings. */
-function depthOf(text: string): number {
-  let depth = 0;
-  let deepest = 0;
+/** Returns the deepest nesting of brackets in `text`, and the number of values, which commas and brackets introduce. */
+function sizeOf(text: string): { depth: number; values: number } {
+  let [values, depth, deepest] = [0, 0, 0];
   let inString = false;
-  for (let at = 0; at < text.length; at++) {
-    const character = text[at];
-    if (inString) {
-      if (character === '\\') at++;
-      else if (character === '"') inString = false;
-    } else if (character === '"') inString = true;
-    else if (character === '[' || character === '{') deepest = Math.max(deepest, ++depth);
+  const mark = /["\\[\]{},]/g;
+  while (mark.test(text)) {
+    const character = text[mark.lastIndex - 1];
+    if (character === '"') inString = !inString;
+    else if (inString) mark.lastIndex += Number(character === '\\');
     else if (character === ']' || character === '}') depth--;
+    else {
+      values++;
+      if (character === '[' || character === '{') deepest = Math.max(deepest, ++depth);
+    }
   }
-  return deepest;
+  return { depth: deepest, values };
 }
 
 class SyntaxFault extends Error {

@@ -7,6 +7,7 @@ import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
+import { checkLimits, type Limit, limits } from '../../../proto/options/limits.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { maximumMinor } from '../../../proto/runtime/version.ts';
@@ -167,8 +168,15 @@ export function textBody(request: Request): string {
   return bytes instanceof Uint8Array ? decode(bytes) : '';
 }
 
-/** The value of the request's JSON body. */
+/** The value of the request's JSON body, within the limits. */
 export function jsonBody(request: Request): unknown {
+  const body = uncheckedBody(request);
+  checkLimits(body, 'body');
+  return body;
+}
+
+/** Like jsonBody, for specs that may replace stored ones. The caller must check the limits, which depend on what is stored. */
+export function uncheckedBody(request: Request, valueLimit: Limit = limits.body): unknown {
   const type = request.headers['content-type'] ?? '';
   const text = textBody(request);
   if (text.trim() === '') {
@@ -180,12 +188,12 @@ export function jsonBody(request: Request): unknown {
       `unsupported Content-Type header (${type}): must be 'application/json'`,
     );
   }
-  return parseJson(text);
+  return parseJson(text, valueLimit);
 }
 
-/** Returns the spec in an update's body. dockerode repeats the query's `version` in the body, so that duplicate is removed. */
+/** Like uncheckedBody, for an update. dockerode repeats the query's `version` in the body, so that duplicate is removed. */
 export function specBody(request: Request): unknown {
-  const body = jsonBody(request);
+  const body = uncheckedBody(request);
   if (typeof body !== 'object' || body === null || Array.isArray(body)) return body;
   const { version, ...spec } = body as { version?: unknown };
   return version !== undefined && String(version) === query(request, 'version') ? spec : body;

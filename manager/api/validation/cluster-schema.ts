@@ -35,7 +35,7 @@ export interface SwarmSpecChange {
   readonly EncryptionConfig?: { AutoLockManagers?: boolean };
 }
 
-const swarmSpec = z.strictObject({
+export const swarmSpec = z.strictObject({
   Name: optionalText,
   Labels: map,
   Orchestration: z.strictObject({ TaskHistoryRetentionLimit: optionalCount }).optional(),
@@ -93,7 +93,7 @@ const joinRequest = z.strictObject({
 
 const unlockRequest = z.strictObject({ UnlockKey: optionalText.default('') });
 
-const nodeSpec = z.strictObject({
+export const nodeSpec = z.strictObject({
   Name: optionalText,
   Labels: labels,
   Role: optionalText.default(''),
@@ -106,7 +106,7 @@ const templating = z
   .optional()
   .transform((driver) => (driver?.Name ? { Name: driver.Name } : undefined));
 
-const secretSpec = z.strictObject({
+export const secretSpec = z.strictObject({
   Name: optionalText.default(''),
   Labels: labels,
   Data: optionalText,
@@ -114,7 +114,7 @@ const secretSpec = z.strictObject({
   Templating: templating,
 });
 
-const configSpec = z.strictObject({
+export const configSpec = z.strictObject({
   Name: optionalText.default(''),
   Labels: labels,
   Data: optionalText.default(''),
@@ -142,7 +142,7 @@ export interface NetworkCreateRequest {
 const auxiliary = unsupported('auxiliary addresses are not supported by Shoal yet; use an IPRange');
 const noConfigOnly = unsupported('configuration-only networks are not supported by Shoal');
 
-const networkCreate = z.strictObject({
+export const networkCreate = z.strictObject({
   Name: optionalText.default(''),
   CheckDuplicate: flag,
   Driver: optionalText.default(''),
@@ -180,7 +180,7 @@ const networkCreate = z.strictObject({
   Labels: labels,
 });
 
-const networkSpec = z.strictObject({
+export const networkSpec = z.strictObject({
   Name: optionalText.default(''),
   Labels: labels,
   DriverConfiguration: z

@@ -264,7 +264,7 @@ const port = z.strictObject({
   PublishMode: oneOf(['ingress', 'host'], 'ingress'),
 });
 
-const serviceSpec = z.strictObject({
+export const serviceSpec = z.strictObject({
   Name: optionalText.default(''),
   Labels: labels,
   TaskTemplate: taskTemplate.prefault({} as never),

@@ -4,7 +4,7 @@
  */
 
 import { swarmError } from '../../../proto/api/http-errors.ts';
-import type { ConfigSpec, SecretSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import {
   anyLabels,
@@ -14,23 +14,48 @@ import {
 } from '../../../proto/syntax/template.ts';
 import type { View } from '../../model/view.ts';
 
+export type Spec = ServiceSpec | NetworkSpec | SecretSpec | ConfigSpec;
+
+const emptyFunctions = { env: () => '', secret: () => '', config: () => '' };
+
 /** Checks the templates in a service's host name, environment and mounts. Throws ShoalError. */
 export function checkSpecTemplates(spec: ServiceSpec): void {
-  const { Hostname = '', Env = [], Mounts = [] } = spec.TaskTemplate.ContainerSpec;
   const values = exampleValues({ Name: spec.Name, Labels: spec.Labels });
-  const check = (field: string, text: string): void =>
-    attempt(`ContainerSpec.${field}`, text, () => {
-      checkTemplate(text, values);
-    });
-  check('Hostname', Hostname);
-  for (const [index, entry] of Env.entries()) check(`Env[${index}]`, entry);
-  for (const [index, mount] of Mounts.entries()) {
-    check(`Mounts[${index}].Source`, mount.Source ?? '');
-    check(`Mounts[${index}].Target`, mount.Target);
-    for (const [name, value] of Object.entries(mount.VolumeOptions?.DriverConfig?.Options ?? {})) {
-      check(`Mounts[${index}].VolumeOptions.DriverConfig.Options.${name}`, value);
+  for (const [field, text] of templatesOf(spec))
+    attempt(`ContainerSpec.${field}`, text, () => checkTemplate(text, values));
+}
+
+function templatesOf(spec: ServiceSpec): (readonly [field: string, text: string])[] {
+  const { Hostname = '', Env = [], Mounts = [] } = spec.TaskTemplate.ContainerSpec;
+  return [
+    ['Hostname', Hostname],
+    ...Env.map((entry, index) => [`Env[${index}]`, entry] as const),
+    ...Mounts.flatMap(({ Source = '', Target, VolumeOptions }, index) => [
+      [`Mounts[${index}].Source`, Source] as const,
+      [`Mounts[${index}].Target`, Target] as const,
+      ...Object.entries(VolumeOptions?.DriverConfig?.Options ?? {}).map(
+        ([name, value]) => [`Mounts[${index}].VolumeOptions.DriverConfig.Options.${name}`, value] as const,
+      ),
+    ]),
+  ];
+}
+
+/** Counts the steps for the templates of `specs` until there are more than `most`. */
+export function templateSteps(specs: readonly Spec[], most: number, fields = /^/): number {
+  const work = { steps: 0 };
+  for (const spec of specs) {
+    const values = exampleValues({ Name: spec.Name, Labels: spec.Labels });
+    const ofData = 'Templating' in spec && spec.Templating ? [['Data', textOf(spec)] as const] : [];
+    for (const [field, text] of 'TaskTemplate' in spec ? templatesOf(spec) : ofData) {
+      if (work.steps > most) return work.steps;
+      try {
+        if (fields.test(field)) checkTemplate(text, values, emptyFunctions, work);
+      } catch {
+        // The other checks report an invalid template.
+      }
     }
   }
+  return work.steps;
 }
 
 function attempt(field: string, text: string, expand: () => void): void {
@@ -46,10 +71,9 @@ function attempt(field: string, text: string, expand: () => void): void {
 export function checkDataTemplate(what: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
   if (!spec.Templating) return;
   const text = textOf(spec);
-  const emptyText = () => '';
   const values = exampleValues({ Name: 'service', Labels: anyLabels });
   attempt(`${what} ${spec.Name}`, text, () => {
-    checkTemplate(text, values, { env: emptyText, secret: emptyText, config: emptyText });
+    checkTemplate(text, values, emptyFunctions);
   });
 }
 
@@ -67,7 +91,8 @@ export function checkDataTemplates(view: View, spec: ServiceSpec): void {
     })),
   ];
   const values = exampleValues({ Name: spec.Name, Labels: spec.Labels });
-  for (const { what, spec: data } of used) {
+  // One secret or config may have many targets.
+  for (const [data, what] of new Map(used.map((one) => [one.spec, one.what]))) {
     if (!data?.Templating) continue;
     const text = textOf(data);
     attempt(what, text, () => {

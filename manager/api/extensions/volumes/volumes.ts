@@ -15,10 +15,10 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
   type Filters,
+  filterByPattern,
   filterValues,
   filterWords,
   matchesExactly,
-  matchesFilter,
   readFilters,
 } from '../../http/filters.ts';
 import { lookupNode } from '../../http/lookup.ts';
@@ -58,7 +58,8 @@ function readingHandlers(host: ApiHost): Router {
   router.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
-    const listed = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
+    const passing = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
+    const listed = filterByPattern(filters, 'name', passing, ({ Name }) => Name);
     const volumes = withAdvice(cluster, listed).map((one) => withProtection(cluster, one));
     const hasSizes = strictFlag(request, 'size');
     await streamList(
@@ -167,8 +168,7 @@ function volumeFilter(cluster: ManagedCluster, filters: Filters): (volume: Liste
   const services = filterValues(filters, 'service');
   const allows = <T>(wanted: readonly T[], ...values: T[]) =>
     wanted.length === 0 || values.some((value) => wanted.includes(value));
-  return ({ Name, NodeID, Node, Stack, State, Users }) =>
-    matchesFilter(filters, 'name', Name) &&
+  return ({ NodeID, Node, Stack, State, Users }) =>
     matchesExactly(filters, 'stack', Stack) &&
     allows(nodes, NodeID, Node) &&
     allows(services, ...Users.flatMap(({ Service, ServiceID }) => [Service, ServiceID])) &&

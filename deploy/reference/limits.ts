@@ -1,0 +1,60 @@
+/** Generates the reference of limits from the tables that the API checks. */
+import { longestMatchMs } from '../../manager/api/http/filters.ts';
+import { maximumDepth } from '../../manager/api/http/json.ts';
+import { maximumBodyBytes } from '../../manager/api/server.ts';
+import { mostPorts, openPorts } from '../../proto/networks/published-ports.ts';
+import { defaultMaxReplicas, highestMaxReplicas } from '../../proto/options/cluster-settings.ts';
+import { fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
+import { page, table } from './markdown.ts';
+
+const number = (value: number) => value.toLocaleString('en-US');
+
+/** The values that have checks of their own. */
+const ranges = {
+  "a request's body": `${maximumBodyBytes / 2 ** 20} MiB (an import: 256 MiB) and ${maximumDepth} levels`,
+  "a request's URL and headers": '256 KiB',
+  'all changes of one request': '16 MiB',
+  'a compose file': '8 MiB, 200,000 values, 64 levels',
+  'the regular expressions of a filter': `${longestMatchMs} ms`,
+  'the name of a service or network; of a secret or config': '63 characters; 64',
+  "an image's name": '512 characters',
+  'a secret; a config': 'less than 500 KiB; less than 1,000 KiB',
+  "replicas; a job's `MaxConcurrent` and `TotalCompletions`": `up to ${number(defaultMaxReplicas)} (\`swarm update --max-replicas\`, at most ${number(highestMaxReplicas)})`,
+  '`shoal.autoscale.min`, `.max`': '0 to 10,000, and 1 to 10,000',
+  '`shoal.cron.history`': '0 to 100',
+  '`shoal.rebalance`': 'up to 9,999',
+  '`shoal.volume.headroom`': 'up to `1024g`',
+  '`shoal.route.wait`; `shoal.backup.max-pause`': 'up to 10 minutes; up to an hour',
+  'the durations of autoscaling, `shoal.volume.replace-after`, `--restart-grace`': 'up to a day',
+  'durations in a spec': 'up to 292 years',
+  'sizes, generic resources and other numbers': 'up to 2^53',
+  'published ports of a service': `up to ${number(mostPorts)}`,
+  'automatically assigned ports': `${openPorts.first} to ${openPorts.last}`,
+  '`--dispatcher-heartbeat`': 'from 10ms',
+  subnets: '/29 to /8 (IPv6: /7)',
+  '`--default-addr-pool`': 'one subnet to /8',
+  '`com.docker.network.driver.mtu`': '68 to 65535, or 0 for the default',
+  users: '10,000, each with 100 stacks and 100 grants of 255 characters',
+  webhooks: '10, each with a URL of 4,096 characters',
+  'images, blobs and host paths in one request': '500, 1,000 and 2,000',
+};
+
+export function limitsPage(): string {
+  const rows = (all: readonly Limit[]) =>
+    all.filter(({ what }) => what !== '').map(({ what, most, unit }) => [what, `${number(most)} ${unit}`]);
+  return page(
+    'Limits',
+    'A manager refuses a request that exceeds a limit, and names the field and the limit.',
+    'An object from an earlier release may exceed the limits of fields, stacks and templates. It keeps running, and you can deploy it again, change it, roll it back and remove it. A value above its limit may stay or shrink, but not grow.',
+    '## Fields',
+    'These limits apply to the specs and other bodies of requests to the cluster. Items are separated by commas. The lists of one field count together, such as the aliases on all networks of a service.',
+    table(['value', 'limit'], rows(fieldLimits)),
+    '## Requests, stacks and templates',
+    'A template takes a step for each text, action, field, argument and round of a loop, and more for long arguments. `{{.Task.Slot}}` takes two.',
+    table(['value', 'limit'], rows(Object.values(limits))),
+    '## Other ranges',
+    table(['value', 'range'], Object.entries(ranges)),
+    'A service above the limit of replicas keeps its tasks, but gets no more until you raise the limit. Autoscaling stops there too. Each reconciliation costs the leader 0.3 s of CPU time per 100,000 tasks.',
+    'As in Docker, `--task-history-limit` and `--max-snapshots` have no maximum; managers keep the history in memory and the snapshots on disk. The number of services and stacks has no limit either.',
+  );
+}

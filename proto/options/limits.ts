@@ -1,0 +1,129 @@
+/**
+ * The limits of what a request may contain. In: a request's body or a spec. Out: an error that names the field and its limit. Pure.
+ *
+ * Only new requests are checked. Code that reads stored specs must accept any size, because older releases had no limits.
+ */
+import { ShoalError } from '../runtime/errors.ts';
+import { highestMaxReplicas } from './cluster-settings.ts';
+
+/** `entries` are those of a list or a map, and `items` are the parts of a text between commas. */
+type Unit = 'entries' | 'items' | 'characters' | 'steps' | 'tasks' | 'values';
+
+export interface Limit {
+  /** What is limited, for the reference. */
+  readonly what: string;
+  readonly most: number;
+  readonly unit: Unit;
+}
+
+/** `field` is matched against the name of a value's parent and its own name, as in `Mounts.Target`. */
+function row(most: number, unit: Unit, field: RegExp, what = ''): Limit & { readonly field: RegExp } {
+  return { most, unit, field, what };
+}
+
+const anyField = /^/;
+const listOption =
+  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|routes\.trusted-proxies)$/i;
+const listOptions =
+  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.routes.trusted-proxies`';
+
+/** The first row that matches a field applies, for each unit. Rows with Infinity name fields that have checks of their own. */
+// biome-ignore format: a row is easier to read on one line
+export const fieldLimits = [
+  row(Infinity, 'characters', /^(Labels\.shoal\.route(\.certificate)?|\.Data)$/i),
+  row(Infinity, 'entries', /^EndpointSpec\.Ports$/i),
+  // The scheduler builds a tree of all nodes with a level for each preference, and subnets are compared in pairs.
+  row(100, 'entries', /^(Placement\.Preferences|IPAM\.Config|IPAMOptions\.Configs)$/i, 'placement preferences; the subnets of a network'),
+  // The leader goes through these lists for each task or node, and through the mounts for each volume.
+  row(250, 'entries', /\.(Mounts|Networks|GenericResources)$/i, 'the mounts, networks or generic resources of a service'),
+  row(2_000, 'entries', /\.(Constraints|Aliases|Secrets|Configs)$/i, 'the constraints, aliases, secrets or configs of a service'),
+  row(10_000, 'entries', anyField, 'any other list or map, such as variables, labels and options'),
+  row(500, 'items', listOption, listOptions),
+  row(65_536, 'characters', listOption, listOptions),
+  row(2 ** 20, 'characters', /^Labels\.shoal\.(backup\.(dump|load)|publish-addresses|acme\.(ca|dns\.command))$/i, '`shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`'),
+  row(4_096, 'characters', /^Labels\.shoal\./i, 'any other label `shoal.*`, except those of routes'),
+  // This is the longest path in Linux.
+  row(4_096, 'characters', /^(Mounts\.(Source|Target)|Networks\.Aliases|ContainerSpec\.(Hostname|Hosts)|(Placement|Images)\.Constraints|Spread\.SpreadDescriptor)$/i, "a mount's source or target, an alias, a host name, an extra host, a constraint or a preference"),
+  row(2 ** 20, 'characters', anyField, "any other text, such as a variable, an argument or a label's value"),
+];
+
+/** The limits that belong to no single field. */
+// biome-ignore format: a row is easier to read on one line
+export const limits = {
+  name: { most: 1_024, unit: 'characters', what: 'the name of a label, an option or a field' },
+  body: { most: 250_000, unit: 'values', what: "a request's JSON, except that of an import" },
+  filter: { most: 10_000, unit: 'values', what: 'a filter of a list' },
+  labelFilter: { most: 100, unit: 'values', what: 'a filter by labels' },
+  stackServices: { most: 500, unit: 'entries', what: 'the services or networks of a stack' },
+  stackData: { most: 2_000, unit: 'entries', what: 'the secrets or configs of a stack' },
+  stackReplicas: { most: highestMaxReplicas, unit: 'tasks', what: "all of a stack's services together" },
+  templates: { most: 100_000, unit: 'steps', what: 'the templates of all services, secrets or configs in a request' },
+  // The leader expands these templates for each task.
+  nameTemplates: { most: 5_000, unit: 'steps', what: "the templates in a service's host name and mount sources" },
+} as const satisfies Record<string, Limit>;
+
+/** Throws 'invalid-argument' if `size` is above the limit and above the size that is already stored. */
+export function refuseAbove({ most, unit }: Limit, where: string, size: number, storedSize = () => 0): void {
+  if (size <= most || size <= storedSize()) return;
+  const advice = unit === 'characters' ? 'shorten it' : 'use fewer';
+  throw new ShoalError(
+    'invalid-argument',
+    `${where} must be within the limit of ${most} ${unit}, but has ${size}: ${advice} (docs/reference/limits.md)`,
+  );
+}
+
+/** Checks every list, map and text in `value`. A field may be as large as the same field in any of the `stored` values. */
+export function checkLimits(value: unknown, what: string, stored: () => readonly unknown[] = () => []): void {
+  let storedSizes: Map<string, number> | undefined;
+  findExcess(value, what, (limit, field, path, size) => {
+    storedSizes ??= largestExcess(stored());
+    refuseAbove(limit, path, size, () => storedSizes?.get(`${limit.unit} ${field}`) ?? 0);
+  });
+}
+
+function largestExcess(values: readonly unknown[]): Map<string, number> {
+  const sizes = new Map<string, number>();
+  for (const value of values)
+    findExcess(value, '', ({ unit }, field, _path, size) => {
+      sizes.set(`${unit} ${field}`, Math.max(size, sizes.get(`${unit} ${field}`) ?? 0));
+    });
+  return sizes;
+}
+
+export function limitOf(field: string, unit: Unit): Limit | undefined {
+  return fieldLimits.find((one) => one.unit === unit && one.field.test(field));
+}
+
+/** Smaller values need no search for their row. */
+const lowestLimit = Math.min(...fieldLimits.map(({ most }) => most));
+
+type Report = (limit: Limit, field: string, path: string, size: number) => void;
+
+/** Reports each size above its limit before it looks inside that value. The lists of one field count together, such as the aliases on all networks. */
+function findExcess(root: unknown, rootPath: string, report: Report): void {
+  const totals = new Map<string, number>();
+  const visit = (value: unknown, parent: string, name: string, path: string): void => {
+    const field = `${parent}.${name}`;
+    const measure = (unit: Unit, size: number) => {
+      const limit = size > lowestLimit && limitOf(field, unit);
+      if (limit && size > limit.most) report(limit, field, path, size);
+    };
+    if (typeof value === 'string') {
+      measure('characters', value.length);
+      if (value.length > lowestLimit) measure('items', value.split(',').length);
+    } else if (Array.isArray(value)) {
+      totals.set(field, (totals.get(field) ?? 0) + value.length);
+      measure('entries', totals.get(field)!);
+      for (const [index, item] of value.entries()) visit(item, parent, name, `${path}[${index}]`);
+    } else if (typeof value === 'object' && value !== null) {
+      const keys = Object.keys(value);
+      measure('entries', keys.length);
+      for (const key of keys) {
+        if (key.length > limits.name.most)
+          report(limits.name, `${field} name`, `a name in ${path}`, key.length);
+        visit((value as Record<string, unknown>)[key], name, key, `${path}.${key}`);
+      }
+    }
+  };
+  visit(root, '', '', rootPath);
+}
