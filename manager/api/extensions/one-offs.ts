@@ -11,6 +11,7 @@ import { imageOf } from '../../../proto/images/resolution.ts';
 import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isOneOff } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { hasStack, stackOf } from '../../model/access/ownership.ts';
 import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { oneOffSpec } from '../../model/services/one-off.ts';
 import { createServiceChanges } from '../../model/services/service-changes.ts';
@@ -25,6 +26,7 @@ import {
   managedCluster,
   pathParameter,
   requireOwnStack,
+  scopeOf,
   uncheckedBody,
   unrestrictedCluster,
 } from '../http/request.ts';
@@ -98,7 +100,10 @@ async function createJob(host: ApiHost, request: Request): Promise<Service> {
   const overridden = { Image: '', ...(body.Overrides as OneOffOverrides) };
   for (const TaskTemplate of [source.TaskTemplate, { ContainerSpec: overridden }])
     checkSpecLimits(store, 'service', [{ ...source, TaskTemplate }]);
-  const [deployed] = store.find('service', 'name', source.Name);
+  // A service outside of the caller's stacks may have this name, and its credentials and data are not the caller's.
+  const deployed = store
+    .find('service', 'name', source.Name)
+    .find((one) => hasStack(scopeOf(request).caller, stackOf(store, 'service', one)));
   const newId = idMaker(host);
   const job = oneOffSpec(store, source, deployed, body.Overrides as OneOffOverrides, newId().slice(0, 8));
   // Nodes would send the stored credentials to any registry that the spec names.

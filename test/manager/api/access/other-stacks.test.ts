@@ -147,4 +147,26 @@ describe('access: other stacks', () => {
     await fc.assert(property, { seed: 21, numRuns, endOnFailure: true });
     assert.ok(counts.done > 5 * numRuns && counts.refused > 5 * numRuns, JSON.stringify(counts));
   });
+
+  it('a one-off container gets the registry login only from a service of the user’s stack', async () => {
+    const cluster = await TwoStacks.start();
+    try {
+      const client = await cluster.user({ Stacks: ['shop'] });
+      const login = base64('{"password":"x"}');
+      for (const [name, stack, expected] of [
+        ['shop_own', 'shop', login],
+        ['shop_monitor', undefined, undefined],
+      ] as const) {
+        await succeeds(
+          cluster.local.post('/services/create', serviceSpec(name, stack), { 'X-Registry-Auth': login }),
+        );
+        const { ID } = (await succeeds(client.post('/services/run', { Spec: serviceSpec(name, 'shop') })))
+          .json;
+        const { PullOptions } = cluster.host.store.get('service', ID)!.Spec.TaskTemplate.ContainerSpec;
+        assert.equal(PullOptions?.RegistryAuth, expected);
+      }
+    } finally {
+      await cluster.close();
+    }
+  });
 });
