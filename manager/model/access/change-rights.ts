@@ -24,7 +24,7 @@ import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { hostAccessOfService } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
-import { refusalOfSharedHost, routeNeeds } from './route-grants.ts';
+import { refusalOfSharedHost, routeNeeds, servicesSwitchingTo } from './route-grants.ts';
 import { refusalOfNames } from './service-names.ts';
 import { volumeNeeds } from './volume-rights.ts';
 
@@ -130,6 +130,11 @@ function refusalOfChange(
   }
   if (kind === 'network')
     return missingGrant(caller, `network ${name}`, hostAccessOfNetwork((after as Network).Spec));
+  // A secret that replaces a route's passwords or certificate changes that service.
+  for (const object of kind === 'secret' ? servicesSwitchingTo(view, name) : []) {
+    const refusal = refusalOfChange(view, caller, { op: 'update', kind: 'service', object }, all);
+    if (refusal) return `a route would use secret ${name} in place of its present secret, and ${refusal}`;
+  }
   return undefined;
 }
 

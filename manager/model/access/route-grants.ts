@@ -1,6 +1,6 @@
 /** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and secrets. */
 import type { Caller } from '../../../proto/objects/access.ts';
-import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Need } from '../../../proto/options/host-access.ts';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isWildcard, routeName, routesOf } from '../../../proto/routes/route.ts';
@@ -58,4 +58,15 @@ export function refusalOfSharedHost(
   );
   if (shared === undefined) return undefined;
   return `user ${caller.Name} may not give service ${spec.Name} the route ${routeName(shared)}, because a service outside of the user’s stacks has a route for ${shared.host}. Choose another host name, or ask an admin to set it`;
+}
+
+/** Returns the services whose routes would use a new secret `name` in place of the secret without their stack's prefix. */
+export function servicesSwitchingTo(view: View, name: string): Service[] {
+  return view
+    .find('service', 'routeSecret', name)
+    .filter(({ Spec: { Labels } }) =>
+      routeSecrets(view, Labels, routeSecretsOf(Labels)).some(
+        (one) => `${Labels[stackLabel]}_${one.name}` === name && one.secret?.Spec.Name === one.name,
+      ),
+    );
 }
