@@ -8,6 +8,7 @@ import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { FieldChange } from '../../../proto/objects/service.ts';
 import { changeLine, fieldChanges, shortened } from '../../../proto/objects/spec-diff.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { formatRoutes, routeLabel, routesOf } from '../../../proto/routes/route.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
@@ -137,11 +138,13 @@ function planVersion(view: View, changes: readonly Change[], shown: unknown, eff
 }
 
 function differences(view: View, preview: ServicePreview, changes: readonly Change[]): FieldChange[] {
-  if (preview.Action !== 'update') return [];
   const next = changes.find(
-    (change) =>
-      change.kind === 'service' && change.op === 'update' && change.object.Spec.Name === preview.Name,
+    (change) => change.kind === 'service' && 'object' in change && change.object.Spec.Name === preview.Name,
   ) as { readonly object: { readonly Spec: ServiceSpec } } | undefined;
+  const Added = routesOf(next?.object.Spec.Labels ?? {}).map((route) => formatRoutes([route]));
+  if (preview.Action === 'create' && Added.length > 0)
+    return [{ Field: `Labels.${routeLabel}`, Removed: [], Added }];
+  if (preview.Action !== 'update') return [];
   const before = view.find('service', 'name', preview.Name)[0];
   // Objects that these changes create get new ids each time they are planned, so their ids must not affect the version.
   const createdIds = changes.flatMap((change) =>

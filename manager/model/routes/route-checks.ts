@@ -15,6 +15,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { canStore, requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
+import { routeMistakes } from './route-mistakes.ts';
 import {
   chosenRouteServers,
   hostsWithheldFrom,
@@ -80,6 +81,12 @@ export function routeWarnings(view: View, spec: ServiceSpec): string[] {
       `service ${spec.Name}: ${routeLabel} has no effect as a container label; in a compose file, put it under deploy.labels`,
     ];
   }
+  return [...routeMistakes(spec), ...serverWarnings(view, spec)].map(
+    (text) => `service ${spec.Name}: ${text}`,
+  );
+}
+
+function serverWarnings(view: View, spec: ServiceSpec): string[] {
   const chosen = chosenRouteServers(view);
   const able = chosen.filter((node) => whyCannotServeRoutes(view, node) === undefined);
   if (able.length > 0)
@@ -87,11 +94,11 @@ export function routeWarnings(view: View, spec: ServiceSpec): string[] {
       const hosts = hostsWithheldFrom(view, node, routesOf(spec.Labels));
       return hosts.length === 0
         ? []
-        : `service ${spec.Name}: node ${nodeName(node)} doesn't serve ${shortList(hosts)} until it is upgraded, because ${lacksOptions}`;
+        : `node ${nodeName(node)} doesn't serve ${shortList(hosts)} until it is upgraded, because ${lacksOptions}`;
     });
   const [first] = chosen;
   const why = first
     ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(view, first)}`
     : `all have the label ${servesRoutesLabel}=false`;
-  return [`service ${spec.Name}: no node serves its routes; ${why}`];
+  return [`no node serves its routes; ${why}`];
 }
