@@ -5,6 +5,7 @@ import { maximumBodyBytes } from '../../manager/api/server.ts';
 import { mostPorts, openPorts } from '../../proto/networks/published-ports.ts';
 import { defaultMaxReplicas, highestMaxReplicas } from '../../proto/options/cluster-settings.ts';
 import { fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
+import { routeLimits } from '../../proto/routes/route-limits.ts';
 import { page, table } from './markdown.ts';
 
 const number = (value: number) => value.toLocaleString('en-US');
@@ -45,13 +46,19 @@ export function limitsPage(): string {
   return page(
     'Limits',
     'A manager refuses a request that exceeds a limit, and names the field and the limit.',
-    'An object from an earlier release may exceed the limits of fields, stacks and templates. It keeps running, and you can deploy it again, change it, roll it back and remove it. A value above its limit may stay or shrink, but not grow.',
+    'An object from an earlier release may exceed the limits of fields, stacks, templates and routes. It keeps running, and you can deploy it again, change it, roll it back and remove it. A value above its limit may stay or shrink, but not grow.',
     '## Fields',
     'These limits apply to the specs and other bodies of requests to the cluster. Items are separated by commas. The lists of one field count together, such as the aliases on all networks of a service.',
     table(['value', 'limit'], rows(fieldLimits)),
     '## Requests, stacks and templates',
     'A template takes a step for each text, action, field, argument and round of a loop, and more for long arguments. `{{.Task.Slot}}` takes two.',
     table(['value', 'limit'], rows(Object.values(limits))),
+    '## Routes',
+    "All stacks share each node's HAProxy, which these limits keep quick to start. A service outside of stacks counts as a stack. Replicas count with `shoal.autoscale.max`, and a SHA hash once for each 5,000 rounds.",
+    table(
+      ['value', 'limit'],
+      Object.values(routeLimits).map(({ what, most }) => [what, number(most)]),
+    ),
     '## Other ranges',
     table(['value', 'range'], Object.entries(ranges)),
     'A service above the limit of replicas keeps its tasks, but gets no more until you raise the limit. Autoscaling stops there too. Each reconciliation costs the leader 0.3 s of CPU time per 100,000 tasks.',

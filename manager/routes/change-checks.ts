@@ -14,6 +14,7 @@ import { routeSecrets } from '../model/routes/route-secrets.ts';
 import { publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';
+import { checkRouteLimits } from './limit-checks.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
 import { passwordsOf } from './route-passwords.ts';
 
@@ -22,11 +23,15 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
     change.kind === 'service' && 'object' in change ? [change.object] : [],
   );
   const secretUsers = changes.flatMap((change) => {
-    const secret =
-      change.kind === 'secret'
-        ? before.get('secret', 'object' in change ? change.object.ID : change.id)
-        : undefined;
-    return secret ? before.find('service', 'routeSecret', secret.Spec.Name) : [];
+    if (change.kind !== 'secret') return [];
+    // A new secret counts too, because a route prefers the name with its stack's prefix.
+    const secrets =
+      'object' in change
+        ? [before.get('secret', change.object.ID), change.object]
+        : [before.get('secret', change.id)];
+    return secrets.flatMap((secret) =>
+      secret ? before.find('service', 'routeSecret', secret.Spec.Name) : [],
+    );
   });
   const ids = [
     ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
@@ -36,18 +41,14 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
   const after = new SpeculativeView(before);
   // The store will refuse these changes too, with its own message.
   if (!after.apply({ now: 0, changes }).ok) return;
-  for (const id of new Set(ids)) {
-    const [present, service] = [before.get('service', id), after.get('service', id)];
-    if (service === undefined) continue;
+  const services = [...new Set(ids)].flatMap((id) => after.get('service', id) ?? []);
+  checkRouteLimits(before, after, services);
+  for (const service of services) {
+    const present = before.get('service', service.ID);
     checkPorts(after, present, service);
     if (present) checkSecretsRemain({ before, after }, present, service);
     checkCertificates({ before, after }, present, service);
-    const fault = passwordsOf(after, service.Spec.Labels).find((one) => one.fault)?.fault;
-    if (fault)
-      throw new ShoalError(
-        'invalid-argument',
-        `service ${service.Spec.Name}: the passwords of its route: ${fault}`,
-      );
+    checkPasswords({ before, after }, present, service);
   }
 }
 
@@ -75,9 +76,8 @@ interface Views {
 }
 
 function checkSecretsRemain({ before, after }: Views, present: Service, { Spec }: Service): void {
-  const kept = routeSecretsOf(Spec.Labels).filter((name) =>
-    routeSecretsOf(present.Spec.Labels).includes(name),
-  );
+  const earlier = new Set(routeSecretsOf(present.Spec.Labels));
+  const kept = [...new Set(routeSecretsOf(Spec.Labels))].filter((name) => earlier.has(name));
   const removed = routeSecrets(before, Spec.Labels, kept).find(
     ({ secret }) => secret && after.find('secret', 'name', secret.Spec.Name).length === 0,
   );
@@ -97,4 +97,12 @@ function checkCertificates({ before, after }: Views, present: Service | undefine
   const { fault } = ownCertificatesOf(after, Spec);
   if (fault === undefined || (present && fault === ownCertificatesOf(before, present.Spec).fault)) return;
   throw new ShoalError('invalid-argument', `service ${Spec.Name}: ${label}: ${fault}`);
+}
+
+/** Like a certificate's fault, a fault that the service already has doesn't block other changes. */
+function checkPasswords({ before, after }: Views, present: Service | undefined, { Spec }: Service): void {
+  const known = new Set(passwordsOf(before, present?.Spec.Labels ?? {}).map(({ fault }) => fault));
+  const fault = passwordsOf(after, Spec.Labels).find((one) => one.fault && !known.has(one.fault))?.fault;
+  if (fault)
+    throw new ShoalError('invalid-argument', `service ${Spec.Name}: the passwords of its route: ${fault}`);
 }

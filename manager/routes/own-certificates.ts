@@ -5,7 +5,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
-import { routesOf } from '../../proto/routes/route.ts';
+import { type Route, routesOf, wildcardOf } from '../../proto/routes/route.ts';
 import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { type CertificateFacts, certificateFactsOf } from '../model/kinds/certificates.ts';
 import { certificateSecrets } from '../model/routes/route-secrets.ts';
@@ -28,7 +28,7 @@ export interface FoundCertificates {
   readonly fault?: string;
 }
 
-const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----/gs;
+const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----(?:(?!-----BEGIN ).)*?-----END \1-----/gs;
 /** The maximum chain length. No authority issues longer chains. */
 const longestChain = 10;
 
@@ -37,6 +37,9 @@ const longestChain = 10;
  * secret's data never changes.
  */
 const known = new WeakMap<Secret, Map<string, FoundCertificates>>();
+
+/** The certificates that are known to cover one of a service's routes. Each host name of the service asks that again. */
+const fitting = new WeakMap<readonly Route[], readonly OwnCertificate[]>();
 
 export function certificatesIn(secrets: readonly Secret[]): FoundCertificates {
   const [first] = secrets;
@@ -92,13 +95,16 @@ function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certifi
   }
   // Only the first link is checked, because a complete chain also ends without its root.
   const lacksIssuer = chain.length === 1 && leaf.issuer !== leaf.subject;
+  const names = new Set(leaf.subjectAltName?.toLowerCase().replaceAll('dns:', '').split(', '));
   return {
     fingerprint: leaf.fingerprint256.replaceAll(':', '').toLowerCase(),
     facts: { ...certificateFactsOf(leaf), ...(lacksIssuer && { LacksIssuer: true }) },
     pem: chain.map(String).join('') + key.export({ type: 'pkcs8', format: 'pem' }),
     names: leaf.subjectAltName?.replaceAll('DNS:', '') ?? 'no host name',
-    // The subject's common name is ignored, as it is by browsers.
-    covers: (host) => leaf.checkHost(host, { subject: 'never', partialWildcards: false }) !== undefined,
+    // The subject's common name is ignored, as it is by browsers. The set only saves time with many names.
+    covers: (host) =>
+      (names.has(host) || names.has(wildcardOf(host))) &&
+      leaf.checkHost(host, { subject: 'never', partialWildcards: false }) !== undefined,
   };
 }
 
@@ -118,10 +124,13 @@ export function ownCertificatesOf(
     secrets.map(({ Spec }) => Spec.Name),
   );
   if (fault || pairs.length === 0) return { secrets, fault: fault && `in ${where}, ${fault}` };
-  const hosts = routesOf(Labels).map(({ host }) => host);
-  if (pairs.some(({ covers }) => hosts.some(covers))) return { secrets, fault: undefined };
+  const routes = routesOf(Labels);
+  if (fitting.get(routes) === pairs || pairs.some(({ covers }) => routes.some(({ host }) => covers(host)))) {
+    fitting.set(routes, pairs);
+    return { secrets, fault: undefined };
+  }
   return {
     secrets,
-    fault: `the certificate in ${where} is for ${pairs[0]!.names.slice(0, 200)}, not for ${hosts[0]}`,
+    fault: `the certificate in ${where} is for ${pairs[0]!.names.slice(0, 200)}, not for ${routes[0]?.host}`,
   };
 }

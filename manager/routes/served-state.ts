@@ -8,7 +8,7 @@ import { wildcardRecordOf } from '../model/routes/wildcard-certificates.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { certificatesIn } from './own-certificates.ts';
-import { passwordsOf } from './route-passwords.ts';
+import { passwordLists } from './route-passwords.ts';
 
 interface ServedCertificate {
   readonly id: string;
@@ -54,9 +54,7 @@ export function buildServedState(view: View, previous: ServedState): ServedState
         : [],
     ),
     trusted_proxies: trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}),
-    passwords: view
-      .find('service', 'routes', 'true')
-      .flatMap(({ Spec }) => passwordsOf(view, Spec.Labels).map(({ id, users }) => ({ id, users }))),
+    passwords: passwordLists(view, view.find('service', 'routes', 'true')),
   };
 }
 

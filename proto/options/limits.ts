@@ -23,14 +23,14 @@ function row(most: number, unit: Unit, field: RegExp, what = ''): Limit & { read
 
 const anyField = /^/;
 const listOption =
-  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|routes\.trusted-proxies)$/i;
+  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|route\.certificate|routes\.trusted-proxies)$/i;
 const listOptions =
-  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.routes.trusted-proxies`';
+  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`';
 
 /** The first row that matches a field applies, for each unit. Rows with Infinity name fields that have checks of their own. */
 // biome-ignore format: a row is easier to read on one line
 export const fieldLimits = [
-  row(Infinity, 'characters', /^(Labels\.shoal\.route(\.certificate)?|\.Data)$/i),
+  row(Infinity, 'characters', /^\.Data$/i),
   row(Infinity, 'entries', /^EndpointSpec\.Ports$/i),
   // The scheduler builds a tree of all nodes with a level for each preference, and subnets are compared in pairs.
   row(100, 'entries', /^(Placement\.Preferences|IPAM\.Config|IPAMOptions\.Configs)$/i, 'placement preferences; the subnets of a network'),
@@ -40,8 +40,8 @@ export const fieldLimits = [
   row(10_000, 'entries', anyField, 'any other list or map, such as variables, labels and options'),
   row(500, 'items', listOption, listOptions),
   row(65_536, 'characters', listOption, listOptions),
-  row(2 ** 20, 'characters', /^Labels\.shoal\.(backup\.(dump|load)|publish-addresses|acme\.(ca|dns\.command))$/i, '`shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`'),
-  row(4_096, 'characters', /^Labels\.shoal\./i, 'any other label `shoal.*`, except those of routes'),
+  row(2 ** 20, 'characters', /^Labels\.shoal\.(route|backup\.(dump|load)|publish-addresses|acme\.(ca|dns\.command))$/i, '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`'),
+  row(4_096, 'characters', /^Labels\.shoal\./i, 'any other label `shoal.*`'),
   // This is the longest path in Linux.
   row(4_096, 'characters', /^(Mounts\.(Source|Target)|Networks\.Aliases|ContainerSpec\.(Hostname|Hosts)|(Placement|Images)\.Constraints|Spread\.SpreadDescriptor)$/i, "a mount's source or target, an alias, a host name, an extra host, a constraint or a preference"),
   row(2 ** 20, 'characters', anyField, "any other text, such as a variable, an argument or a label's value"),

@@ -28,12 +28,23 @@ function faultOf(user: string, hash: string): string | undefined {
   const remedy = 'write it with "htpasswd -nB USER"';
   const [cost, rounds] = [bcrypt.exec(hash), shaCrypt.exec(hash)];
   if (hash.startsWith('$apr1$')) return `has htpasswd's MD5 hash, which HAProxy can't check: ${remedy}`;
+  if (hash.startsWith('$$'))
+    return 'has doubled dollar signs, which only a compose file needs: write each once';
   if (!cost && !rounds) return `is not USER:HASH with a bcrypt, SHA-256 or SHA-512 hash: ${remedy}`;
   if (Number(cost?.[1]) > highestCost || Number(rounds?.[1]) > mostRounds)
     return `has a hash that would hold up other requests (bcrypt's cost may be ${highestCost}, and SHA may have ${mostRounds} rounds): ${remedy}`;
   return userName.test(user)
     ? undefined
     : 'has a user name with other characters than letters, digits and . _ @ + -';
+}
+
+/** HAProxy computes each hash once when it loads a list. The unit is a hash with htpasswd's default cost, which takes about 3 ms. */
+export function costOf(users: readonly string[]): number {
+  return users.reduce((total, user) => {
+    const hash = user.slice(user.indexOf(':') + 1);
+    const [cost, rounds] = [bcrypt.exec(hash)?.[1] ?? 0, shaCrypt.exec(hash)?.[1] ?? 0];
+    return total + Math.ceil(Math.max(2 ** (Number(cost) - 5), Number(rounds) / 5_000));
+  }, 0);
 }
 
 /** Identifies a list of passwords for nodes. A secret's name is looked up in the service's stack first. */

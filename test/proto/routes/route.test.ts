@@ -107,6 +107,7 @@ describe('the syntax of routes', () => {
     [`ann:$6$rounds=656000$salt$${'a'.repeat(86)}`, /would hold up other requests/],
     [`a "b:${hash}`, /user name with other characters/],
     [`ann:${hash}\nann:${hash}`, /line 2 repeats a user/],
+    [`ann:${hash.replaceAll('$', () => '$$')}`, /doubled dollar signs/],
     ['', /there is no user/],
   ] as const) {
     it(`reads the passwords ${JSON.stringify(file.slice(0, 30))}`, () => {

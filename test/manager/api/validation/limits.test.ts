@@ -22,8 +22,6 @@ import { type Answer, type TestApi, testTask } from '../host.ts';
 /** On a busy machine, the slowest requests take half of this. Work that is not linear takes several times as long. */
 const mostCpuMs = 6_000;
 const mostGrowthMiB = 400;
-/** Routes have limits and tests of their own. */
-const routeLabels = ['shoal.route', 'shoal.route.certificate'];
 
 const times = <T>(length: number, make: (at: number) => T): T[] =>
   Array.from({ length }, (_, at) => make(at));
@@ -193,7 +191,7 @@ describe('the limits of requests', () => {
   ] as const) {
     it(`every option of a ${kind} is quick at its limit, and refused above it`, async () => {
       assert.ok(labels.length > 15);
-      for (const label of labels.filter((one) => !routeLabels.includes(one))) {
+      for (const label of labels) {
         const { most } = limitOf(`Labels.${label}`, 'characters')!;
         const sendValue = (value: string) => measured(label, () => send({ Labels: { [label]: value } }));
         for (const pattern of ['9', '/', 'a_', 'a.@'])
