@@ -81,6 +81,7 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
   const commands: Command[] = [];
   const wanted = new Set<string>();
   for (const { name, servers, definition } of backends) {
+    const enabling: Command[] = [];
     for (const [server, weight] of servers) {
       const id = `${name}/${server}`;
       const found = actual.get(id);
@@ -94,8 +95,12 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
           { text: `enable health ${id}` },
         );
       else if (found.weight !== weight) commands.push({ text: `set weight ${id} ${weight}` });
-      if (!found?.isEnabled) commands.push({ text: `enable server ${id}` });
+      if (!found?.isEnabled) enabling.push({ text: `enable server ${id}` });
     }
+    // HAProxy 2.6 gives a new server an empty cookie until this command.
+    if (definition.isSticky && enabling.length > 0)
+      commands.push({ text: `enable dynamic-cookie backend ${name}` });
+    commands.push(...enabling);
   }
   const disabled = [...actual].flatMap(([id, { isEnabled }]) => (isEnabled && !wanted.has(id) ? id : []));
   const names = new Set(backends.map(({ name }) => name));

@@ -4,7 +4,8 @@ import type { Route } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
 import { files, type HostSettings, type LiveMaps, liveMaps } from './haproxy-files.ts';
 import { challengePath, frontendSection, needsHttps, plainText, waitScript } from './haproxy-frontend.ts';
-import { grpcErrorRules, guardEntries, routeSection, routeTables } from './haproxy-routes.ts';
+import { grpcErrorRules, guardEntries, routeSection, routeTables, userLists } from './haproxy-routes.ts';
+import { refusedFor } from './load-cost.ts';
 import { ringSection } from './request-log.ts';
 import type { Backend } from './route-table.ts';
 import type { CertificateEntry, ServedState } from './served-state.ts';
@@ -20,12 +21,19 @@ export interface ProxyPlan {
   readonly passwords: NonNullable<ServedState['passwords']>;
 }
 
-/** `refused` contains the names of the certificates that HAProxy can't load. */
+/** `refused` says why HAProxy can't load a certificate or backend, by its name. */
 export function planProxy(
-  backends: readonly Backend[],
+  wanted: readonly Backend[],
   served: ServedState,
-  refused: Pick<ReadonlySet<string>, 'has'>,
+  refused: ReadonlyMap<string, string>,
 ): ProxyPlan {
+  const backends = wanted.map((one) =>
+    refused.has(one.name) ? refusedFor(one, refused.get(one.name)!) : one,
+  );
+  const lists = new Set(backends.map(({ passwordsId, refusal }) => (refusal ? undefined : passwordsId)));
+  const passwords = Object.fromEntries(
+    Object.entries(served.passwords ?? {}).filter(([id]) => lists.has(id)),
+  );
   const certificates = served.certificates
     .flatMap(({ entries }) => entries)
     .filter(({ name }) => !refused.has(name));
@@ -36,10 +44,12 @@ export function planProxy(
     'trusted.map': setOf(served.trustedProxies),
     'services.map': new Map(backends.map(({ name, serviceId }) => [name, serviceId])),
     'waits.map': new Map(
-      backends.flatMap(({ name, waitMs }) => (waitMs > 0 ? [[name, String(waitMs)]] : [])),
+      backends.flatMap(({ name, waitMs, refusal }) =>
+        waitMs > 0 && !refusal ? [[name, String(waitMs)]] : [],
+      ),
     ),
   };
-  return { backends, certificates, maps, passwords: served.passwords ?? {} };
+  return { backends, certificates, maps, passwords };
 }
 
 /** Tasks usually have self-signed certificates, and the cluster knows whose address it is. */
@@ -86,8 +96,12 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
       ([server, weight]) => `  server ${serverSettings(server, weight, backend.definition)}`,
     ),
   ]);
-  // Both the key and the looked-up value end with a slash, so that only whole path segments match.
-  const routes = backends.map(({ name, route }) => `${route}/ ${name}`).sort((a, b) => b.length - a.length);
+  // Both the key and the looked-up value end with a slash, so that only whole path segments match. A host's other paths must not reach a wildcard.
+  const entries = new Map([
+    ...backends.map(({ definition }) => [`${definition.host}/`, 'unknown'] as const),
+    ...backends.map(({ name, route }) => [`${route}/`, name] as const),
+  ]);
+  const routes = [...entries].sort(([a], [b]) => b.length - a.length).map((entry) => entry.join(' '));
   return new Map([
     file(files.config, [...fixedSections(plan, host, fingerprintOf(plan, host)), ...backendSections]),
     file(files.routes, routes),
@@ -108,11 +122,22 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
   ]);
 }
 
+/** Returns the backend that contains the line of `config` that HAProxy's first error names. */
+export function backendAtError(config: string, errors: string): string | undefined {
+  const line = Number(/haproxy\.cfg:(\d+)/.exec(errors)?.[1] ?? 0);
+  return config
+    .split('\n')
+    .slice(0, line)
+    .findLast((text) => /^backend /.test(text))
+    ?.split(' ')[1];
+}
+
 function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string): string[] {
   return [
     globalSection(host, fingerprint),
     ringSection,
     frontendSection(host, plan.backends),
+    ...userLists(plan.passwords),
     backendDefaults(host),
   ];
 }

@@ -4,6 +4,7 @@ import { isRestricted } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
 import { logSettings, serviceRule } from './request-log.ts';
+import { routeLookUp } from './route-look-up.ts';
 import type { Backend } from './route-table.ts';
 
 export const challengePath = '/.well-known/acme-challenge/';
@@ -99,8 +100,8 @@ function routingRules({ folder }: HostSettings): string {
 ${steps.map((step) => `  http-request normalize-uri ${step} if is_unusual`).join('\n')}
   http-request set-var(txn.path) path
   http-request set-pathq %[var(txn.uri)] if is_unusual
-  http-request set-var(txn.backend) var(txn.host),concat(,txn.path,/),map_beg(${folder}/${files.routes}) unless is_bad_host
-  http-request set-var(txn.needs_https) var(txn.host),map(${folder}/secure.map) unless { var(txn.https) -m found }`;
+${routeLookUp(folder, 'http-request', 'txn.host', '!is_bad_host')}
+  http-request set-var(txn.needs_https) var(txn.site),map(${folder}/secure.map) unless { var(txn.https) -m found }`;
 }
 
 /**
@@ -119,9 +120,9 @@ function guardRules({ folder }: HostSettings): string {
     regsub('//+', '/'),
     'lower',
   ];
-  return `  acl is_guarded var(txn.host),concat(/),${guards} -m found
+  return `  acl is_guarded var(txn.site),concat(/),${guards} -m found
   http-request set-var(txn.loose) path,${loosely.join(',')} if is_guarded
-  http-request set-var(txn.guard) var(txn.host),concat(,txn.loose,/),${guards} if is_guarded
+  http-request set-var(txn.guard) var(txn.site),concat(,txn.loose,/),${guards} if is_guarded
   acl is_ambiguous var(txn.loose),concat(/) -m sub /./ /../
   acl is_ambiguous var(txn.loose,none) -m reg ^[^/]
   # Programs disagree on whether an encoded slash or a backslash ends a parameter.

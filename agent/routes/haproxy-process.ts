@@ -20,6 +20,7 @@ import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { keepInMemory, removeFromMemory } from '../tasks/secret-files.ts';
 import { type Command, parseProcesses } from './haproxy-commands.ts';
 import { files } from './haproxy-files.ts';
+import { checkVariable } from './haproxy-routes.ts';
 import { CannotServe, otherNodes } from './host-checks.ts';
 
 const responseTimeoutMs = 4_000;
@@ -113,7 +114,10 @@ export class HaproxyProcess {
     await chmod(this.#path(files.chroot), 0o711);
     for (const [path, text] of contents) await replaceFile(path, text, { flush: false });
     const command = [program, '-c', '-f', this.#path(files.config)];
-    const { status, stderr } = await runProgram(command, { clock: this.#clock });
+    const { status, stderr } = await runProgram(command, {
+      clock: this.#clock,
+      environment: { [checkVariable]: '1' },
+    });
     if (status === 0) return undefined;
     return stderr.replace(/^\[(NOTICE|WARNING)\].*\n?/gm, '') || `it exited with code ${status}`;
   }

@@ -1,10 +1,15 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
 import { isRestricted } from '../../proto/routes/route.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import { digestOf } from './digest.ts';
 import { plainText } from './haproxy-frontend.ts';
 import type { Backend } from './route-table.ts';
 
 /** A client that has sent this many wrong passwords in a minute gets no further hashes computed. */
 export const mostAttempts = 20;
+
+/** HAProxy reads at most 64 words of a line. */
+const subnetsPerLine = 50;
 
 export const routeTables = `backend waiting from internal
   stick-table type string len 32 size 100k store conn_cur
@@ -23,26 +28,50 @@ export const grpcErrorRules = {
 
 type Passwords = Readonly<Record<string, readonly string[]>>;
 
-export function routeSection(
-  { name, route, definition, passwordsId }: Backend,
-  passwords: Passwords,
-): string[] {
-  const { path, redirect, protocol, stripsPrefix, allow } = definition;
-  const users = passwordsId === undefined ? undefined : (passwords[passwordsId] ?? []);
-  const rules = [
-    ...(allow ? addressRules(allow) : []),
-    ...(users ? passwordRules(name, route, users) : []),
-    ...(path && (redirect || stripsPrefix) ? prefixRules(path) : []),
-    ...(protocol ? [grpcErrorRules.mark] : []),
-    ...(redirect ? [`http-request redirect location ${redirect}%[pathq] code 308`] : []),
-  ];
+/** This variable is set while a configuration is only checked. HAProxy would otherwise compute each hash of each list once more. */
+export const checkVariable = 'SHOAL_CHECK';
+
+export function userLists(passwords: Passwords): string[] {
+  return Object.entries(passwords).flatMap(([id, users]) => [
+    `userlist ${digestOf(id)}`,
+    `.if defined(${checkVariable})`,
+    '.else',
+    ...users.map((user) => `  user ${user.replace(':', ' password ')}`),
+    '.endif',
+  ]);
+}
+
+export function routeSection(backend: Backend, passwords: Passwords): string[] {
+  const rules = backend.refusal
+    ? unavailable('route', "this node can't load the route")
+    : routeRules(backend, passwords);
+  return [`backend ${backend.name} from tasks # ${backend.route}`, ...rules.map((rule) => `  ${rule}`)];
+}
+
+function routeRules({ name, route, definition, passwordsId }: Backend, passwords: Passwords): string[] {
+  const { path, redirect, protocol, stripsPrefix, allow, isSticky } = definition;
   return [
-    ...(users
-      ? [`userlist ${name}`, ...users.map((user) => `  user ${user.replace(':', ' password ')}`)]
+    ...(allow ? addressRules(allow) : []),
+    ...(passwordsId === undefined
+      ? []
+      : passwordsId in passwords
+        ? passwordRules(digestOf(passwordsId), route)
+        : unavailable('password', 'this node lacks the passwords of the route')),
+    ...(stripsPrefix ? [slashRule(path), ...prefixRules(path)] : []),
+    ...(protocol ? [grpcErrorRules.mark] : []),
+    ...(redirect ? redirectRules(path, redirect) : []),
+    // A task's cookie follows from the key and its address, so all nodes agree on it without sharing state.
+    ...(isSticky
+      ? [
+          `cookie shoal-${name.slice(0, 8)} insert indirect nocache httponly dynamic`,
+          `dynamic-cookie-key ${name}`,
+        ]
       : []),
-    `backend ${name} from tasks # ${route}`,
-    ...rules.map((rule) => `  ${rule}`),
   ];
+}
+
+function unavailable(reason: string, text: string): string[] {
+  return refusal(reason, '', `status 503 ${plainText(`503 Service Unavailable: ${text}.`)}`);
 }
 
 /** `reason` is for the log of requests. */
@@ -56,19 +85,16 @@ function refusal(reason: string, condition: string, response: string): string[] 
 function addressRules(subnets: readonly string[]): string[] {
   const response = `status 403 ${plainText('403 Forbidden: this route is limited to other addresses.')}`;
   return [
-    ...subnets.map((subnet) => `acl is_allowed var(txn.client) -m ip ${subnet}`),
+    ...Array.from({ length: Math.ceil(subnets.length / subnetsPerLine) }, (_, line) => {
+      const some = subnets.slice(line * subnetsPerLine, (line + 1) * subnetsPerLine);
+      return `acl is_allowed var(txn.client) -m ip ${some.join(' ')}`;
+    }),
     ...refusal('address', 'unless is_allowed', response),
   ];
 }
 
 /** A hash takes milliseconds, so right passwords are remembered until the next reload, and wrong ones are limited. */
-function passwordRules(list: string, route: string, users: readonly string[]): string[] {
-  if (users.length === 0)
-    return refusal(
-      'password',
-      '',
-      `status 503 ${plainText('503 Service Unavailable: this node lacks the passwords of the route.')}`,
-    );
+function passwordRules(list: string, route: string): string[] {
   const tooMany = `status 429 ${plainText('429 Too Many Requests: too many wrong passwords; try again in a minute.')} hdr Retry-After 60`;
   const ask = `status 401 ${plainText('401 Unauthorized: this route needs a password.')} hdr WWW-Authenticate 'Basic realm="${route}", charset="UTF-8"'`;
   return [
@@ -89,6 +115,22 @@ function passwordRules(list: string, route: string, users: readonly string[]): s
   ];
 }
 
+/** A page's relative links would otherwise leave the prefix. Browsers don't remember 307, so the option can be removed again. */
+function slashRule(prefix: string): string {
+  const isPage = `METH_GET { var(txn.path) -m str ${prefix} } !{ req.hdr(upgrade) -m found }`;
+  return `http-request redirect location %[pathq,regsub(^[^?]*,${prefix}/)] code 307 if ${isPage}`;
+}
+
+/** Without a rest of the path, the URL is used as it was written. */
+function redirectRules(prefix: string, url: string): string[] {
+  const whole = /\/\/.*\//.test(url) ? url : `${url}/`;
+  return [
+    `http-request redirect location ${whole}%[pathq,regsub(^[^?]*,)] code 308 if { var(txn.path) -m str ${prefix || '/'} }`,
+    ...(prefix ? prefixRules(prefix) : []),
+    `http-request redirect location ${url.replace(/\/$/, '')}%[pathq] code 308`,
+  ];
+}
+
 function prefixRules(prefix: string): string[] {
   return [
     `http-request set-path %[var(txn.path),bytes(${prefix.length})] unless { var(txn.path) -m str ${prefix} }`,
@@ -99,12 +141,8 @@ function prefixRules(prefix: string): string[] {
 
 /** Returns the lines of the map for guardRules: the backend of each restricted route, and `open` for the host's other paths. The first match wins. */
 export function guardEntries(backends: readonly Backend[]): string[] {
-  const hosts = new Set(
-    backends.filter(({ definition }) => isRestricted(definition)).map(({ definition }) => definition.host),
-  );
-  return [...hosts].flatMap((host) => {
-    const all = backends.filter(({ definition }) => definition.host === host);
-    if (all.length === 1) return [];
+  return [...groupBy(backends, ({ definition }) => definition.host)].flatMap(([host, all]) => {
+    if (all.length === 1 || !all.some(({ definition }) => isRestricted(definition))) return [];
     const entries = new Map([[`${host}/`, 'open']]);
     for (const { name, route, definition } of all) {
       const key = `${route.toLowerCase()}/`;

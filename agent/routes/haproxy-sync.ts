@@ -16,7 +16,7 @@ import {
   serverCommands,
   shutdownCommand,
 } from './haproxy-commands.ts';
-import { configFiles, fingerprintOf, type ProxyPlan, planProxy } from './haproxy-config.ts';
+import { backendAtError, configFiles, fingerprintOf, type ProxyPlan, planProxy } from './haproxy-config.ts';
 import { files, type HostSettings, liveMaps } from './haproxy-files.ts';
 import { HaproxyProcess, type Worker } from './haproxy-process.ts';
 import {
@@ -27,6 +27,7 @@ import {
   type HaproxyOptions,
   programOnPort,
 } from './host-checks.ts';
+import { loadCosts, withinCost } from './load-cost.ts';
 import { OpenSessions } from './open-sessions.ts';
 import { RecentRequests } from './recent-requests.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
@@ -34,6 +35,7 @@ import {
   addressOfServer,
   type Backend,
   type RouteProblem,
+  refusalProblems,
   taskAddressesOf,
   withServers,
 } from './route-table.ts';
@@ -62,8 +64,9 @@ export class HaproxySync {
   #host: (HostSettings & { readonly program: string }) | undefined;
   /** The worker that was last seen. Undefined while no worker is running or responding. */
   #worker: Worker | undefined;
-  /** Certificate name → why HAProxy can't load the certificate. */
+  /** The name of a certificate or backend → why HAProxy can't load it. */
   readonly #refused = new Map<string, string>();
+  #refusedRoutes: RouteProblem[] = [];
   /** Servers that were disabled since the last call of `awaitRequestsInProgress`. */
   #disabled: string[] = [];
   /** Disabled server → how many calls of `deleteUnusedServers` before the last one found it disabled. */
@@ -113,12 +116,16 @@ export class HaproxySync {
     const inUse = new Set([...actual].flatMap(([id, { isEnabled }]) => (isEnabled ? id.split('/')[1]! : [])));
     // A new task gets requests once it listens. Until then they go to other tasks, or wait.
     const backends = worker
-      ? withServers(all, (server) => inUse.has(server) || this.#options.isAccepted(server))
-      : all;
+      ? withServers(
+          withinCost(all, served, loadCosts.reload),
+          (server) => inUse.has(server) || this.#options.isAccepted(server),
+        )
+      : withinCost(all, served, loadCosts.start);
     // Servers are changed first, so that tasks are drained even if the later steps are slow or fail.
     const hasServers = worker !== undefined && (await this.#changeServers(backends, actual));
     if (served === undefined) return;
     const plan = planProxy(backends, served, this.#refused);
+    if (worker) this.#refusedRoutes = refusalProblems(plan.backends);
     const hasRest = worker !== undefined && (await this.#changeRest(plan));
     const host = await this.#examineHost();
     if (hasServers && hasRest && worker.fingerprint === fingerprintOf(plan, host)) return;
@@ -131,16 +138,21 @@ export class HaproxySync {
     } finally {
       await this.#process.removeKeyFiles();
     }
+    const { backends: loaded } = planProxy(backends, served, this.#refused);
+    const isPartial = !worker && this.isServing && loaded.some(({ refusal }) => refusal);
+    if (isPartial) await this.apply(all, served, services);
+    else this.#refusedRoutes = refusalProblems(loaded);
   }
 
-  /** Returns a problem for each certificate in `served` that HAProxy has refused. */
+  /** Returns a problem for each certificate in `served` and each route that HAProxy can't load. */
   refusals(served: ServedState): RouteProblem[] {
-    return served.certificates
+    const ofCertificates = served.certificates
       .flatMap(({ entries }) => entries)
       .flatMap(({ name, hosts }) => {
         const reason = this.#refused.get(name);
         return reason === undefined ? [] : hosts.map((host) => certificateProblem(host, reason));
       });
+    return [...ofCertificates, ...this.#refusedRoutes];
   }
 
   /** Resolves when the servers that were just disabled have no request in progress, or after a short time. */
@@ -258,7 +270,7 @@ export class HaproxySync {
     return this.#process.run([...commands, ...removals]);
   }
 
-  /** Writes and validates the configuration, leaving out each certificate that HAProxy names in an error. */
+  /** Writes and validates the configuration, leaving out each certificate and route that HAProxy names in an error. */
   async #writeChecked(
     backends: readonly Backend[],
     served: ServedState,
@@ -266,9 +278,14 @@ export class HaproxySync {
   ) {
     for (;;) {
       const plan = planProxy(backends, served, this.#refused);
-      const errors = await this.#process.check(host.program, configFiles(plan, host));
+      const contents = configFiles(plan, host);
+      const errors = await this.#process.check(host.program, contents);
       if (errors === undefined) return;
-      const bad = plan.certificates.filter(({ name }) => errors.includes(name));
+      const backend = backendAtError(contents.get(`${host.folder}/${files.config}`)!, errors);
+      const bad = [
+        ...plan.certificates.filter(({ name }) => errors.includes(name)),
+        ...plan.backends.filter(({ name, refusal }) => name === backend && !refusal),
+      ];
       const reason = errors
         .split('\n')[0]!
         .replace(/^.* : /, '')

@@ -4,6 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts';
+import { wildcardOf } from '../../proto/routes/route.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { HaproxyProcess } from './haproxy-process.ts';
 import { type LoggedRequest, linesAfter, parseLine, showRing } from './request-log.ts';
@@ -58,7 +59,9 @@ export class RecentRequests {
     const services = serviceIds && new Set(serviceIds);
     const found = this.#requests.filter(
       ({ position, request: { Host, ServiceID } }) =>
-        position > after && (host ?? Host) === Host && (services?.has(ServiceID) ?? true),
+        position > after &&
+        [undefined, Host, wildcardOf(Host)].includes(host) &&
+        (services?.has(ServiceID) ?? true),
     );
     const requests = found.slice(Math.max(0, found.length - tail)).map(({ request }) => request);
     return { requests, position: found.at(-1)?.position ?? after };

@@ -5,7 +5,7 @@
 
 import type { RouteRequest } from '../../proto/api/routes.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
-import { files } from './haproxy-files.ts';
+import { routeLookUp } from './route-look-up.ts';
 
 export const showRing = 'show events requests';
 
@@ -32,20 +32,22 @@ function formatOf(cause: string): string {
 
 /**
  * Returns the lines that come before the frontend's other rules. The first pass logs only if the second sends it no response. That is how HAProxy 3
- * reports a task that closes a reused connection, so the first pass must be able to describe the request too.
+ * reports a task that closes a reused connection, so the first pass must be able to describe the request too. HAProxy 3.4 often
+ * loses a method that `set-var` has stored.
  */
 export function logSettings(folder: string): string {
-  const backend = `var(txn.logged_host),concat(,txn.path,/),map_beg(${folder}/${files.routes})`;
+  const hasFailed = 'is_relayed { status 502 }';
   return `  log ring@requests len 4096 format raw local0
   log-format "${formatOf('var(txn.reason)')}"
   error-log-format "${formatOf('fc_err_str')}"
   option dontlognull
   http-request set-log-level silent if { path ${healthPath} }
-  http-request set-var(txn.method) method
+  http-request set-var-fmt(txn.method) %[method]
   http-request set-var(txn.logged_host) req.fhdr(host),field(1,:),lower,rtrim(.) unless { req.fhdr(host) -m sub @ / }
   http-request set-var(txn.path) path
   http-request set-var(txn.client) req.hdr_ip(x-forwarded-for,-1) if { req.fhdr(x-forwarded-for) -m found } { src,map_ip(${folder}/trusted.map) -m found }
-  http-after-response set-var(txn.service) ${backend},map(${folder}/services.map) if is_relayed { status 502 }`;
+${routeLookUp(folder, 'http-after-response', 'txn.logged_host', hasFailed)}
+  http-after-response set-var(txn.service) var(txn.backend),map(${folder}/services.map) if ${hasFailed}`;
 }
 
 /** The line names its service, which decides who may read it. The backend would not do, because a route may pass to another service. */
@@ -108,6 +110,7 @@ const ruleReasons = new Map([
   ['address', "the route does not allow the client's address"],
   ['password', 'the password is missing or wrong'],
   ['attempts', 'the client sent too many wrong passwords'],
+  ['route', "this node can't load the route"],
   ['path', 'this spelling of the path is refused, because the host has restricted paths'],
 ]);
 

@@ -46,6 +46,8 @@ export interface Backend {
   readonly waitMs: number;
   /** ADDRESS:PORT → weight, for each task that gets requests. The key is also the server's name in HAProxy. */
   readonly servers: ReadonlyMap<string, number>;
+  /** Why the route only answers 503 on this node. */
+  readonly refusal?: string;
 }
 
 export interface RouteTable {
@@ -111,13 +113,24 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       } else if (owner !== service.name) {
         problems.push({
           message: `the services ${owner} and ${service.name} both have the route ${route}, and only ${owner} gets its requests`,
-          ...conflictRemedy(`--route-rm ${route} ${service.name}`),
+          ...conflictRemedy(`--route-rm ${route.replace(/^\*.*/, "'$&'")} ${service.name}`),
           host,
         });
       }
     }
   }
   return { backends: [...byRoute.values()].sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
+}
+
+/** Each service's refused routes are reported once. */
+export function refusalProblems(backends: readonly Backend[]): RouteProblem[] {
+  const refused = new Map(backends.flatMap((one) => (one.refusal ? [[one.service, one]] : [])));
+  return [...refused].map(([service, { route, refusal, definition }]) => ({
+    message: `the route ${route} answers 503, because ${refusal}`,
+    remedy: 'change that route, or bring its stack below the limits in docs/reference/limits.md',
+    host: definition.host,
+    service,
+  }));
 }
 
 /** Returns the addresses of the services' tasks, including draining tasks. */

@@ -64,7 +64,7 @@ export class TaskProbes {
       const { host, protocol = 'http' } = definition;
       const other = this.#probes.get(first)?.instead.get(protocol);
       const update = (route: string) =>
-        `shoal service update --route-add ${route.includes(' ') ? `'${route}'` : route} ${service}`;
+        `shoal service update --route-add ${/[ *]/.test(route) ? `'${route}'` : route} ${service}`;
       const add = (message: string, remedy: string) =>
         problems.has(message) || problems.set(message, { message, remedy, host, service });
       if ([...servers.keys()].every((server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals))
@@ -101,7 +101,7 @@ export class TaskProbes {
   ): Promise<RouteProtocol | undefined> {
     for (const protocol of new Set([expected, 'https', 'grpc', 'http'] as const)) {
       const { greeting, answer } = protocols[protocol];
-      const result = await exchange(server, this.#clock, greeting(host));
+      const result = await exchange(server, this.#clock, greeting(host.replace('*', 'www')));
       if (result instanceof Buffer && answer.test(result.toString('latin1')))
         return protocol === expected ? undefined : protocol;
     }

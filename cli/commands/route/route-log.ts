@@ -2,6 +2,7 @@
 
 import { lacksHandler } from '../../../proto/api/http-errors.ts';
 import type { RouteList, RouteLog, RouteRequest } from '../../../proto/api/routes.ts';
+import { wildcardOf } from '../../../proto/routes/route.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -50,7 +51,7 @@ export async function printRouteLog(
   let cursor = show(first);
   if (host && first.Requests.length === 0) {
     const { Routes } = await client.get<RouteList>('/swarm/routes');
-    if (!Routes.some(({ Host }) => Host === host))
+    if (!Routes.some(({ Host }) => Host === host || Host === wildcardOf(host)))
       printNote(`No service has a route for ${host}: see "shoal route ls".`);
   }
   while (follow) {

@@ -76,7 +76,7 @@ describe('updates of Routes/Watch', () => {
         {
           id: '../a',
           pem: `\n\nhelp\n${pem.replace('AAAA', 'AA\r\n\nAA')}`,
-          hosts: ['a.test', '*.test', 'b c', 'B.test'],
+          hosts: ['a.test', 'a*.test', 'b c', 'B.test'],
         },
       ],
       challenges: [

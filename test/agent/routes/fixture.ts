@@ -58,8 +58,12 @@ function newerLauncher(folder: string): string {
   return path;
 }
 
-export async function until(condition: () => unknown, describe = () => String(condition)): Promise<void> {
-  const endMs = performance.now() + 15_000;
+export async function until(
+  condition: () => unknown,
+  describe = () => String(condition),
+  boundMs = 15_000,
+): Promise<void> {
+  const endMs = performance.now() + boundMs;
   while (!(await condition())) {
     if (performance.now() > endMs) throw new Error(`timed out: ${describe()}`);
     await sleep(10);

@@ -4,6 +4,7 @@ import https from 'node:https';
 import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import * as grpc from '@grpc/grpc-js';
+import { WebSocket } from 'ws';
 import { mostAttempts } from '../../../agent/routes/haproxy-routes.ts';
 import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
 import { endpoint, service } from './states.ts';
@@ -41,6 +42,8 @@ describeWithEachHaproxy('the options of routes', (started) => {
       `other.test=${web.port} passwords=others`,
       'www.shop.test=https://shop.test',
       'shop.test/old=https://docs.test:8443/new',
+      'shop.test/dir=https://docs.test/dir/',
+      'legal.test=https://docs.test/legal.html',
     ),
     at('tls', `tls.test=${ports.tls} protocol=https`),
     at('grpc', `grpc.test=${ports.grpc} protocol=grpc`),
@@ -86,7 +89,13 @@ describeWithEachHaproxy('the options of routes', (started) => {
     for (const [host, path, location] of [
       ['www.shop.test', '/a//b?c=%20', 'https://shop.test/a//b?c=%20'],
       ['shop.test', '/old/a?b', 'https://docs.test:8443/new/a?b'],
-      ['shop.test', '/old', 'https://docs.test:8443/new/'],
+      ['www.shop.test', '/?a', 'https://shop.test/?a'],
+      ['shop.test', '/old', 'https://docs.test:8443/new'],
+      ['shop.test', '/old?x=/1', 'https://docs.test:8443/new?x=/1'],
+      ['shop.test', '/old/', 'https://docs.test:8443/new/'],
+      ['shop.test', '/dir', 'https://docs.test/dir/'],
+      ['shop.test', '/dir/a', 'https://docs.test/dir/a'],
+      ['legal.test', '/', 'https://docs.test/legal.html'],
     ] as const) {
       const response = await node.request(host, { path });
       assert.deepEqual([response.status, response.location], [308, location]);
@@ -95,14 +104,23 @@ describeWithEachHaproxy('the options of routes', (started) => {
 
   it('remove the prefix, however it is spelled', async () => {
     for (const [path, url] of [
-      ['/api', '/'],
-      ['/api?a=1', '/?a=1'],
+      ['/api/', '/'],
+      ['/api/?a=1', '/?a=1'],
       ['/api/a%2Fb/api?c=//', '/a%2Fb/api?c=//'],
       ['//%61pi/x', '/x'],
     ] as const) {
       const seen = await node.request('shop.test', { path });
       assert.deepEqual([seen.url, seen.headers?.['x-forwarded-prefix']], [url, '/api']);
     }
+  });
+
+  it('add the slash after a removed prefix for pages, but not for other methods or websockets', async () => {
+    const { status, location } = await node.request('shop.test', { path: '/api?a=1' });
+    assert.deepEqual([status, location], [307, '/api/?a=1']);
+    assert.equal((await node.request('shop.test', { path: '/api', method: 'POST' })).url, '/');
+    const socket = new WebSocket(`ws://127.0.0.1:${node.httpPort}/api`, { headers: { host: 'shop.test' } });
+    await once(socket, 'open');
+    socket.close();
   });
 
   it('limit a route to addresses, which only trusted proxies can vouch for', async () => {
