@@ -155,6 +155,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/power/replicated-restore': { seconds: 200, isCampaign: true, needsKernel: true },
   'lab/power/replication': { seconds: 170, needsKernel: true },
   'lab/power/tutorial': { seconds: 200, isCampaign: true, needsKernel: true },
+  'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': { seconds: 200 },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },
