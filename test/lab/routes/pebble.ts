@@ -31,6 +31,8 @@ export interface PebbleOptions {
   readonly onSwitch: (...command: string[]) => Promise<Output>;
   readonly switchAddress?: string;
   readonly port?: number;
+  /** The address of a name server that replaces the lab's resolver. */
+  readonly nameServer?: string;
   /** Lifetime of the issued certificates. The default is 90 days. */
   readonly lifetimeSeconds?: number;
 }
@@ -67,7 +69,8 @@ export async function startPebble(options: PebbleOptions): Promise<Pebble> {
   writeFileSync(config, JSON.stringify({ pebble }));
   // By default pebble waits up to 15 s before a validation, and skips the validation for half of the renewals.
   const settings = 'PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0';
-  await onSwitch('sh', '-c', `${settings} pebble -config "$0" </dev/null >"$1" 2>&1 &`, config, log);
+  const dns = options.nameServer ? `-dnsserver ${options.nameServer}:53` : '';
+  await onSwitch('sh', '-c', `${settings} pebble ${dns} -config "$0" </dev/null >"$1" 2>&1 &`, config, log);
   const curl = ['curl', '-sSf', '--noproxy', '*', '--cacert', certificate, '-o', rootFile];
   await waitFor(`pebble (see ${log})`, 60_000, () => onSwitch(...curl, `https://${management}/roots/0`));
   const count = (text: string) => readFileSync(log, 'utf8').split(text).length - 1;

@@ -22,7 +22,7 @@ export function labFile(lab: Lab, name: string): string {
 
 export function startLabPebble(
   lab: Lab,
-  options: Pick<PebbleOptions, 'port' | 'lifetimeSeconds'> = {},
+  options: Pick<PebbleOptions, 'port' | 'lifetimeSeconds' | 'nameServer'> = {},
 ): Promise<Pebble> {
   return startPebble({
     folder: labFile(lab, `pebble${options.port ?? ''}`),

@@ -11,6 +11,7 @@ import { realImage } from '../images/real-images.ts';
 import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitFor } from '../lab.ts';
 import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
 import { runAsRoot } from '../volumes/documented-commands.ts';
+import { dnsHookTests } from './dns-hook.ts';
 import { testLongRequests } from './long-requests.ts';
 import { type Pebble, routesLabMissing, selfSigned } from './pebble.ts';
 import { proxyProjectTests } from './proxy-project.ts';
@@ -80,6 +81,7 @@ describe('lab: routes', function () {
   describe('the example of the README', readmeTests);
   describe('a stack with its own certificate', stackTests);
   describe('nodes', nodeTests);
+  describe('a DNS hook', () => dnsHookTests(() => lab));
   describe('faults', faultTests);
   describe('without routes', withoutRoutesTests);
   describe('the only route', onlyRouteTests);
