@@ -1,5 +1,12 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
-import { parseRoute, quotedRoute, type Route, routeFinder, routeName, routeTexts } from '../routes/route.ts';
+import {
+  parseEntries,
+  quotedRoute,
+  type Route,
+  routeFinder,
+  routeName,
+  routeTexts,
+} from '../routes/route.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
@@ -30,9 +37,8 @@ export function parseBoolean(value: string): boolean {
 
 export function parseRoutes(value: string): Route[] {
   const routes = new Map<string, Route>();
-  for (const text of routeTexts(value)) {
-    const route = parseRoute(text);
-    if ('fault' in route) throw new BadEntry(`${quotedRoute(text)} ${route.fault}`);
+  for (const [at, route] of parseEntries(value).entries()) {
+    if ('fault' in route) throw new BadEntry(`${quotedRoute(routeTexts(value)[at]!)} ${route.fault}`);
     if (routes.has(routeName(route))) throw new BadEntry(`${routeName(route)} is there twice`);
     routes.set(routeName(route), route);
   }

@@ -109,15 +109,26 @@ export function isRestricted({ allow, passwords }: Route): boolean {
 /** Parsed routes are cached, because a service's routes are read once for each of its hosts, and parsing 1,000 routes takes 4 ms. */
 const parsedLabels = new WeakMap<Labels, { readonly value: string; readonly routes: readonly Route[] }>();
 
+/** Long labels are cached by their value too, because each request and each change of a task makes copies of the labels. */
+const longLabels = new Map<string, readonly (Route | RouteFault)[]>();
+const longLabel = 10_000;
+const mostLongLabels = 8;
+
+/** Returns the result for each of the label's `routeTexts`. */
+export function parseEntries(value: string): readonly (Route | RouteFault)[] {
+  const entries = longLabels.get(value) ?? routeTexts(value).map(parseRoute);
+  if (value.length > longLabel) longLabels.set(value, entries);
+  if (longLabels.size > mostLongLabels) longLabels.delete(longLabels.keys().next().value!);
+  return entries;
+}
+
 /** The valid routes of a service. An invalid entry doesn't affect the others. */
 export function routesOf(labels: Labels): readonly Route[] {
   const value = labels[routeLabel];
   if (value === undefined) return [];
   const known = parsedLabels.get(labels);
   if (known?.value === value) return known.routes;
-  const routes = routeTexts(value)
-    .map(parseRoute)
-    .filter((route) => 'host' in route);
+  const routes = parseEntries(value).filter((route) => 'host' in route);
   parsedLabels.set(labels, { value, routes });
   return routes;
 }

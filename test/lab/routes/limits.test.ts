@@ -78,7 +78,7 @@ describe('lab: a stack at the limits', function () {
     const pings = (async () => {
       for (; !isOver; await sleep(20)) {
         const startMs = performance.now();
-        await client.get('/_ping');
+        await client.ping(boundMs);
         slowestMs = Math.max(slowestMs, performance.now() - startMs);
       }
     })();

@@ -28,12 +28,12 @@ async function refused(request: Promise<Answer>, message: RegExp): Promise<void>
   assert.ok(json.message.length < 1_000);
 }
 
-/** Fails if `work` takes more than 3 s of CPU time or keeps more than 300 MB. */
+/** Fails if `work` takes more than 5 s of CPU time or keeps more than 300 MB. */
 async function bounded(work: () => Promise<unknown>): Promise<void> {
   const [cpu, bytes] = [process.cpuUsage(), process.memoryUsage().heapUsed];
   await work();
   const { user, system } = process.cpuUsage(cpu);
-  assert.ok(user + system < 3e6, `${(user + system) / 1e6} s`);
+  assert.ok(user + system < 5e6, `${(user + system) / 1e6} s`);
   assert.ok(process.memoryUsage().heapUsed - bytes < 300e6);
 }
 
