@@ -145,9 +145,9 @@ describe("commands for HAProxy's socket", () => {
       commands.map(({ text }) => text.split(' ', 3).join(' ')),
       [
         'set weight a/back',
-        'enable server a/back',
         'add server a/new',
         'enable health a/new',
+        'enable server a/back',
         'enable server a/new',
         'disable server a/old',
       ],

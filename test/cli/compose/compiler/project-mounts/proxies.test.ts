@@ -238,7 +238,7 @@ describe('a project whose proxy uses the Docker socket', () => {
     [labelled(rule('(Host(`a.example`) || Host(`b.example`)) && PathPrefix(`/api`)'))],
     [labelled({ 'traefik.http.services.web.loadbalancer.server.scheme': 'https' })],
     [labelled({ 'traefik.http.services.other.loadbalancer.server.port': '81' })],
-    [{ environment: { VIRTUAL_HOST: '*.example', VIRTUAL_PORT: '81' } }],
+    [{ environment: { VIRTUAL_HOST: 'app.*', VIRTUAL_PORT: '81' } }],
     [virtual],
   ];
   for (const [app, route] of routes) {
