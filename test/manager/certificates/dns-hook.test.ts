@@ -136,7 +136,7 @@ function settingTests(): void {
 }
 
 function rightTests(): void {
-  it('a user without a limit to stacks can neither see nor change the settings, the secret and the job', async () => {
+  it('a user with all stacks and a grant for the secret can neither see nor change the settings, the secret and the job', async () => {
     const { host, stacks } = cluster;
     await setHook();
     const [secret] = host.store.find('secret', 'name', 'dns');
@@ -145,7 +145,7 @@ function rightTests(): void {
     host.apply(changes);
     const task = testTask(host, service.ID);
     host.apply([{ op: 'create', kind: 'task', object: task }]);
-    const user = await stacks.user({});
+    const user = await stacks.user({ Grants: ['secret:dns'] });
     const Secrets = [{ SecretID: secretId, SecretName: 'dns', File: file }];
     const requests = [
       () => update({ command: 'cat' }, user),
