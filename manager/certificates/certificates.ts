@@ -191,8 +191,10 @@ export class CertificateOrders {
       if (waitMs <= 0 && general) changes.push(...this.#share(record, general.fault, general.endMs - nowMs));
     }
     if (this.#settings) this.#earlyRenewals.check(resting, this.#settings);
-    if (changes.length > 0) void this.#write(changes);
-    else this.#planIn(Math.min(sleepMs, this.#begin(due)));
+    if (changes.length > 0) return void this.#write(changes);
+    const delayMs = Math.min(sleepMs, this.#begin(due));
+    // An attempt's first change may already have asked for the next plan.
+    if (!this.#isDueSoon) this.#planIn(delayMs);
   }
 
   /** Starts to remove the TXT values that no order needs. Returns the delay after which a failed removal is due again. */
@@ -284,6 +286,10 @@ export class CertificateOrders {
   async #attempt(host: CertificateId, settings: Settings, signal: AbortSignal): Promise<void> {
     const { store, propose, clock, log } = this.#options;
     try {
+      const before = store.get('certificate', host)!;
+      // An order by DNS-01 can take minutes, in which the hook's earlier failure would look like the result of the correction.
+      if (before.Failure?.Kind === 'hook' && before.Failure.Settings !== settings.digest)
+        await propose([merge(before, { Failure: undefined })]);
       const fault = await new OrderAttempt(this.#options, this.#txtRecords, host, settings, signal).run(
         this.#account,
       );

@@ -49,7 +49,7 @@ export const unknownName: Fault = {
   kind: 'name',
   Message: 'the name has no address in DNS',
   Remedy:
-    'add an A record with the public address of a node; the order starts when the leader can resolve the name',
+    'add an A record with the public address of a node; the order starts when the leader can resolve the name. Without a public address, use DNS-01 (docs/certificates.md)',
 };
 
 export const noServingNode: Fault = {
@@ -159,7 +159,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
     case 'connection':
       return fault(
         `can't connect to ${host} on port 80`,
-        `${wrong?.remedy ?? 'open port 80 of the nodes to the internet'}, ${retry}`,
+        `${wrong?.remedy ?? 'open port 80 of the nodes to the internet, or use DNS-01 (docs/certificates.md)'}, ${retry}`,
         wrong?.finding,
       );
     case 'unauthorized':

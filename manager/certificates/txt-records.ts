@@ -16,6 +16,8 @@ import { pause } from './waiting.ts';
 
 /** Most providers publish a record within a minute. Slower ones need a fixed wait. */
 const spreadMs = 5 * 60_000;
+/** When no server answers at all, the cause is the resolver or a firewall, and waiting doesn't help. */
+const silenceMs = 30_000;
 const firstPollMs = 200;
 const longestPollMs = 5_000;
 
@@ -86,12 +88,14 @@ export class TxtRecords {
   ): Promise<Fault | undefined> {
     const { clock, resolver } = this.#options;
     if (hook.wait) return pause(clock, signal, parseDurationMs(hook.wait) ?? 0).then(() => undefined);
-    const deadlineMs = clock.monotonicMs() + spreadMs;
+    const startMs = clock.monotonicMs();
+    let limitMs = silenceMs;
     for (let polls = 0; ; polls++) {
       const answers = await resolver.authoritativeTxt(Name, hook.resolver);
       const lagging = answers.filter(({ values }) => !values.includes(Value)).map(({ server }) => server);
       if (answers.length > 0 && lagging.length === 0) return undefined;
-      if (clock.monotonicMs() > deadlineMs) return missingValue(Name, lagging);
+      if (answers.length > 0) limitMs = spreadMs;
+      if (clock.monotonicMs() - startMs > limitMs) return missingValue(Name, lagging);
       await pause(clock, signal, backoffMs(polls, firstPollMs, longestPollMs));
     }
   }

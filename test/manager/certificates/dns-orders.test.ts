@@ -169,9 +169,23 @@ describe('manager/certificates: ordering by DNS-01', function () {
     );
     assert.deepEqual([HookOutput, WaitMs], ['still working', 60_000]);
     await nothingIsLeft();
+    let shown: unknown = 'no call';
+    node.program = (run) => {
+      if (run.action === 'present') shown = cluster.record(host).Failure;
+      return node.update(run);
+    };
     node.setSecret('TOKEN=second-token');
     await cluster.issued(host);
     await nothingIsLeft();
+    assert.equal(shown, undefined, 'the earlier failure is still shown during the new order');
+  });
+
+  it('says after 30 s that no name server answers', async () => {
+    begin(['nas.other.test']);
+    node.program = async () => {};
+    await cluster.until(() => checks >= 1);
+    cluster.aheadMs += 30_000;
+    assert.match((await cluster.failure('nas.other.test')).Message, /no name server of its zone answers/);
   });
 
   it('stores the output of a failing hook without the secret, and removes the value that it has added', async () => {
