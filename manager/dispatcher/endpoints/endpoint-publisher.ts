@@ -270,7 +270,9 @@ export class EndpointPublisher {
     const nodes = nodesReaching(store, task).filter(mustConfirm);
     // The grace period doesn't begin again under a new leader.
     const usedMs = Math.max(0, clock.now() - (task.Private.RetiredAt ?? Infinity));
-    const graceMs = graceMsOf(store.get('revision', task.RevisionID)?.Spec) - usedMs;
+    // An update that lengthens the period is meant for the requests of the tasks that it replaces too.
+    const specs = [store.get('revision', task.RevisionID), store.get('service', task.ServiceID)];
+    const graceMs = Math.max(...specs.map((one) => (one ? graceMsOf(one.Spec) : 0))) - usedMs;
     const addresses = ingressAddressesOf(store, task);
     this.#drains.begin(task, new Set(nodes.map(({ ID }) => ID)), { addresses, graceMs }, boundMs);
   }

@@ -14,16 +14,20 @@ import { gatheredMs, Harness } from './harness.ts';
 const address = '10.1.0.11';
 
 /** Returns a cluster whose network is the ingress network. Its times must stay below that after which a node is down. */
-function routedBed(graceMs: number): Harness {
+function routedBed(graceMs: number, updatedGraceMs = graceMs): Harness {
   const bed = new Harness();
   const { ID, Spec } = bed.store.get('network', asId<NetworkId>(networkId))!;
   const revision = makeRevision('revision2', {
     ContainerSpec: { Image: 'web', StopGracePeriod: graceMs * 1e6 },
   });
+  const service = bed.store.list('service')[0]!;
+  const ContainerSpec = { Image: 'web', StopGracePeriod: updatedGraceMs * 1e6 };
+  const TaskTemplate = { ...service.Spec.TaskTemplate, ContainerSpec };
   bed.commit(
     { op: 'merge', kind: 'network', id: ID, fields: { Spec: { ...Spec, Ingress: true } } },
     { op: 'create', kind: 'revision', object: { ...revision, Number: 2 } },
     { op: 'merge', kind: 'task', id: asId('t1'), fields: { RevisionID: revision.ID } },
+    { op: 'merge', kind: 'service', id: service.ID, fields: { Spec: { ...service.Spec, TaskTemplate } } },
   );
   return bed;
 }
@@ -52,6 +56,20 @@ describe('requests in progress to a draining task', () => {
     assert.deepEqual([bed.isWithheld('t1'), bed.isWithheld('t2')], [true, false]);
     await report([]);
     assert.ok(!bed.isWithheld('t1'));
+  });
+
+  it('get the longer grace period of an update that changes it', async () => {
+    for (const [before, after] of [
+      [0, 70_000],
+      [70_000, 0],
+    ] as const) {
+      const bed = routedBed(before, after);
+      const { report } = await watchers(bed);
+      await bed.stopTask('t1');
+      await report([address]);
+      await bed.pass(2 * settleMs);
+      assert.ok(bed.isWithheld('t1'));
+    }
   });
 
   it('don’t include streams, which the nodes that have them end shortly after the order to stop', async () => {
