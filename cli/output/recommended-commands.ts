@@ -5,8 +5,9 @@ const clusterCommand =
   /(audit|compose|config|dashboard|doctor|image|import|network|node|notify|route|secret|service|stack|task|user|volume)\b|swarm (ca|update|join-token|unlock-key)\b|backup (?!restore|verify)/;
 /** As in `run "shoal node ls" on another manager`. */
 const runsElsewhere = /[^"`\n]*["`]( \(.*?\))? on\b/;
+/** An admin doesn't use the context of the user who got the message. */
 const recommendation = new RegExp(
-  `(?<![\\w./-]|sudo )shoal (?=${clusterCommand.source})(?!${runsElsewhere.source})`,
+  `(?<![\\w./-]|sudo |admin can allow it: )shoal (?=${clusterCommand.source})(?!${runsElsewhere.source})`,
   'g',
 );
 

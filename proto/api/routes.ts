@@ -119,3 +119,11 @@ export function certificateText(
   const note = State === 'ordering' ? ', being renewed' : State === 'failing' ? failure : '';
   return `${Served.Source === 'own' ? 'own' : Served.Issuer || 'ACME'}, ${expiry}${note}${shared}`;
 }
+
+/** Returns a route's port and options for a table, without the middle of a long list of addresses. */
+export function targetText({ Port, Target }: Pick<ListedRoute, 'Port' | 'Target'>): string {
+  return (Target ?? String(Port)).replace(
+    /((?: allow=\S+){2})((?: allow=\S+){3,})/,
+    (_, first: string, rest: string) => `${first} (and ${rest.split(' ').length - 1} more)`,
+  );
+}

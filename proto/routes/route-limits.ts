@@ -22,12 +22,12 @@ export const routeLimits = {
   passwords: {
     what: 'password hashes in a stack (a bcrypt hash of cost 10 counts as 32)',
     most: 1_600,
-    remedy: 'write the hashes with "htpasswd -nB USER", whose cost is 5, or remove users',
+    remedy: 'remove users, or write costlier hashes again with "htpasswd -nB USER"',
   },
   allPasswords: {
     what: 'password hashes in the cluster (a bcrypt hash of cost 10 counts as 32)',
     most: 4_800,
     remedy:
-      'write the hashes with "htpasswd -nB USER", whose cost is 5, or ask an admin to shorten other lists',
+      'remove users, write costlier hashes again with "htpasswd -nB USER", or ask an admin to shorten other lists',
   },
 } as const;

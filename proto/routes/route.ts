@@ -220,7 +220,8 @@ function addOption(route: Draft, option: string): string | undefined {
     route.protocol = protocol;
   } else if (key === 'allow') {
     const subnet = normalSubnet(value);
-    if (!subnet) return 'needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8';
+    const found = /^[\da-f.:/]{1,50}$/i.test(value) ? `, not ${value}` : '';
+    if (!subnet) return `needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8${found}`;
     route.allow ??= [];
     route.allow.push(subnet);
   } else if (key === 'passwords') {

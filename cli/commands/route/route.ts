@@ -1,7 +1,7 @@
 /** shoal route: shows the host names of services and their requests, and manages their certificates. */
 
 import type { Command } from 'commander';
-import { certificateText, type ListedRoute, type RouteList } from '../../../proto/api/routes.ts';
+import { certificateText, type ListedRoute, type RouteList, targetText } from '../../../proto/api/routes.ts';
 import { parseRouteName } from '../../../proto/routes/route.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
@@ -120,7 +120,7 @@ export function routeColumns(nowMs: number): Column<ListedRoute>[] {
   return [
     { heading: 'ADDRESS', field: 'Address', value: (row) => row.URL },
     { heading: 'SERVICE', field: 'Service', value: (row) => row.ServiceName },
-    { heading: 'PORT', field: 'Port', value: (row) => row.Target ?? String(row.Port) },
+    { heading: 'PORT', field: 'Port', value: targetText, raw: (row) => row.Target ?? String(row.Port) },
     { heading: 'TASKS', field: 'Tasks', value: (row) => String(row.Tasks) },
     {
       heading: 'CERTIFICATE',

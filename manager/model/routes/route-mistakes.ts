@@ -8,9 +8,12 @@ import { shortList } from '../../../proto/syntax/wording.ts';
 export function routeMistakes(spec: ServiceSpec): string[] {
   const routes = routesOf(spec.Labels);
   const restricted = routes.filter(isRestricted);
-  return [openPort(spec, restricted), openRoutes(routes, restricted), backendRedirect(routes)].filter(
-    (warning) => warning !== undefined,
-  );
+  return [
+    openPort(spec, restricted),
+    openRoutes(routes, restricted),
+    backendRedirect(routes),
+    publishedPort(spec, routes),
+  ].filter((warning) => warning !== undefined);
 }
 
 function openPort(spec: ServiceSpec, restricted: readonly Route[]): string | undefined {
@@ -27,7 +30,13 @@ function openRoutes(routes: readonly Route[], restricted: readonly Route[]): str
   const find = routeFinder(routes);
   const pathInTask = ({ path, stripsPrefix }: Route) => (stripsPrefix ? '' : path);
   const open = routes.filter((route) => !isRestricted(route));
-  for (const route of new Map(restricted.map((one) => [one.port + pathInTask(one), one])).values()) {
+  // A restricted route below a stripped prefix closes that way in, and has no pages of its own.
+  const closesWay = (route: Route) => {
+    const parent = find(routeName(route).replace(/\/[^/]*$/, ''));
+    return parent !== route && parent?.stripsPrefix && parent.port === route.port && !route.stripsPrefix;
+  };
+  const guarding = restricted.filter((route) => !closesWay(route));
+  for (const route of new Map(guarding.map((one) => [one.port + pathInTask(one), one])).values()) {
     const path = pathInTask(route);
     const ways = open.flatMap((other) => {
       if (other.port !== route.port || !`${path}/`.startsWith(`${pathInTask(other)}/`)) return [];
@@ -35,7 +44,7 @@ function openRoutes(routes: readonly Route[], restricted: readonly Route[]): str
       return find(name) === other ? name : [];
     });
     if (ways.length > 0)
-      return `the route ${routeName(route)} is restricted, but its pages are open to everyone as ${shortList(ways, 3)}: add a route with the same restriction there`;
+      return `the route ${routeName(route)} is restricted, but its pages are open to everyone as ${shortList(ways, 3)}: add a route with the same port and restriction there, without strip-prefix`;
   }
   return undefined;
 }
@@ -48,4 +57,16 @@ function backendRedirect(routes: readonly Route[]): string | undefined {
       return `the route ${routeName(route)} redirects browsers to ${route.redirect}, and they remember that. To send the requests to a service, give that service the route ${routeName(route)}=${port || 80}`;
   }
   return undefined;
+}
+
+function publishedPort({ EndpointSpec }: ServiceSpec, routes: readonly Route[]): string | undefined {
+  const targets = new Map(
+    EndpointSpec?.Ports?.map(({ PublishedPort, TargetPort }) => [PublishedPort, TargetPort]),
+  );
+  const listening = new Set(targets.values());
+  const route = routes.find(({ port }) => port > 0 && targets.has(port) && !listening.has(port));
+  return (
+    route &&
+    `the route ${routeName(route)} has the published port ${route.port}, but needs the port on which the tasks listen, probably ${targets.get(route.port)}`
+  );
 }

@@ -14,6 +14,7 @@ describe('commands in messages', () => {
     'run `shoal swarm join-token worker` (or manager) on a manager',
     'Otherwise run `shoal node ls` on another manager',
     'sudo shoal node ls',
+    'An admin can allow it: shoal user update ci --grant-add secret:a',
     'shoal --context prod service ls',
     'chain input of table inet shoal is empty',
     'journalctl -u shoald; /usr/bin/shoal doctor',

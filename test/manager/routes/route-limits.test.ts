@@ -197,6 +197,8 @@ describe('the warnings about a service’s routes', () => {
     ['a.test=http://web:3000', /redirects browsers to http:\/\/web:3000, .* the route a\.test=3000$/],
     ['a.test=http://tasks.web', /the route a\.test=80$/],
     ['a.test=http://nas,nas=80', /^$/],
+    ['a.test/admin=80 allow=::1,a.test/api=80 strip-prefix,a.test/api/admin=80 allow=::1', /^$/],
+    ['a.test=8080', /has the published port 8080, .* probably 80$/, [port]],
   ] as const)
     it(`for ${route} ${addresses ?? ''}`, () => {
       const labels = addresses ? { 'shoal.publish-addresses': addresses } : {};

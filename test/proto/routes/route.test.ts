@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
+import { targetText } from '../../../proto/api/routes.ts';
 import { parsePasswords } from '../../../proto/routes/passwords.ts';
 import { formatRoutes, parseRoute, quotedRoute, routesOf } from '../../../proto/routes/route.ts';
 import {
@@ -63,6 +64,7 @@ describe('the syntax of routes', () => {
     ['a.test=https://b.test allow=::1', /takes no options/],
     ['a.test=80 strip-prefix', /no path to remove/],
     ['a.test=80 protocol=h3', /unknown protocol/],
+    ['a.test=80 allow=::1 allow=10.1.1.300', /, not 10\.1\.1\.300$/],
     ['a.test=80 allow=office', /needs an IP address/],
     ['a.test=80 passwords=a passwords=b', /passwords twice/],
     ['a.test=80 password=a', /unknown option/],
@@ -96,6 +98,11 @@ describe('the syntax of routes', () => {
       quotedRoute('a.test=80 allow=fd00::/8 passwords=ann:hunter2'),
       '"a.test=80 allow=fd00::/8 passwords=…"',
     );
+  });
+
+  it('shortens a long list of addresses for a table', () => {
+    const Target = `80 ${[1, 2, 3, 4, 5].map((at) => `allow=::${at}`).join(' ')} passwords=p`;
+    assert.equal(targetText({ Port: 80, Target }), '80 allow=::1 allow=::2 (and 3 more) passwords=p');
   });
 
   const hash = `$2y$05$${'a'.repeat(53)}`;

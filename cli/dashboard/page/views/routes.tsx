@@ -1,5 +1,5 @@
 /** The routes of the cluster or of a service, with their certificates. */
-import type { ListedRoute } from '../../../../proto/api/routes.ts';
+import { type ListedRoute, targetText } from '../../../../proto/api/routes.ts';
 import { now } from '../data/clock.ts';
 import { services } from '../data/cluster.ts';
 import type { Health } from '../data/health.ts';
@@ -33,7 +33,7 @@ const columns: Column<ListedRoute>[] = [
     ),
   },
   linkColumn('Service', 'services', ({ ServiceName }) => ServiceName),
-  { title: 'Port', value: ({ Port, Target }) => Target ?? Port },
+  { title: 'Port', value: targetText },
   { title: 'Tasks', value: ({ Tasks }) => Tasks },
   healthColumn(certificateHealth, 'Certificate'),
   {
