@@ -7,11 +7,13 @@ import type { Change } from '../model/change.ts';
 import { isDnsHookJob, isUsedByDnsHook } from '../model/dns-hook.ts';
 import { requireFeatureVersion } from '../model/feature-version.ts';
 import { imagesFor, referenceOf } from '../model/images/image-use.ts';
+import { withoutNumber } from '../model/services/config-secret-versions.ts';
 import type { View } from '../model/view.ts';
 
 export function checkDnsHookChanges(view: View, changes: readonly Change[]): void {
   for (const change of changes) {
     if (change.kind === 'cluster' && change.op === 'update') checkSettings(view, change.object.Spec.Labels);
+    if (change.op === 'create' || change.op === 'update') checkSharing(view, change);
     if (change.op !== 'remove' || (change.kind !== 'secret' && change.kind !== 'image')) continue;
     const image = change.kind === 'image' ? view.get('image', change.id) : undefined;
     const name =
@@ -22,6 +24,30 @@ export function checkDnsHookChanges(view: View, changes: readonly Change[]): voi
         `the DNS hook needs ${change.kind} ${name}: change or remove the hook with "shoal swarm update --acme-dns-${change.kind}", and wait until it has removed its TXT records`,
       );
   }
+}
+
+/** Whoever may run a command in a service that mounts the secret could read it. */
+function checkSharing(view: View, change: Extract<Change, { op: 'create' | 'update' }>): void {
+  const isOfHook = (name: string) => isUsedByDnsHook(view, 'secret', withoutNumber(name));
+  const mounts = change.kind === 'service' && !isDnsHookJob(change.object.Spec);
+  const mounted = mounts
+    ? (change.object.Spec.TaskTemplate.ContainerSpec.Secrets ?? []).map(
+        ({ SecretID }) => view.get('secret', SecretID)?.Spec.Name ?? '',
+      )
+    : [];
+  const earlier = change.kind === 'user' ? (view.get('user', change.object.ID)?.Spec.Grants ?? []) : [];
+  const granted =
+    change.kind === 'user'
+      ? change.object.Spec.Grants.flatMap((grant) =>
+          earlier.includes(grant) ? [] : (/^secret:(.*)/.exec(grant)?.[1] ?? []),
+        )
+      : [];
+  const name = [...mounted, ...granted].find(isOfHook);
+  if (name)
+    throw new ShoalError(
+      'invalid-argument',
+      `secret ${name} is only for the DNS hook, so no service or user can have it: create another secret`,
+    );
 }
 
 function checkSettings(view: View, labels: Labels): void {

@@ -138,6 +138,7 @@ function settingTests(): void {
 function rightTests(): void {
   it('a user with all stacks and a grant for the secret can neither see nor change the settings, the secret and the job', async () => {
     const { host, stacks } = cluster;
+    const user = await stacks.user({ Grants: ['secret:dns'] });
     await setHook();
     const [secret] = host.store.find('secret', 'name', 'dns');
     const spec = hookJobSpec(host.store, currentDnsHook(host.store)!, secret!, ['present', 'n', 'v'], 'x');
@@ -145,7 +146,6 @@ function rightTests(): void {
     host.apply(changes);
     const task = testTask(host, service.ID);
     host.apply([{ op: 'create', kind: 'task', object: task }]);
-    const user = await stacks.user({ Grants: ['secret:dns'] });
     const Secrets = [{ SecretID: secretId, SecretName: 'dns', File: file }];
     const requests = [
       () => update({ command: 'cat' }, user),
@@ -162,6 +162,14 @@ function rightTests(): void {
     for (const request of requests) assert.match((await request()).text, /the role admin/, String(request));
     const mounting = await user.post('/services/create', serviceSpec('mine', undefined, { Secrets }));
     assert.match(mounting.text, /secret not found: dns/);
+    const asAdmin = await stacks.local.post('/services/create', serviceSpec('mine', undefined, { Secrets }));
+    assert.match(asAdmin.text, /secret dns is only for the DNS hook/);
+    await stacks.user({ Name: 'other' });
+    const granting = await stacks.local.post('/users/other/update', {
+      Role: 'deploy',
+      Grants: ['secret:dns'],
+    });
+    assert.match(granting.text, /secret dns is only for the DNS hook/);
     for (const Labels of [
       { 'shoal.route': 'a.test=80 passwords=dns' },
       { 'shoal.route': 'a.test=80', 'shoal.route.certificate': 'dns' },
