@@ -89,7 +89,6 @@ export class CertificateOrders {
     this.#isStopped = true;
     this.#timer?.cancel();
     this.#abortAll();
-    for (const stopping of this.#removals.values()) stopping.abort();
   }
 
   onCommit(commit: Commit): void {
@@ -133,6 +132,7 @@ export class CertificateOrders {
     this.#emailUpdate?.abort();
     this.#earlyRenewals.abort();
     for (const { stopping } of this.#attempts.values()) stopping.abort();
+    for (const stopping of this.#removals.values()) stopping.abort();
   }
 
   async #updateEmail(settings: AcmeSettings): Promise<void> {
@@ -226,7 +226,7 @@ export class CertificateOrders {
     this.#removalWaits.set(host, Number.POSITIVE_INFINITY);
     const failure = await this.#txtRecords
       .remove(host, stopping.signal)
-      .catch((error) => this.#settle(error));
+      .catch((error) => (stopping.signal.aborted ? undefined : this.#settle(error)));
     const waitMs = backoffMs(failures, firstRemovalWaitMs, longestRemovalWaitMs);
     if (this.#removalWaits.delete(host) && failure)
       this.#removalWaits.set(host, this.#options.clock.monotonicMs() + waitMs);

@@ -67,7 +67,7 @@ export function hookFault(action: string, { Message, Output }: HookFailure): Fau
     ...ofHook,
     Message: `the DNS hook can't ${action}: ${Message}`,
     Remedy:
-      'an admin sees its output, and can correct the hook or its secret (docs/certificates.md); the order is then retried at once',
+      'admins see its output, and can correct it with "shoal secret update" or "shoal swarm update" (docs/certificates.md); the order is then retried at once',
     HookOutput: Output,
   };
 }

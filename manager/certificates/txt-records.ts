@@ -58,16 +58,18 @@ export class TxtRecords {
     return this.#awaitServers(record, Hook, signal);
   }
 
-  /** Removes the host's value, if it has one. The hook that has added the value is asked first. It may be broken, so the current hook is asked next. */
+  /** Removes the host's value, if it has one. If the hook has changed, the earlier one may be broken, so both can be asked. */
   async remove(host: CertificateId, signal: AbortSignal): Promise<HookFailure | undefined> {
     const { store, clock, resolver } = this.#options;
     const record = this.#stored(host);
     if (!record) return undefined;
     const { Name, Value, Hook } = record;
     const hook = currentDnsHook(store) ?? Hook;
-    let failure = await this.#runner.run(Hook, ['cleanup', Name, Value], signal);
+    // With another secret, the current hook may reach another provider, and report success without removing anything.
+    const [first, second] = hook.secret === Hook.secret ? [hook, Hook] : [Hook, hook];
+    let failure = await this.#runner.run(first, ['cleanup', Name, Value], signal);
     if (failure && JSON.stringify(hook) !== JSON.stringify(Hook))
-      failure = await this.#runner.run(hook, ['cleanup', Name, Value], signal);
+      failure = await this.#runner.run(second, ['cleanup', Name, Value], signal);
     if (failure) {
       const { Count = 0, Since = new Date(clock.now()).toISOString() } = record.Failure ?? {};
       const failed = { ...record, Failure: { ...failure, Count: Count + 1, Since } };

@@ -180,6 +180,17 @@ describe('manager/certificates: ordering by DNS-01', function () {
     assert.equal(shown, undefined, 'the earlier failure is still shown during the new order');
   });
 
+  it('a corrected hook replaces a cleanup that hangs', async () => {
+    node.program = (run) => (run.image === 'hook:1' ? never() : node.update(run));
+    begin();
+    await cluster.until(() => node.runs.length === 1);
+    cluster.aheadMs += 3 * 60_000;
+    await cluster.until(() => node.actions.includes('cleanup'));
+    cluster.agree({ ...hook, [dnsHookLabels.image]: 'hook:2' });
+    await cluster.issued(host);
+    await nothingIsLeft();
+  });
+
   it('says after 30 s that no name server answers', async () => {
     begin(['nas.other.test']);
     node.program = async () => {};
