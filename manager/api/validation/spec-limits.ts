@@ -45,5 +45,7 @@ export function checkStackReplicas(view: View, stack: string, services: readonly
   const sum = (specs: readonly ServiceSpec[]) =>
     specs.reduce((all, { Mode }) => all + (scaleOf(Mode) ?? 0), 0);
   const stored = () => sum(view.find('service', 'stack', stack).map(({ Spec }) => Spec));
+  // The refusal of a single service names its line in the file.
+  if (services.some((spec) => sum([spec]) > limits.stackReplicas.most)) return;
   refuseAbove(limits.stackReplicas, `stack ${stack}`, sum(services), stored);
 }
