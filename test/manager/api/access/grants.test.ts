@@ -139,7 +139,7 @@ describe('access: grants', () => {
     assert.match(await refusal({ 'shoal.gpus': 'capabilities=video' }), /choose GPUs either/);
     const { ID } = cluster.host.store.cluster()!;
     cluster.host.apply([{ op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: 3 } }]);
-    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers/);
+    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers: upgrade \w/);
     await succeeds(cluster.local.post('/services/create', labelled({ 'shoal.devices': '/dev/fuse' })));
   });
 
