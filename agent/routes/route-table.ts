@@ -4,6 +4,7 @@ import { serviceOption } from '../../proto/options/service-options.ts';
 import { passwordsId } from '../../proto/routes/passwords.ts';
 import { formatRoutes, type Route, routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import {
   type DesiredDataPlane,
   type DesiredService,
@@ -113,7 +114,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       } else if (owner !== service.name) {
         problems.push({
           message: `the services ${owner} and ${service.name} both have the route ${route}, and only ${owner} gets its requests`,
-          ...conflictRemedy(`--route-rm ${route.replace(/^\*.*/, "'$&'")} ${service.name}`),
+          ...conflictRemedy(shellLine(['--route-rm', route, service.name])),
           host,
         });
       }
