@@ -53,6 +53,8 @@ export function checkRouteLimits(before: View, after: View, changed: readonly Se
         : [view.get('service', ID) ?? []].flat();
     const [present, next] = [servicesIn(before), servicesIn(after)];
     for (const [name, { what, most, remedy }] of Object.entries(routeLimits)) {
+      // Only a stack with passwords needs the total of the whole cluster.
+      if (name === 'allPasswords' && passwords(after, next) === 0) continue;
       const totalOf = totals[name as keyof typeof totals];
       const total = totalOf(after, next);
       if (total <= most || total <= totalOf(before, present)) continue;

@@ -38,13 +38,20 @@ function faultOf(user: string, hash: string): string | undefined {
     : 'has a user name with other characters than letters, digits and . _ @ + -';
 }
 
+/** Nodes ask for the costs at each change of a task. */
+const costs = new WeakMap<readonly string[], number>();
+
 /** HAProxy computes each hash once when it loads a list. The unit is a hash with htpasswd's default cost, which takes about 3 ms. */
 export function costOf(users: readonly string[]): number {
-  return users.reduce((total, user) => {
-    const hash = user.slice(user.indexOf(':') + 1);
-    const [cost, rounds] = [bcrypt.exec(hash)?.[1] ?? 0, shaCrypt.exec(hash)?.[1] ?? 0];
-    return total + Math.ceil(Math.max(2 ** (Number(cost) - 5), Number(rounds) / 5_000));
-  }, 0);
+  const cost =
+    costs.get(users) ??
+    users.reduce((total, user) => {
+      const hash = user.slice(user.indexOf(':') + 1);
+      const [exponent, rounds] = [bcrypt.exec(hash)?.[1] ?? 0, shaCrypt.exec(hash)?.[1] ?? 0];
+      return total + Math.ceil(Math.max(2 ** (Number(exponent) - 5), Number(rounds) / 5_000));
+    }, 0);
+  costs.set(users, cost);
+  return cost;
 }
 
 /** Identifies a list of passwords for nodes. A secret's name is looked up in the service's stack first. */
