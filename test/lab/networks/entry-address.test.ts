@@ -128,7 +128,7 @@ describe('lab: an entry address', () => {
 
   it('hands the address over when the holder’s HAProxy can’t run', async () => {
     const holder = await oneHolder(ipv4);
-    await sh(holder, 'mount --bind /bin/false /usr/sbin/haproxy; kill -KILL $(pgrep -x haproxy)');
+    await sh(holder, 'mount --bind /bin/false /usr/sbin/haproxy; pkill -KILL -x haproxy');
     await oneHolder(ipv4, lab.hosts, holder);
     await allAnswer();
     await sh(holder, 'umount /usr/sbin/haproxy');
@@ -138,7 +138,7 @@ describe('lab: an entry address', () => {
     for (const host of lab.hosts)
       await sh(
         host,
-        'mount --bind /bin/false /usr/sbin/keepalived; p=$(pgrep -x keepalived); kill -STOP $p; kill -KILL $p',
+        'mount --bind /bin/false /usr/sbin/keepalived; pkill -STOP -x keepalived; pkill -KILL -x keepalived',
       );
     for (const address of [ipv4, ipv6])
       await waitFor(`no holder of ${address}`, boundMs, () => holders(address).length === 0);
