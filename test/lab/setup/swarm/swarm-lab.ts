@@ -150,6 +150,10 @@ export class SwarmLab extends SetupLab {
         host.shell('docker exec "$(docker ps -q -f name=shop_db)" pg_isready -h 127.0.0.1'),
       );
     }
+    // The end of the update changes the service's version, and a deploy at that moment fails with "update out of sequence".
+    await waitFor('the end of the database’s update', boundMs, () =>
+      this.manager.shell("docker service inspect -f '{{.UpdateStatus.State}}' shop_db | grep -x completed"),
+    );
     await deploy('stack.yml');
     await this.waitForTasks('swarm');
     assert.equal((await this.containerOf('shop_db')).host, this.worker);
