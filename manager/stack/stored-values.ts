@@ -48,8 +48,10 @@ export function sameNetwork(a: NetworkSpec, b: NetworkSpec): boolean {
     Options: spec.DriverConfiguration.Options ?? {},
     Internal: spec.Internal ?? false,
     Attachable: spec.Attachable ?? false,
-    Configs: spec.IPAMOptions?.Configs ?? [],
     Labels: spec.Labels,
   });
-  return sameValue(relevant(a), relevant(b));
+  // An imported network has the subnet and the gateway that the other cluster chose, although its file names neither.
+  const hasConfig = (asked: object) =>
+    a.IPAMOptions?.Configs?.some((one) => sameValue(one, { ...one, ...asked }));
+  return sameValue(relevant(a), relevant(b)) && (b.IPAMOptions?.Configs ?? []).every(hasConfig);
 }
