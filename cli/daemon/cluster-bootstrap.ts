@@ -47,6 +47,7 @@ export async function startNewCluster(
     defaultAddrPool: request.DefaultAddrPool,
     subnetSize: request.SubnetSize,
     dataPathPort: request.DataPathPort,
+    unlockKey: request.UnlockKey,
     advertiseAddress,
   });
   return { identity, start: { kind: 'bootstrap', changes, unlockKey: cluster.Private.UnlockKey } };

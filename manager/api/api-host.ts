@@ -51,6 +51,8 @@ export interface SwarmInitRequest {
   ForceNewCluster?: boolean;
   Spec?: Partial<SwarmSpec>;
   AutoLockManagers?: boolean;
+  /** The key for autolock, in place of a random one. Not part of Docker's API. */
+  UnlockKey?: string;
   Availability?: 'active' | 'pause' | 'drain';
 }
 

@@ -114,6 +114,7 @@ export interface BootstrapOptions {
   readonly defaultAddrPool?: readonly string[] | undefined;
   readonly subnetSize?: number | undefined;
   readonly dataPathPort?: number | undefined;
+  readonly unlockKey?: string | undefined;
   /** The manager's host:port. If it is given, the first log entry already marks the node as the leader. */
   readonly advertiseAddress?: string | undefined;
   /** The networks of the manager's host, which the ingress network avoids. */
@@ -149,7 +150,9 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
       CaKeyPem: root.keyPem,
       NetworkKeys: newNetworkKeys(random),
       ...(options.defaultAddrPool?.length ? { IsAddrPoolGiven: true } : {}),
-      ...(Spec.EncryptionConfig.AutoLockManagers ? { UnlockKey: newUnlockKey(random) } : {}),
+      ...(Spec.EncryptionConfig.AutoLockManagers
+        ? { UnlockKey: options.unlockKey || newUnlockKey(random) }
+        : {}),
     },
   };
   const { requestPem, identity } = await issueLocally(cluster, { nodeId, role: 'manager' }, context);

@@ -13,7 +13,7 @@ import {
 import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
-import { lockedMessage } from '../../../proto/pki/credentials.ts';
+import { formatUnlockKey, lockedMessage, parseUnlockKey } from '../../../proto/pki/credentials.ts';
 import { entryAddressesOf, withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
@@ -132,6 +132,7 @@ function refuseInSwarm(host: ApiHost, forceNewCluster: boolean): void {
 
 function checkInit(body: SwarmInitRequest): void {
   checkHeartbeat(body.Spec?.Dispatcher?.HeartbeatPeriod);
+  if (body.UnlockKey) body.UnlockKey = formatUnlockKey(parseUnlockKey(body.UnlockKey));
   const port = body.DataPathPort ?? 0;
   if (port !== 0 && (port < 1024 || port > 49_151)) {
     throw new ShoalError('invalid-argument', 'Datapath port number is not in valid range (1024-49151)');

@@ -79,6 +79,7 @@ const initRequest = z.strictObject({
   ForceNewCluster: flag,
   Spec: swarmSpec.optional(),
   AutoLockManagers: flag,
+  UnlockKey: optionalText,
   Availability: availability,
 });
 
