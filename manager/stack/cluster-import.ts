@@ -6,13 +6,22 @@
  */
 
 import type {
+  ImportBody,
   ImportedTask,
   ImportSummary,
   Refusal,
   StackObjectKind,
   StackObjectName,
 } from '../../proto/api/stacks.ts';
-import type { ConfigId, NetworkId, NewId, NodeId, SecretId, StackId } from '../../proto/objects/ids.ts';
+import type {
+  ConfigId,
+  NetworkId,
+  NewId,
+  NodeId,
+  SecretId,
+  StackId,
+  TaskId,
+} from '../../proto/objects/ids.ts';
 import {
   type ClusterNode,
   type ConfigSpec,
@@ -22,6 +31,7 @@ import {
   type Service,
   type ServiceSpec,
   stackLabel,
+  type Task,
 } from '../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -44,6 +54,7 @@ export interface ImportedObjects {
   /** Node labels, by hostname. */
   readonly nodeLabels: Readonly<Record<string, Labels>>;
   readonly tasks?: readonly ImportedTask[];
+  readonly volumes?: ImportBody['Volumes'];
 }
 
 export interface ImportOptions {
@@ -67,7 +78,8 @@ export function planImport(
   for (const spec of objects.secrets) plan.data('secret', spec);
   for (const spec of objects.services) plan.service(spec);
   for (const [hostname, labels] of Object.entries(objects.nodeLabels)) plan.node(hostname, labels);
-  plan.volumes(objects.tasks ?? []);
+  plan.volumes(objects.tasks ?? [], new Map(Object.entries(objects.volumes ?? {})));
+  for (const task of objects.tasks ?? []) plan.task(task);
   plan.stacks();
   return { changes: plan.changes, summary: plan.summary };
 }
@@ -82,6 +94,7 @@ class ImportPlan {
     absent: [] as string[],
     stacks: [] as string[],
     volumes: [] as { name: string; hostname: string }[],
+    undecided: [] as string[],
   };
   readonly #view: View;
   readonly #options: ImportOptions;
@@ -151,22 +164,75 @@ class ImportPlan {
    * Records which hosts have the volumes of new services. Such a host may join much later, and without the record the service
    * would start with an empty volume on another host.
    */
-  volumes(tasks: readonly ImportedTask[]): void {
+  volumes(tasks: readonly ImportedTask[], chosen: ReadonlyMap<string, string>): void {
     const view = this.#view;
     if (!canStore(view, 'volume')) return;
-    const uses = tasks.flatMap(({ Service, Slot, Hostname }) => {
-      const service = this.#services.get(Service);
-      const names = service ? claimsOfSlot(view, { ServiceID: service.ID, Slot }, service.Spec) : [];
-      return names.map((name) => ({ name, Hostname, stack: service?.Spec.Labels[stackLabel] }));
+    const tasksOf = groupBy(tasks, (task) => task.Service);
+    const uses = [...this.#services.values()].flatMap(({ ID: ServiceID, Spec }) => {
+      const { Replicated, ReplicatedJob } = Spec.Mode;
+      // Slots without a task need their volumes too, and so does the first slot of a service that is scaled to 0.
+      const numbers = Replicated
+        ? Array.from({ length: Replicated.Replicas || 1 }, (_, index) => index + 1)
+        : ReplicatedJob
+          ? [0]
+          : [];
+      const slots: Partial<ImportedTask>[] = [
+        ...(tasksOf.get(Spec.Name) ?? []),
+        ...numbers.map((Slot) => ({ Slot })),
+      ];
+      return slots.flatMap((slot) =>
+        claimsOfSlot(view, { ServiceID, ...slot }, Spec).map((name) => ({
+          ...slot,
+          name,
+          stack: Spec.Labels[stackLabel],
+        })),
+      );
     });
-    for (const [name, [first, ...others]] of groupBy(uses, (use) => use.name)) {
-      const { Hostname, stack } = first!;
-      if (volumeNamed(view, name) || others.some((use) => use.Hostname !== Hostname)) continue;
-      const ID = view.find('node', 'name', Hostname).at(-1)?.ID ?? this.#options.newId<NodeId>();
-      const object = newVolume(this.#options.newId(), name, stack, { ID, Description: { Hostname } });
+    for (const [name, all] of groupBy(uses, (use) => use.name)) {
+      const running = all.filter(({ State }) => State === 'running');
+      const hosts = new Set((running.length > 0 ? running : all).flatMap((use) => use.Hostname ?? []));
+      const Hostname = chosen.get(name) ?? (hosts.size === 1 ? [...hosts][0] : undefined);
+      if (Hostname === undefined) this.summary.undecided.push(name);
+      if (!Hostname || volumeNamed(view, name)) continue;
+      const ID = this.#nodeId(Hostname) ?? this.#options.newId<NodeId>();
+      const object = newVolume(this.#options.newId(), name, all[0]!.stack, { ID, Description: { Hostname } });
       this.changes.push({ op: 'create', kind: 'volume', object });
       this.summary.volumes.push({ name, hostname: Hostname });
     }
+  }
+
+  /** Creates a slot's first task, so that it finds its image and its unrecorded data, or so that a task that has ended does not run again. */
+  task({ Service, Slot, Hostname, State }: ImportedTask): void {
+    const [service, NodeID] = [this.#services.get(Service), this.#nodeId(Hostname)];
+    const hasEnded = State !== 'running';
+    if (!service || !NodeID || !State || !(hasEnded || service.Spec.Mode.Replicated)) return;
+    const Timestamp = new Date(this.#options.now).toISOString();
+    const life: Pick<Task, 'NodeID' | 'Status' | 'DesiredState' | 'Private'> = hasEnded
+      ? {
+          NodeID,
+          Status: { Timestamp, State, Message: 'it ended before the import' },
+          DesiredState: service.JobStatus ? 'complete' : 'running',
+          Private: {},
+        }
+      : {
+          Status: { Timestamp, State: 'pending', Message: 'pending task scheduling' },
+          DesiredState: 'ready',
+          Private: { PreferredNode: NodeID },
+        };
+    const object: Task = {
+      ...newMeta(this.#options.newId<TaskId>()),
+      ServiceID: service.ID,
+      RevisionID: service.Private.RevisionID,
+      ...(Slot !== undefined && { Slot }),
+      ...(service.JobStatus && { JobIteration: service.JobStatus.JobIteration }),
+      Labels: {},
+      ...life,
+    };
+    this.changes.push({ op: 'create', kind: 'task', object });
+  }
+
+  #nodeId(hostname: string): NodeId | undefined {
+    return this.#view.find('node', 'name', hostname).at(-1)?.ID;
   }
 
   /** Creates the missing stacks of the new objects. */

@@ -73,6 +73,8 @@ export interface ImportSummary {
   readonly stacks: readonly string[];
   /** The volumes that the import records, each with its host. Releases before 0.3.0 don't send this field. */
   readonly volumes?: readonly { readonly name: string; readonly hostname: string }[];
+  /** The volumes that need an owner, for which the request names none or several. Releases before 0.5.0 don't send this field. */
+  readonly undecided?: readonly string[];
 }
 
 export interface DeployAnswer {
@@ -118,14 +120,20 @@ export interface ImportBody<Spec = unknown> {
   readonly Secrets: readonly Spec[];
   readonly Services: readonly Spec[];
   readonly NodeLabels: Readonly<Record<string, Labels>>;
-  /** The tasks of services with volumes. */
   readonly Tasks?: readonly ImportedTask[];
+  /** The host name of each volume's owner, which overrides what the tasks say. A volume with an empty name gets no owner. */
+  readonly Volumes?: Readonly<Record<string, string>>;
+  /** X-Registry-Auth by the service's name. */
+  readonly RegistryAuth?: Readonly<Record<string, string>>;
 }
 
 /** Where a slot runs in the other cluster. */
 export interface ImportedTask {
   /** The service's name. */
   readonly Service: string;
-  readonly Slot: number;
+  /** Absent in a global service. */
+  readonly Slot?: number;
   readonly Hostname: string;
+  /** If this is set, the slot's first task starts on that host, or has already ended there. Otherwise, only its volumes are recorded. */
+  readonly State?: 'running' | 'complete' | 'failed';
 }

@@ -3,6 +3,7 @@
 import { Router, raw } from 'express';
 import * as z from 'zod';
 import type { ImportBody, Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
+import type { NewId } from '../../../proto/objects/ids.ts';
 import { checkLimits, limits } from '../../../proto/options/limits.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
@@ -11,6 +12,7 @@ import type { ApiHost } from '../api-host.ts';
 import { commit, idMaker, managedCluster, uncheckedBody } from '../http/request.ts';
 import { readConfigSpec, readNetworkSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { check } from '../validation/fields.ts';
+import { withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
@@ -27,8 +29,17 @@ const importRequest = z.strictObject({
   Services: z.array(z.unknown()),
   NodeLabels: z.record(z.string(), z.record(z.string(), z.string())),
   Tasks: z
-    .array(z.strictObject({ Service: z.string(), Slot: z.int().positive(), Hostname: z.string() }))
+    .array(
+      z.strictObject({
+        Service: z.string(),
+        Slot: z.int().nonnegative().optional(),
+        Hostname: z.string(),
+        State: z.enum(['running', 'complete', 'failed']).optional(),
+      }),
+    )
     .optional(),
+  Volumes: z.record(z.string(), z.string()).optional(),
+  RegistryAuth: z.record(z.string(), z.string()).optional(),
 });
 
 type ImportRequest = ImportBody & { readonly DryRun: boolean };
@@ -45,24 +56,25 @@ export function importHandlers(host: ApiHost): Router {
         uncheckedBody(request, { ...limits.body, most: Infinity }),
         'Import',
       );
-      const unreadable: Refusal[] = [];
       const cluster = await managedCluster(host, request);
-      const objects = readObjects(cluster.store, body, unreadable);
-      const { changes, summary } = planImport(cluster.store, objects, {
-        now: host.clock.now(),
-        newId: idMaker(host),
-        origin: body.Origin,
-        check: stackObjectChecks(cluster.store),
-      });
+      const { changes, summary } = decideImport(cluster.store, body, host.clock.now(), idMaker(host));
       if (!body.DryRun && changes.length > 0) await commit(cluster, changes);
-      response.json({ ...summary, refused: [...unreadable, ...summary.refused] });
+      response.json(summary);
     },
   );
   return router;
 }
 
+export function decideImport(view: View, body: ImportBody, now: number, newId: NewId) {
+  const unreadable: Refusal[] = [];
+  const objects = readObjects(view, body, unreadable);
+  const options = { now, newId, origin: body.Origin, check: stackObjectChecks(view) };
+  const { changes, summary } = planImport(view, objects, options);
+  return { changes, summary: { ...summary, refused: [...unreadable, ...summary.refused] } };
+}
+
 /** An object that can't be parsed or exceeds a limit is reported in `unreadable`, and the other objects are still imported. */
-function readObjects(view: View, body: ImportRequest, unreadable: Refusal[]): ImportedObjects {
+function readObjects(view: View, body: ImportBody, unreadable: Refusal[]): ImportedObjects {
   const read = <T extends Spec>(
     kind: StackObjectKind,
     bodies: readonly unknown[],
@@ -81,12 +93,16 @@ function readObjects(view: View, body: ImportRequest, unreadable: Refusal[]): Im
       }
     });
   for (const [node, Labels] of Object.entries(body.NodeLabels)) checkLimits({ Labels }, `node ${node}: Spec`);
+  const logins = new Map(Object.entries(body.RegistryAuth ?? {}));
   return {
     networks: read('network', body.Networks, readNetworkSpec),
     configs: read('config', body.Configs, readConfigSpec),
     secrets: read('secret', body.Secrets, readSecretSpec),
-    services: read('service', body.Services, readServiceSpec),
+    services: read('service', body.Services, readServiceSpec).map((spec) =>
+      withCredentials(spec, logins.get(spec.Name) ?? ''),
+    ),
     nodeLabels: body.NodeLabels,
     tasks: body.Tasks ?? [],
+    volumes: body.Volumes,
   };
 }

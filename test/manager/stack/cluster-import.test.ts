@@ -10,6 +10,7 @@ import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts'
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
+import { VolumeWorld } from '../volumes/volume-world.ts';
 
 const random = seededRandom(4);
 const ids: NewId = () => newId(random);
@@ -66,6 +67,36 @@ describe('import: objects of another cluster', () => {
     );
     assert.deepEqual(store.list('node')[0]!.Spec.Labels, { disk: 'ssd', zone: 'a' }, 'what was there stays');
     assert.equal(store.list('stack')[0]!.Spec.Name, 'app');
+  });
+
+  it('starts imported replicas on their former nodes, and repeats no task that has ended', () => {
+    const world = new VolumeWorld();
+    const services = [
+      makeSpec({ Name: 'web', Mode: { Replicated: { Replicas: 2 } } }),
+      makeSpec({ Name: 'once', TaskTemplate: { RestartPolicy: { Condition: 'none' } } }),
+      { ...makeSpec({ Name: 'job' }), Mode: { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } } },
+    ];
+    const tasks = [
+      { Service: 'web', Slot: 1, Hostname: 'n3', State: 'running' },
+      { Service: 'web', Slot: 2, Hostname: 'n3', State: 'running' },
+      { Service: 'once', Slot: 1, Hostname: 'n1', State: 'complete' },
+      { Service: 'job', Slot: 0, Hostname: 'n2', State: 'complete' },
+    ] as const;
+    world.apply(
+      planImport(
+        world.store,
+        { networks: [], configs: [], secrets: [], services, nodeLabels: {}, tasks },
+        { ...options, now: world.now },
+      ).changes,
+    );
+    world.runFor(60_000);
+    assert.deepEqual(
+      world.store
+        .list('task')
+        .map(({ NodeID, Status }) => `${NodeID} ${Status.State}`)
+        .sort(),
+      ['n1 complete', 'n2 complete', 'n3 running', 'n3 running'],
+    );
   });
 
   it('a second import changes nothing', () => {
