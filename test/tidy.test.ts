@@ -124,6 +124,8 @@ function mayImport(from: string, to: string): boolean {
       if (daemonFile.test(from)) return ['cli', 'manager', 'agent', 'proto'].some(below);
       // `shoal backup verify` runs a trial restore without a daemon, and loads a manager only for that purpose.
       if (from === 'cli/commands/backup.ts' && to === 'manager/backup-verification.ts') return true;
+      // `shoal setup --from-swarm` tries its import before any manager exists.
+      if (from === 'cli/commands/setup.ts' && to === 'manager/import-preview.ts') return true;
       return below('proto') || (below('cli') && !daemonFile.test(to));
     case 'manager':
       if (!(room! in managerMayImport)) return below('manager') || below('proto');
@@ -138,7 +140,7 @@ function mayImport(from: string, to: string): boolean {
 const pureFiles = [
   /^proto\/(networks|objects|options|problems|routes)\//,
   /^cli\/compose\//,
-  /^cli\/setup\/(addresses|context-plan|facts|firewall|host-faults|upgrade-plan)\.ts$/,
+  /^cli\/setup\/(addresses|context-plan|facts|firewall|host-faults|upgrade-plan|takeover\/(layout|losses|record))\.ts$/,
   /^cli\/output\/recommended-commands\.ts$/,
   /^manager\/problems\/(?!problem-list)/,
   /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,

@@ -22,6 +22,9 @@ import { SshAgent, SshError } from './ssh-connection.ts';
 export const clientApiVersion = '1.47';
 const apiPrefix = `/v${clientApiVersion}`;
 
+/** Without a version in the path, a Docker Engine uses its newest API version. */
+export const enginePrefix = '';
+
 type Query = Record<string, string | undefined>;
 type Headers = Record<string, string>;
 
@@ -363,7 +366,8 @@ export class ApiClient {
 
   #unreachable(error: Error, what = 'cannot connect to'): ConnectionError {
     this.#hasFailed = true;
-    const message = `${what} the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
+    const daemon = this.#prefix === enginePrefix ? 'Docker' : 'the Shoal daemon';
+    const message = `${what} ${daemon} at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
     return new ConnectionError(`${message}${this.#origin}`, error);
   }
 }

@@ -11,12 +11,15 @@ import { realClock } from '../runtime.ts';
 
 /** The hidden `shoal` subcommand that ssh runs on the remote machine. */
 export const relayCommand = '__connect';
+export const engineRelay = 'docker -H unix:///var/run/docker.sock system dial-stdio';
 
 export interface SshHost {
   readonly kind: 'ssh';
   /** HOST or USER@HOST. */
   readonly destination: string;
   readonly port: string | undefined;
+  /** Whether the connection leads to the host's Docker Engine instead of shoald. */
+  readonly isEngine?: true;
   /** Starts the remote relay in another way, such as through sudo. */
   readonly startRelay?: () => ChildProcessWithoutNullStreams;
 }
@@ -42,7 +45,8 @@ const keepAliveOptions = ['ServerAliveInterval=5', 'ServerAliveCountMax=3'];
  * Any login shell passes this on unchanged, because it has no backslash, exclamation mark or line break. It repairs what start-up
  * files may have done to PATH and SHOAL_HOST. The empty line tells the client that the login is over.
  */
-const remoteCommand = `/bin/sh -c 'PATH=$PATH:/usr/local/bin:/usr/bin; case $SHOAL_HOST in unix:*|/*) ;; *) unset SHOAL_HOST;; esac; echo; exec shoal ${relayCommand}'`;
+const remoteCommand = ({ isEngine }: SshHost) =>
+  `/bin/sh -c 'PATH=$PATH:/usr/local/bin:/usr/bin; case $SHOAL_HOST in unix:*|/*) ;; *) unset SHOAL_HOST;; esac; echo; exec ${isEngine ? engineRelay : `shoal ${relayCommand}`}'`;
 
 /** `ufw limit` refuses the sixth connection in 30 s, and counts each refused one twice. Attempts at shorter intervals would keep its block alive. */
 const retryAfterMs = 11_000;
@@ -58,7 +62,7 @@ export class SshError extends Error {
   readonly kind: 'changed-key' | 'no-access' | 'other';
 
   /** `output` is what ssh and the host have printed. */
-  constructor(output: string, { destination, port }: SshHost, status?: number | null) {
+  constructor(output: string, { destination, port, isEngine }: SshHost, status?: number | null) {
     super(output);
     const login = `${port ? `-p ${port} ` : ''}${destination}`;
     this.kind = 'other';
@@ -66,7 +70,7 @@ export class SshError extends Error {
     else if (output.includes('connect EACCES')) {
       this.kind = 'no-access';
       this.message = `the user may not open the daemon's socket (EACCES). If the host is a manager, add the user to the group docker, which amounts to root on that host: ssh -t ${login} 'sudo usermod -aG docker $USER'`;
-    } else if (status === notFoundStatus)
+    } else if (status === notFoundStatus && !isEngine)
       this.message =
         'Shoal is not installed there. To add the host to a cluster, name it and a manager in "shoal setup"';
     else if (output.endsWith('Host key verification failed.'))
@@ -124,7 +128,7 @@ export class SshAgent extends Agent {
       realClock.after(0, () => failed.destroy(failure.error));
       return failed;
     }
-    const child = spawn('ssh', [...this.#words(), remoteCommand]);
+    const child = spawn('ssh', [...this.#words(), remoteCommand(this.#host)]);
     const stream = streamOf(child, this.#host);
     this.login = new Promise((resolve) => {
       const timer = realClock.after(quickLoginMs, async () => (await this.isShared()) && resolve(true));

@@ -1,4 +1,4 @@
-/** shoal setup: installs or upgrades a cluster over ssh. */
+/** shoal setup: installs or upgrades a cluster over ssh, or takes over a Docker Swarm. */
 import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
@@ -11,7 +11,9 @@ import type { ApiClient } from '../client/api-client.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { parseSshHost } from '../client/ssh-connection.ts';
 import { parseCount } from '../flags/value-parsers.ts';
+import { readSecret } from '../import/import-command.ts';
 import { print } from '../output/output.ts';
+import { realRandom } from '../runtime.ts';
 import { Fleet } from '../setup/fleet.ts';
 import {
   type Architecture,
@@ -23,6 +25,8 @@ import { expectedProblems } from '../setup/plan.ts';
 import { Questions } from '../setup/questions.ts';
 import { RemoteHost } from '../setup/remote-host.ts';
 import { setUp } from '../setup/setup.ts';
+import { takeOver } from '../setup/takeover/takeover.ts';
+import { undo } from '../setup/takeover/undo.ts';
 import { upgrade } from '../setup/upgrade.ts';
 import { UsageError } from '../usage-error.ts';
 import { createBackup } from './backup.ts';
@@ -43,12 +47,19 @@ interface SetupFlags {
   readonly replaceConnection?: true;
   readonly context?: string;
   readonly dockerGroup: boolean;
+  readonly fromSwarm?: true;
+  readonly undo?: true;
+  readonly volume?: string[];
+  readonly secret?: string[];
+  readonly acceptLoss?: string[];
 }
 
 export function addSetupCommand(program: Command, context: Context): void {
   program
     .command('setup')
-    .description('make Debian or Ubuntu hosts a cluster over ssh, add hosts to it, or upgrade it')
+    .description(
+      'make Debian or Ubuntu hosts a cluster over ssh, add hosts to it, upgrade it, or take over a Docker Swarm',
+    )
     .argument('<host...>', 'the hosts as [USER@]HOST[:PORT]; USER is root or may use sudo')
     .option('--context <name>', 'name of the cluster on this machine (default: its present name, or shoal)')
     .option('--dry-run', 'check the hosts and show the plan, and change nothing')
@@ -65,12 +76,29 @@ export function addSetupCommand(program: Command, context: Context): void {
     .option('--upgrade', 'make a backup, and upgrade the hosts one at a time')
     .option(
       '-y, --yes',
-      'do not ask before a second cluster, a promotion, or the upgrade of the last manager',
+      'do not ask before a second cluster, a promotion, an outage, or the upgrade of the last manager',
     )
     .option('--ignore-doctor', 'with --upgrade: begin even if doctor finds problems')
     .option(
       '--backup-key-file <path>',
       "with --upgrade: file with the backup's key (default: as for backup create)",
+    )
+    .option('--from-swarm', 'take over the Docker Swarm of these hosts, after one short outage')
+    .option('--undo', 'with --from-swarm: bring the Swarm back')
+    .option(
+      '--volume <name=hostname>',
+      'with --from-swarm: the node whose copy of a volume is used; can be repeated',
+      collect,
+    )
+    .option(
+      '--secret <name=file>',
+      'with --from-swarm: content of a secret that has a template or a plugin; can be repeated',
+      collect,
+    )
+    .option(
+      '--accept-loss <service>',
+      'with --from-swarm: go on although this service has data in an anonymous volume, or an image that can’t be pulled; can be repeated',
+      collect,
     )
     .action(async (hosts: string[], flags: SetupFlags) => {
       // A socket's path may have about 100 bytes, and the temporary directory of macOS takes half of that.
@@ -102,16 +130,18 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     );
   if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
+  const choices = takeoverChoices(flags);
   const packages = await packagesOf(flags.package ?? [], folder);
   const fleet = new Fleet(hosts, clock, async (api) => {
     const nodes = await api.get<ListedNode[]>('/nodes');
     const count = nodes.filter(({ Spec }) => Spec.Role === 'manager').length;
-    return reportOf(api, expectedProblems(!!flags.upgrade, count, managers));
+    return reportOf(api, expectedProblems(!!flags.upgrade, count, flags.fromSwarm ? count : managers));
   });
   const questions = new Questions();
   const consent = flags.yes ? 'given' : questions.hasTerminal ? 'ask' : 'none';
   const shared = {
     fleet,
+    clock,
     ...packages,
     questions,
     isDryRun: !!flags.dryRun,
@@ -130,10 +160,47 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   try {
     await fleet.connect(questions, !!flags.sudoPasswordStdin);
     if (flags.upgrade) await upgrade(shared, { backUp, ignoresDoctor: !!flags.ignoreDoctor });
-    else await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts, consent });
+    else if (flags.undo) await undo(shared);
+    else if (flags.fromSwarm) {
+      const { importPreview } = await import('../../manager/import-preview.ts');
+      await takeOver(shared, {
+        ...choices,
+        release: packages.release,
+        preview: await importPreview(clock, realRandom),
+      });
+    } else
+      await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts, consent });
   } finally {
     for (const host of hosts) host.close();
   }
+}
+
+function takeoverChoices({
+  fromSwarm,
+  undo,
+  volume = [],
+  secret = [],
+  acceptLoss = [],
+  ...flags
+}: SetupFlags) {
+  if (fromSwarm && (flags.upgrade || flags.managers))
+    throw new UsageError(
+      '--from-swarm keeps the roles of the Swarm’s nodes: leave out --managers and --upgrade',
+    );
+  if (!fromSwarm && (undo || volume.length + secret.length + acceptLoss.length > 0))
+    throw new UsageError('--undo, --volume, --secret and --accept-loss need --from-swarm');
+  const volumes = volume.map((text) => {
+    const [, name, hostname] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+    if (!name || !hostname) throw new UsageError(`--volume "${text}": write NAME=HOSTNAME`);
+    return [name, hostname] as const;
+  });
+  return {
+    volumes: new Map(volumes),
+    secrets: new Map(secret.map(readSecret)),
+    acceptedLosses: acceptLoss,
+    opensPorts: !!flags.openPorts,
+    clientVersion: packageVersion(),
+  };
 }
 
 async function packagesOf(files: readonly string[], folder: string) {

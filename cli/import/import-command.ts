@@ -4,10 +4,11 @@ import type { Command } from 'commander';
 import type { ImportBody, ImportSummary } from '../../proto/api/stacks.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { ApiClient, enginePrefix } from '../client/api-client.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { print } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
-import { planImport, sharedSubnets, type Untaken } from './import-plan.ts';
+import { planImport, sharedSubnets, summaryLines, type Untaken } from './import-plan.ts';
 import { parseSource, readSwarm } from './swarm-reader.ts';
 
 interface ImportFlags {
@@ -22,7 +23,10 @@ export function addImportCommand(program: Command, context: Context): void {
   program
     .command('import')
     .description('import stacks, services, networks and configs from a running Docker Swarm')
-    .requiredOption('--from <host>', 'Swarm manager to read from: unix:///PATH or tcp://HOST:PORT')
+    .requiredOption(
+      '--from <host>',
+      'Swarm manager to read from: ssh://USER@HOST, unix:///PATH or tcp://HOST:PORT',
+    )
     .option(
       '--from-cert-path <folder>',
       'use TLS for tcp://, with ca.pem, cert.pem and key.pem from this directory',
@@ -38,7 +42,7 @@ export function addImportCommand(program: Command, context: Context): void {
 }
 
 async function run(context: Context, flags: ImportFlags): Promise<void> {
-  const source = await readSwarm(parseSource(flags.from, flags.fromCertPath));
+  const source = await readSwarm(new ApiClient(parseSource(flags.from, flags.fromCertPath), enginePrefix));
   const client = context.client();
   const here = await client.get<{ Spec: { Name: string } }[]>('/secrets');
   const { body, untaken } = planImport(source, {
@@ -62,7 +66,7 @@ async function run(context: Context, flags: ImportFlags): Promise<void> {
   for (const line of formatSummary(summary, shared ? [...untaken, shared] : untaken, DryRun)) print(line);
 }
 
-function readSecret(given: string): [string, string] {
+export function readSecret(given: string): [string, string] {
   const at = given.indexOf('=');
   if (at <= 0) throw new UsageError(`--secret "${given}": write NAME=FILE`);
   const path = given.slice(at + 1);
@@ -73,23 +77,15 @@ function readSecret(given: string): [string, string] {
   }
 }
 
-/** Formats the result. The prefixes are + for created, = for already existing, ~ for labelled, and ! for not imported. */
 export function formatSummary(
   summary: ImportSummary,
   untaken: readonly Untaken[],
   isDryRun: boolean,
 ): string[] {
-  const { created, existing, refused, labelled, absent, stacks, volumes = [] } = summary;
+  const { created, labelled } = summary;
   const changes = created.length + labelled.length;
   return [
-    ...stacks.map((name) => `+ stack ${name}`),
-    ...created.map(({ kind, name }) => `+ ${kind} ${name}`),
-    ...volumes.map(({ name, hostname }) => `+ volume ${name} on ${hostname}: its tasks run only there`),
-    ...labelled.map((name) => `~ labels of node ${name}`),
-    ...existing.map(({ kind, name }) => `= ${kind} ${name}: already exists and is not changed`),
-    ...untaken.map(({ what, why }) => `! ${what}: ${why}`),
-    ...refused.map(({ kind, name, reason }) => `! ${kind} ${name}: ${reason}`),
-    ...absent.map((name) => `! labels of node ${name}: it has not joined yet; import again when it has`),
+    ...summaryLines(summary, untaken),
     changes === 0
       ? 'Nothing to do.'
       : isDryRun

@@ -3,10 +3,19 @@
  * objects that can't be imported, each with a reason and a remedy. Pure. The manager handles objects that already exist.
  */
 
-import type { NetworkResource } from '../../proto/api/docker.ts';
-import type { ImportBody, ImportedTask } from '../../proto/api/stacks.ts';
+import type { ListedNode, NetworkResource } from '../../proto/api/docker.ts';
+import type { ImportBody, ImportedTask, ImportSummary } from '../../proto/api/stacks.ts';
 import { defaultPool, preferredRange } from '../../proto/networks/default-pool.ts';
-import type { IPAMConfig, Labels } from '../../proto/objects/objects.ts';
+import type {
+  Cluster,
+  EndpointSpec,
+  IPAMConfig,
+  Labels,
+  Mount,
+  Service,
+  ServiceMode,
+  Task,
+} from '../../proto/objects/objects.ts';
 import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 
 /** An object of Docker's API, with the fields that are used here. */
@@ -22,42 +31,42 @@ interface Named extends Json {
   readonly Labels?: Labels | null;
 }
 
+interface SourceSecret extends Named {
+  readonly Driver?: { readonly Name: string } | null;
+  readonly Templating?: { readonly Name: string } | null;
+}
+
 export interface SourceService extends Named {
+  readonly Mode: ServiceMode;
   readonly TaskTemplate: {
     readonly Runtime?: string;
     readonly ContainerSpec?: {
       readonly Image?: string;
       readonly Secrets?: readonly (Json & { readonly SecretName: string })[] | null;
       readonly Configs?: readonly (Json & { readonly ConfigName: string })[] | null;
-      readonly Mounts?: readonly { readonly Type?: string; readonly Source?: string }[] | null;
+      readonly Mounts?: readonly Mount[] | null;
     };
+    readonly Placement?: { readonly Constraints?: readonly string[] | null };
     readonly Networks?: readonly (Json & { readonly Target: string })[] | null;
   };
   readonly Networks?: readonly (Json & { readonly Target: string })[] | null;
+  readonly EndpointSpec?: EndpointSpec;
 }
 
-export interface SourceTask {
-  readonly ServiceID: string;
-  readonly Slot?: number;
-  readonly NodeID?: string;
-  readonly CreatedAt: string;
-  readonly Status: { readonly ContainerStatus?: { readonly ContainerID?: string } };
-}
-
-export interface SourceNode {
-  readonly ID: string;
-  readonly Spec: { readonly Labels?: Labels | null };
-  readonly Description: { readonly Hostname: string };
-}
+export type SourceTask = Pick<
+  Task,
+  'ServiceID' | 'Slot' | 'NodeID' | 'CreatedAt' | 'DesiredState' | 'JobIteration' | 'Status'
+> & { readonly ID: string };
 
 /** All objects that were read from the source swarm. */
 export interface SourceSwarm {
-  readonly clusterId: string;
+  readonly cluster: Cluster;
   readonly networks: readonly NetworkResource[];
   readonly configs: readonly Answer<Named>[];
-  readonly secrets: readonly Answer<Named & { readonly Driver?: { readonly Name: string } | null }>[];
-  readonly services: readonly Answer<SourceService>[];
-  readonly nodes: readonly SourceNode[];
+  readonly secrets: readonly Answer<SourceSecret>[];
+  readonly services: readonly (Answer<SourceService> &
+    Pick<Service, 'Version' | 'Endpoint' | 'JobStatus' | 'UpdateStatus'>)[];
+  readonly nodes: readonly ListedNode[];
   readonly tasks: readonly SourceTask[];
   /** Names of the swarm's own volumes (CSI). */
   readonly clusterVolumes: readonly string[];
@@ -90,7 +99,7 @@ export function planImport(
   const networkNames = new Map(source.networks.map(({ Id, Name }) => [Id, Name]));
   const Tasks = tasksWithVolumes(source);
   const body: ImportBody<Json> = {
-    Origin: `the Docker Swarm ${source.clusterId}`,
+    Origin: `the Docker Swarm ${source.cluster.ID}`,
     Networks: source.networks.flatMap((network) => networkOf(network, choices, untaken)),
     Configs: source.configs.map(({ Spec }) => labelled(Spec)),
     Secrets: source.secrets.flatMap((secret) => secretOf(secret.Spec, source, choices, untaken)),
@@ -122,7 +131,7 @@ function networkOf(network: NetworkResource, { keepSubnets }: ImportChoices, unt
   if (network.Driver !== 'overlay') {
     untaken.push({
       what: `network ${network.Name}`,
-      why: `its driver is ${network.Driver}, and Shoal supports overlay networks only; its services are refused until an overlay network of this name exists`,
+      why: `its driver is ${network.Driver}, and Shoal supports overlay networks only: replace it with an overlay network of this name, or remove it`,
     });
     return [];
   }
@@ -150,7 +159,7 @@ function subnetOf({ Subnet, Gateway, IPRange }: IPAMConfig): Json {
 }
 
 function secretOf(
-  spec: Named & { readonly Driver?: { readonly Name: string } | null },
+  spec: SourceSecret,
   source: SourceSwarm,
   { secrets, secretsHere }: ImportChoices,
   untaken: Untaken[],
@@ -169,10 +178,10 @@ function secretOf(
   const needed = users.length > 0 ? `needed by ${users.join(', ')}` : 'no service uses it';
   const from = spec.Driver
     ? `its content comes from the plugin ${spec.Driver.Name}`
-    : 'a secret’s content cannot be read from Swarm';
+    : `a ${spec.Templating ? 'template' : 'secret’s content'} cannot be read from Swarm`;
   untaken.push({
     what: `secret ${spec.Name}`,
-    why: `${from} (${needed}): give it with --secret ${spec.Name}=FILE, or create it here first`,
+    why: `${from} (${needed}): give it with --secret ${spec.Name}=FILE`,
   });
   return [];
 }
@@ -211,15 +220,15 @@ function tasksWithVolumes({ services, tasks, nodes }: SourceSwarm): ImportedTask
   return services.flatMap(({ ID, Spec }) => {
     if (!Spec.TaskTemplate.ContainerSpec?.Mounts?.some(({ Type }) => Type === 'volume')) return [];
     const bySlot = new Map<number, ImportedTask>();
-    for (const { ServiceID, Slot, NodeID = '', Status } of oldestFirst) {
-      const Hostname = ServiceID === ID && Status.ContainerStatus?.ContainerID && hostnames.get(NodeID);
+    for (const { ServiceID, Slot, NodeID, Status } of oldestFirst) {
+      const Hostname = ServiceID === ID && Status.ContainerStatus?.ContainerID && hostnames.get(NodeID!);
       if (Slot && Hostname) bySlot.set(Slot, { Service: Spec.Name, Slot, Hostname });
     }
     return [...bySlot.values()];
   });
 }
 
-function nodeLabelsOf(nodes: readonly SourceNode[]): Record<string, Labels> {
+function nodeLabelsOf(nodes: readonly ListedNode[]): Record<string, Labels> {
   return Object.fromEntries(
     nodes.flatMap(({ Description, Spec }) =>
       Object.keys(Spec.Labels ?? {}).length > 0 ? [[Description.Hostname, Spec.Labels ?? {}] as const] : [],
@@ -251,4 +260,19 @@ export function sharedSubnets(
     what: 'subnets',
     why: `networks ${shared.join(', ')} of the swarm have subnets in the address pool of this cluster (${pools.join(', ')}), so a host can't be in the swarm and this cluster at the same time; to move hosts one by one, create this cluster with another pool, e.g. shoal swarm init --default-addr-pool 10.128.0.0/16`,
   };
+}
+
+/** Returns a line for each object. The prefixes are + for created, = for already existing, ~ for labelled, and ! for not imported. */
+export function summaryLines(summary: ImportSummary, untaken: readonly Untaken[]): string[] {
+  const { created, existing, refused, labelled, absent, stacks, volumes = [] } = summary;
+  return [
+    ...stacks.map((name) => `+ stack ${name}`),
+    ...created.map(({ kind, name }) => `+ ${kind} ${name}`),
+    ...volumes.map(({ name, hostname }) => `+ volume ${name} on ${hostname}: its tasks run only there`),
+    ...labelled.map((name) => `~ labels of node ${name}`),
+    ...existing.map(({ kind, name }) => `= ${kind} ${name}: already exists and is not changed`),
+    ...untaken.map(({ what, why }) => `! ${what}: ${why}`),
+    ...refused.map(({ kind, name, reason }) => `! ${kind} ${name}: ${reason}`),
+    ...absent.map((name) => `! labels of node ${name}: it has not joined yet; import again when it has`),
+  ];
 }

@@ -2,33 +2,26 @@
 
 import type { NetworkResource } from '../../proto/api/docker.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { ApiClient } from '../client/api-client.ts';
+import type { ApiClient } from '../client/api-client.ts';
 import { type Host, parseHost } from '../client/hosts.ts';
 import { UsageError } from '../usage-error.ts';
 import type { SourceSwarm } from './import-plan.ts';
 
-/** Parses the address of the source engine. Throws UsageError for anything but unix:// and tcp://. */
+/** Parses the address of the source engine. */
 export function parseSource(text: string, certPath: string | undefined): Host {
   const host = parseHost(text, certPath);
-  if (host && host.kind !== 'ssh') return host;
-  if (text.startsWith('ssh://')) {
-    throw new UsageError(
-      `--from ${text}: forward the socket with ssh (ssh -nNT -L /tmp/swarm.sock:/var/run/docker.sock ${text.slice('ssh://'.length)}) and use --from unix:///tmp/swarm.sock`,
-    );
-  }
+  if (host) return host.kind === 'ssh' ? { ...host, isEngine: true } : host;
   throw new UsageError(
-    `--from ${text}: write unix:///PATH or tcp://HOST:PORT of one of the Swarm's managers`,
+    `--from ${text}: write ssh://USER@HOST, unix:///PATH or tcp://HOST:PORT of one of the Swarm's managers`,
   );
 }
 
 /** All objects of the swarm. Throws 'failed-precondition' when the host is not a manager of a Docker Swarm. */
-export async function readSwarm(host: Host): Promise<SourceSwarm> {
-  // Without a version in the path, the engine uses its newest API version.
-  const client = new ApiClient(host, '');
-  const { ID: clusterId } = await client.get<{ ID: string }>('/swarm').catch((error: unknown) => {
+export async function readSwarm(client: ApiClient): Promise<SourceSwarm> {
+  const cluster = await client.get<SourceSwarm['cluster']>('/swarm').catch((error: unknown) => {
     throw new ShoalError(
       'failed-precondition',
-      `the --from host does not respond as a Docker Swarm manager: ${messageOf(error)}`,
+      `the host does not respond as a Docker Swarm manager: ${messageOf(error)}`,
       { cause: error },
     );
   });
@@ -38,7 +31,7 @@ export async function readSwarm(host: Host): Promise<SourceSwarm> {
     '/volumes',
   );
   return {
-    clusterId,
+    cluster,
     services,
     networks: await networksOf(client, services),
     configs: await list('/configs'),

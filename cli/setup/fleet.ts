@@ -253,8 +253,13 @@ export class Fleet {
         ? undefined
         : `it runs Shoal ${versionOf(node)}; try "systemctl restart shoald"`;
     };
+    await this.until(host, readyTimeoutMs, lack);
+  }
+
+  /** Waits until `lack` returns nothing, and shows its last answer or error meanwhile. */
+  async until(host: RemoteHost, timeoutMs: number, lack: () => Promise<string | undefined>): Promise<void> {
     const reason = await this.#poll(
-      readyTimeoutMs,
+      timeoutMs,
       () => lack().catch(messageOf),
       (one) => {
         host.activity = one === undefined ? '' : `waiting, because ${one}`;

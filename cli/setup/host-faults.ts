@@ -135,9 +135,6 @@ function engineFaults(host: HostFacts): Faults {
       `Docker ${dockerVersion} is too old: install 20.10 or newer`,
     !has.includes('docker-socket') &&
       'Docker is installed, but not running: run "systemctl enable --now docker"',
-    has.includes('swarm') &&
-      !isMember(host) &&
-      'its Docker is in a Swarm: run "docker swarm leave", or move the Swarm’s services with "shoal import"',
   ];
 }
 
@@ -153,7 +150,10 @@ function shoalFaults(host: HostFacts, { cluster }: Facts, isUpgrade: boolean): F
     const taken = [`${clusterPort}/tcp`, ...udp].filter((port) => host.usedPorts.includes(port));
     return [
       isUpgrade && 'it is in no cluster: upgrade without it, and then add it without --upgrade',
-      taken.length > 0 && `another program uses ${taken.join(', ')}, which Shoal needs: "ss -tulpn" names it`,
+      host.has.includes('swarm')
+        ? 'its Docker is in a Swarm: to take that over, name all its hosts and add --from-swarm (docs/guides/moving.md). If the Swarm no longer needs this host, run "docker swarm leave" on it'
+        : taken.length > 0 &&
+          `another program uses ${taken.join(', ')}, which Shoal needs: "ss -tulpn" names it`,
     ];
   }
   if (!shoal)

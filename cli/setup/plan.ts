@@ -45,6 +45,8 @@ export interface Join {
   readonly role: 'manager' | 'worker';
   /** Undefined for a host that the others can't connect to. */
   readonly address: string | undefined;
+  /** Further fields of the request to join. */
+  readonly settings?: { readonly Availability: string; readonly DataPathAddr: string };
 }
 
 export interface Plan {
@@ -87,13 +89,6 @@ export function planSetup(
     .filter(({ commands }) => commands.length > 0);
   const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
   const closed = walled.filter(({ host }) => canProbe(facts, [host]) && isClosed(host, facts, reach));
-  const advice = ({ host, commands }: (typeof walled)[number]) => {
-    const how =
-      host.firewall?.kind === 'other'
-        ? 'run these commands there, and add the rules to the file that sets them at boot'
-        : 'add --open-ports, or run these commands there';
-    return [`${how}:`, ...commands].join('\n    ');
-  };
   const confined = hosts.filter((host) => canProbe(facts) && isConfined(host, facts, answered));
   const faults = [
     ...confined.map(
@@ -105,7 +100,7 @@ export function planSetup(
     ...versionFaults(facts, wishes.release),
     ...closed
       .filter((one) => !opened.includes(one))
-      .map((one) => `${one.host.name}: its firewall blocks the other hosts: ${advice(one)}`),
+      .map((one) => `${one.host.name}: its firewall blocks the other hosts: ${firewallAdvice(one)}`),
   ];
   const isKnown =
     canProbe(facts) &&
@@ -125,20 +120,38 @@ export function planSetup(
       ]),
       ...walled
         .filter((one) => isGrowing && !opened.includes(one) && !closed.includes(one))
-        .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${advice(one)}`),
+        .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${firewallAdvice(one)}`),
     ],
     openings: opened.map(({ host, commands }) => ({ host: host.name, commands })),
+    ...preparationOf(facts, wishes.release),
+    joins: layout?.joins,
+    promotions: layout?.promotions ?? [],
+    asksToPromote: layout?.asksToPromote ?? false,
+    encrypts: layout?.encrypts ?? false,
+  };
+}
+
+export function firewallAdvice({ host, commands }: { host: HostFacts; commands: readonly string[] }): string {
+  const how =
+    host.firewall?.kind === 'other'
+      ? 'run these commands there, and add the rules to the file that sets them at boot'
+      : 'add --open-ports, or run these commands there';
+  return [`${how}:`, ...commands].join('\n    ');
+}
+
+/** Returns the steps that prepare the hosts. */
+export function preparationOf(
+  { hosts }: Facts,
+  release: Release,
+): Pick<Plan, 'installations' | 'disabledEngines'> {
+  return {
     installations: hosts.flatMap((host) => {
-      const installation = installationOf(host, wishes.release, !isMember(host));
+      const installation = installationOf(host, release, !isMember(host));
       return installation ? { host: host.name, ...installation } : [];
     }),
     disabledEngines: hosts
       .filter((host) => !isMember(host) && host.has.includes('disabled-docker'))
       .map(({ name }) => name),
-    joins: layout?.joins,
-    promotions: layout?.promotions ?? [],
-    asksToPromote: layout?.asksToPromote ?? false,
-    encrypts: layout?.encrypts ?? false,
   };
 }
 

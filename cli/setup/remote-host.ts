@@ -11,8 +11,8 @@ import { text as readText } from 'node:stream/consumers';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
-import { ApiClient } from '../client/api-client.ts';
-import { relayCommand, SshError, type SshHost, sshOptions } from '../client/ssh-connection.ts';
+import { ApiClient, enginePrefix } from '../client/api-client.ts';
+import { engineRelay, relayCommand, SshError, type SshHost, sshOptions } from '../client/ssh-connection.ts';
 import { printNote } from '../output/output.ts';
 import type { HostCommand } from './programs/programs.ts';
 
@@ -49,6 +49,8 @@ export class RemoteHost {
   readonly url: string;
   /** The host's daemon, which is called as root. */
   readonly api: ApiClient;
+  /** The host's Docker Engine. */
+  readonly engine: ApiClient;
   /** What the current step does or waits for, if that is known. */
   activity = '';
   readonly #ssh: SshHost;
@@ -62,6 +64,10 @@ export class RemoteHost {
     this.#ssh = ssh;
     this.#socket = socket;
     this.api = new ApiClient({ ...ssh, startRelay: () => this.#start('api', `exec shoal ${relayCommand}`) });
+    this.engine = new ApiClient(
+      { ...ssh, isEngine: true, startRelay: () => this.#start('engine', `exec ${engineRelay}`) },
+      enginePrefix,
+    );
   }
 
   /** Logs in, and says how the user becomes root. ssh may ask questions on the terminal meanwhile. */

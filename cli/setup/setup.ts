@@ -3,6 +3,7 @@ import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { ignoring, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -21,6 +22,7 @@ import type { Questions } from './questions.ts';
 
 export interface Run {
   readonly fleet: Fleet;
+  readonly clock: Clock;
   readonly release: Release;
   /** Returns the path of the package, which may first have to be made. */
   readonly packageFor: (architecture: string) => Promise<string>;
@@ -84,13 +86,7 @@ async function survey(run: Run, wishes: Wishes) {
 async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFacts[]> {
   const { fleet } = run;
   let { facts, plan } = shown;
-  await together(
-    plan.openings.map(({ host, commands }) =>
-      fleet.step(host, 'opening ports', (remote) =>
-        remote.run(detached(shell('open-ports', ['set -e', ...commands].join('\n')))),
-      ),
-    ),
-  );
+  await openPorts(run, plan);
   // Closed ports may have hidden the best addresses.
   if (plan.openings.length > 0 && !facts.hosts.every(isMember)) {
     const rest = await survey(run, { ...wishes, opensPorts: false });
@@ -105,15 +101,21 @@ async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFa
   if (plan.asksToPromote && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
     plan = { ...plan, promotions: [] };
   await install(run, facts, plan);
-  for (const host of plan.disabledEngines)
-    await fleet.step(host, 'enabling Docker', (remote) =>
-      remote.run(shell('enable', 'systemctl enable docker.service')),
-    );
   const joins = plan.joins ?? [];
   const manager = facts.cluster?.manager ?? (await createCluster(run, joins[0]!, plan.encrypts));
   await joinAll(run, manager, facts.cluster ? joins : joins.slice(1));
   for (const host of plan.promotions) await promote(run, manager, host);
   return managersOf(facts, plan);
+}
+
+export async function openPorts({ fleet }: Run, plan: Plan): Promise<void> {
+  await together(
+    plan.openings.map(({ host, commands }) =>
+      fleet.step(host, 'opening ports', (remote) =>
+        remote.run(detached(shell('open-ports', ['set -e', ...commands].join('\n')))),
+      ),
+    ),
+  );
 }
 
 /** Until closed ports are opened, every host may become a manager. */
@@ -135,7 +137,11 @@ export function grantLines({ grantsGroup }: Run, managers: readonly HostFacts[])
     );
 }
 
-async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { installations }: Plan) {
+export async function install(
+  { fleet, release, packageFor }: Run,
+  { hosts }: Facts,
+  { installations, disabledEngines }: Plan,
+) {
   const getsShoal = ({ name }: HostFacts) => installations.some((one) => one.host === name && one.hasShoal);
   await fleet.upload(hosts.filter(getsShoal), packageFor);
   await together(
@@ -150,6 +156,10 @@ async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { 
       print(`${host.name}: installed`);
     }),
   );
+  for (const host of disabledEngines)
+    await fleet.step(host, 'enabling Docker', (remote) =>
+      remote.run(shell('enable', 'systemctl enable docker.service')),
+    );
 }
 
 async function createCluster({ fleet, release }: Run, { host, address }: Join, encrypts: boolean) {
@@ -166,19 +176,24 @@ async function createCluster({ fleet, release }: Run, { host, address }: Join, e
   return host;
 }
 
-async function joinAll({ fleet, release }: Run, managerName: string, joins: readonly Join[]): Promise<void> {
+export async function joinAll(
+  { fleet, release }: Run,
+  managerName: string,
+  joins: readonly Join[],
+): Promise<void> {
   if (joins.length === 0) return;
   const manager = fleet.host(managerName);
   const { JoinTokens } = await manager.api.get<Cluster>('/swarm');
   const { RemoteManagers, NodeID } = (await manager.api.get<Info>('/info')).Swarm;
   const RemoteAddrs = RemoteManagers?.filter((one) => one.NodeID === NodeID).map(({ Addr }) => Addr);
-  const join = ({ host, role, address }: Join) =>
+  const join = ({ host, role, address, settings }: Join) =>
     fleet.step(host, `joining as a ${role}`, async (remote) => {
       const JoinToken = role === 'manager' ? JoinTokens.Manager : JoinTokens.Worker;
       const request = {
         RemoteAddrs,
         JoinToken,
         AdvertiseAddr: address && joinHostPort(address, clusterPort),
+        ...settings,
       };
       // After a timeout, the daemon keeps trying.
       await remote.api.post('/swarm/join', request).catch(ignoring('timeout'));

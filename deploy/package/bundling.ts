@@ -9,9 +9,16 @@ export const bundleFolder = 'dist/cli/bundle';
 /** The shell and Perl programs that modules read from their own folder in `dist`. */
 export const shellPrograms = [
   'agent/volumes/mirrors/drbd.sh',
-  ...['detached.sh', 'facts.sh', 'grant.sh', 'install.sh', 'listen.pl', 'probe.pl', 'upload.sh'].map(
-    (file) => `cli/setup/programs/${file}`,
-  ),
+  ...[
+    'detached.sh',
+    'facts.sh',
+    'grant.sh',
+    'install.sh',
+    'listen.pl',
+    'probe.pl',
+    'takeover.sh',
+    'upload.sh',
+  ].map((file) => `cli/setup/programs/${file}`),
 ];
 
 export interface BundleOptions {

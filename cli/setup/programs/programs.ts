@@ -62,3 +62,7 @@ export function installCommand({ packages, extras, hasShoal }: Installation): Ho
 export function grantCommand(user: string): HostCommand {
   return program('grant', user);
 }
+
+export function takeoverCommand(step: string, engineRoot: string, ...args: string[]): HostCommand {
+  return { ...program('takeover', step, engineRoot, ...args), name: `takeover-${step}` };
+}

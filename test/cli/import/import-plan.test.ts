@@ -19,9 +19,9 @@ const service = (Name: string, container: object, over: object = {}) => ({
   Spec: { Name, Labels: { of: Name }, TaskTemplate: { ContainerSpec: container, ...over } },
 });
 
-function swarm(over: Partial<SourceSwarm> = {}): SourceSwarm {
+function swarm(over: Partial<Record<keyof SourceSwarm, unknown>> = {}): SourceSwarm {
   return {
-    clusterId: 'c1',
+    cluster: { ID: 'c1' },
     networks: [
       network('front', { Attachable: true, Labels: { a: 'b' } }),
       network('ingress', { Ingress: true }),
@@ -49,7 +49,7 @@ function swarm(over: Partial<SourceSwarm> = {}): SourceSwarm {
     tasks: [],
     clusterVolumes: ['data'],
     ...over,
-  };
+  } as SourceSwarm;
 }
 const nothing = {
   secrets: new Map<string, string>(),
@@ -125,8 +125,13 @@ describe('import: the request to the manager', () => {
     assert.deepEqual(parseSource('unix:///x.sock', undefined), { kind: 'unix', path: '/x.sock' });
     const tcp = { kind: 'tcp', hostname: 'h', port: 2375, certPath: undefined };
     assert.deepEqual(parseSource('tcp://h:2375', undefined), tcp);
-    assert.throws(() => parseSource('ssh://root@h1', undefined), /ssh -nNT -L .* root@h1/);
-    assert.throws(() => parseSource('h1', undefined), /write unix:\/\/\/PATH or tcp/);
+    assert.deepEqual(parseSource('ssh://root@h1', undefined), {
+      kind: 'ssh',
+      destination: 'root@h1',
+      port: undefined,
+      isEngine: true,
+    });
+    assert.throws(() => parseSource('h1', undefined), /write ssh:.*, unix:\/\/\/PATH or tcp/);
   });
 
   it('prints each object once, with a symbol for its change', () => {

@@ -215,10 +215,6 @@ describe('lab: import of a Docker Swarm', () => {
       ours.shoal('import', '--from', from),
       /does not respond as a Docker Swarm manager: This node is not/,
     );
-    await assert.rejects(
-      ours.shoal('import', '--from', 'ssh://h1'),
-      /forward the socket with ssh \(ssh -nNT -L/,
-    );
     await assert.rejects(ours.shoal('import', '--from', 'unix:///nowhere'), /nothing listens there/);
   });
 });

@@ -1,0 +1,54 @@
+#!/bin/sh
+# The steps of taking over a Docker Swarm, and of bringing it back. The arguments are the step, the engine's directory, and those of the step.
+set -e
+step=$1 state=$2/swarm saved=$2/swarm.before-shoal
+record=$saved.json
+shift 2
+
+engine() { docker -H unix:///var/run/docker.sock "$@"; }
+# Prints a line with a key and a file in base64, if the file exists. It never fails, because an error would show the lines before.
+say_file() { [ ! -e "$2" ] || echo "$1 $(base64 -w0 "$2")"; }
+
+case $step in
+  facts)
+    say_file record "$record"
+    say_file settings "$state/docker-state.json"
+    say_file certificate "$saved/certificates/swarm-node.crt"
+    for path in /usr /lib /lib64; do [ ! -e $path ] || echo "system $path"; done
+    ;;
+  logins)
+    for user in ${SUDO_USER:-} root; do say_file login "$(getent passwd "$user" | cut -d: -f6)/.docker/config.json"; done
+    ;;
+  filled)
+    for folder; do [ -z "$(find "$folder" ! -type d -print -quit 2>/dev/null)" ] || echo "$folder"; done
+    ;;
+  secrets)
+    # `docker cp` would return empty files, because the secrets are on a tmpfs.
+    for file in /proc/"$1"/root/run/secrets/*; do say_file "${file##*/}" "$file"; done
+    ;;
+  record)
+    cat >"$record.new"
+    sync "$record.new"
+    mv "$record.new" "$record"
+    sync "${record%/*}"
+    ;;
+  forget) rm -rf "$record" "$saved" ;;
+  leave)
+    # Docker appends to the Raft log in place. Hard links thus get each entry until Docker deletes its own names, so the managers' logs agree.
+    [ -e "$state/docker-state.json" ]
+    rm -rf "$saved"
+    cp -al "$state" "$saved" || { rm -rf "$saved"; cp -a "$state" "$saved"; }
+    sync -f "$saved"
+    # Leaving can run into Docker's time limit after the other managers have left.
+    engine swarm leave --force || engine swarm leave --force
+    ;;
+  restore)
+    # Docker reads the state only when it starts. The saved state is used up, because a Raft member must never return to an earlier state.
+    [ -e "$saved/docker-state.json" ]
+    systemctl stop docker.socket docker.service
+    find "$state" -mindepth 1 -delete
+    mv "$saved"/* "$state"
+    rmdir "$saved"
+    systemctl start docker.service
+    ;;
+esac

@@ -1,0 +1,145 @@
+/** Asks and changes the Docker Engines of the named hosts, and their Swarm. */
+import { createHash, X509Certificate } from 'node:crypto';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import type { Info, ListedNode } from '../../../proto/api/docker.ts';
+import type { NodeAvailability } from '../../../proto/objects/objects.ts';
+import { isLive } from '../../../proto/objects/task-state.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
+import type { ApiClient } from '../../client/api-client.ts';
+import { type Fleet, together } from '../fleet.ts';
+import { takeoverCommand } from '../programs/programs.ts';
+import type { Run } from '../setup.ts';
+import { type Layout, lackingServices, type Workload } from './layout.ts';
+import { type EngineContainer, taskLabel } from './losses.ts';
+import type { EngineHost, EngineVolume, Survey, TakeoverRecord } from './record.ts';
+
+/** Tasks may have long grace periods, and databases long health checks. */
+const stopTimeoutMs = 30 * 60_000;
+const startTimeoutMs = 5 * 60_000;
+
+export async function survey(fleet: Fleet): Promise<Survey> {
+  const { hosts, cluster } = await fleet.survey();
+  fleet.refuse(
+    hosts
+      .filter(({ has }) => !has.includes('docker-socket'))
+      .map(({ name }) => `${name}: Docker does not run there`),
+  );
+  const examined = hosts.map(async (host): Promise<EngineHost> => {
+    const remote = fleet.host(host.name);
+    const info = await remote.engine.get<Info & { DockerRootDir: string }>('/info');
+    const output = await remote.run(takeoverCommand('facts', info.DockerRootDir));
+    const file = (key: string) => filesIn(output, key)[0];
+    const certificate = file('certificate');
+    return {
+      ...host,
+      engineSwarm: info.Swarm,
+      engineRoot: info.DockerRootDir,
+      dataPathAddress: JSON.parse(file('settings') ?? '{}').DataPathAddr ?? '',
+      systemFolders: valuesIn(output, 'system'),
+      volumes: (await remote.engine.get<{ Volumes: EngineVolume[] | null }>('/volumes')).Volumes ?? [],
+      record: JSON.parse(file('record') ?? 'null') ?? undefined,
+      savedUntilMs: certificate ? Date.parse(new X509Certificate(certificate).validTo) : undefined,
+    };
+  });
+  return { hosts: await Promise.all(examined), cluster };
+}
+
+/** Returns the values of the lines `KEY VALUE`. */
+export function valuesIn(output: string, key: string): string[] {
+  return output.split('\n').flatMap((line) => (line.startsWith(`${key} `) ? line.slice(key.length + 1) : []));
+}
+
+export function filesIn(output: string, key: string): string[] {
+  return valuesIn(output, key).map((value) => Buffer.from(value, 'base64').toString());
+}
+
+export function saveRecord(
+  fleet: Fleet,
+  hosts: readonly EngineHost[],
+  record: TakeoverRecord,
+): Promise<void> {
+  const bytes = Buffer.from(JSON.stringify(record));
+  return together(
+    hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('record', engineRoot), [bytes])),
+  );
+}
+
+export function digestOf(key: string): string {
+  return createHash('sha256').update(key).digest('hex');
+}
+
+/** The Swarm could tell its key, but a user without the key could not bring the Swarm back after an interruption. */
+export async function askUnlockKey({ questions }: Run, digest: string): Promise<string> {
+  const key = (await questions.secret('Unlock key of the Swarm: ')).trim();
+  if (digestOf(key) === digest) return key;
+  throw new ShoalError(
+    'invalid-argument',
+    `nothing was changed: the Swarm has autolock, and ${key ? 'that is not its unlock key' : 'its unlock key is needed'}. Enter the key of "docker swarm unlock-key" in a terminal, or pass it on standard input`,
+  );
+}
+
+/** `api` is a manager of the Swarm or of Shoal. */
+export async function readWorkload(api: ApiClient): Promise<Workload> {
+  return {
+    services: await api.get('/services'),
+    tasks: await api.get('/tasks'),
+    nodes: await api.get('/nodes'),
+  };
+}
+
+/** Sets the availability of each node of the Swarm, which `wanted` gets by its host name. */
+export async function setAvailability(
+  engine: ApiClient,
+  wanted: (hostname: string) => NodeAvailability,
+): Promise<void> {
+  for (const { ID, Description, Spec } of await engine.get<ListedNode[]>('/nodes')) {
+    const Availability = wanted(Description.Hostname);
+    if (Spec.Availability !== Availability)
+      await update<ListedNode>(engine, `/nodes/${ID}`, (spec) => ({ ...spec, Availability }));
+  }
+}
+
+export function update<T extends { Spec: object; Version: { Index: number } }>(
+  engine: ApiClient,
+  path: string,
+  change: (spec: T['Spec']) => object,
+): Promise<unknown> {
+  return retryOnConflict(async () => {
+    const { Spec, Version } = await engine.get<T>(path);
+    return engine.post(`${path}/update`, change(Spec), { version: String(Version.Index) });
+  });
+}
+
+/** Waits until the only containers of tasks are those that `api` wants to run, or until there are none if `isForAll`. */
+export function untilStopped(
+  fleet: Fleet,
+  hosts: readonly EngineHost[],
+  manager: string,
+  api: ApiClient,
+  isForAll: boolean,
+) {
+  return fleet.until(fleet.host(manager), stopTimeoutMs, async () => {
+    const live = isForAll
+      ? []
+      : (await api.get<Workload['tasks']>('/tasks')).filter(isLive).map(({ ID }) => ID);
+    const filters = JSON.stringify({ label: [taskLabel] });
+    const lists = hosts.map(({ name }) =>
+      fleet.host(name).engine.get<EngineContainer[]>('/containers/json', { filters }),
+    );
+    const left = (await Promise.all(lists))
+      .flat()
+      .filter(({ Labels }) => !live.includes(Labels![taskLabel]!));
+    return left.length > 0
+      ? `${shortList(left.map(({ Names }) => Names[0]!.slice(1)))} still running`
+      : undefined;
+  });
+}
+
+/** `hint` says how to find out why a service does not start. */
+export function untilStarted(fleet: Fleet, manager: string, api: ApiClient, before: Layout, hint: string) {
+  return fleet.until(fleet.host(manager), startTimeoutMs, async () => {
+    const lacking = lackingServices(await readWorkload(api), before);
+    return lacking.length > 0 ? `fewer tasks run than before in ${shortList(lacking)}. ${hint}` : undefined;
+  });
+}

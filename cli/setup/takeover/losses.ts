@@ -1,0 +1,174 @@
+/** Finds what a takeover would lose or break. In: a Swarm, and what its engines report. Out: a line for each fault, with its remedy. Pure. */
+import type { ListedNode } from '../../../proto/api/docker.ts';
+import { dockerHub, registryOf } from '../../../proto/images/references.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { Labels } from '../../../proto/objects/objects.ts';
+import { splitHostPort } from '../../../proto/syntax/host-port.ts';
+import type { SourceSwarm } from '../../import/import-plan.ts';
+import { ownAddresses } from '../addresses.ts';
+import { clusterPort, isHealthy, isMember } from '../facts.ts';
+import { type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
+import { type EngineHost, hasLeft } from './record.ts';
+
+export interface EngineContainer {
+  readonly Names: readonly string[];
+  readonly Labels: Labels | null;
+  readonly Mounts:
+    | readonly { readonly Type: string; readonly Name?: string; readonly Destination: string }[]
+    | null;
+  readonly NetworkSettings: { readonly Networks: Readonly<Record<string, unknown>> | null };
+}
+
+/** A volume that a running task mounts. */
+export interface VolumeUse {
+  readonly service: string;
+  readonly name: string;
+  readonly target: string;
+  /** Whether the next task gets another volume, because this one has no name or a name with an ID. */
+  readonly isAnonymous: boolean;
+}
+
+export interface InspectedHost extends EngineHost {
+  readonly containers: readonly EngineContainer[];
+  /** The anonymous volumes that contain files. */
+  readonly filled: readonly VolumeUse[];
+}
+
+/** The login with which the registry has answered, which is absent for a public image, or the registry's refusal. */
+export interface ImageAccess {
+  readonly login?: { readonly header: string; readonly origin: string };
+  readonly refusal?: string;
+}
+
+export interface Inspection {
+  readonly swarm: SourceSwarm;
+  readonly hosts: readonly InspectedHost[];
+  readonly images: ReadonlyMap<string, ImageAccess>;
+}
+
+export const taskLabel = 'com.docker.swarm.task.id';
+const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_paused'];
+
+type Faults = (string | false | undefined)[];
+
+function about(subject: string, faults: Faults): string[] {
+  return faults.flatMap((fault) => (fault ? `${subject}: ${fault}` : []));
+}
+
+export function imageOf({ Spec }: SourceService): string {
+  return Spec.TaskTemplate.ContainerSpec?.Image ?? '';
+}
+
+export function swarmNodeOf({ engineSwarm }: EngineHost, { nodes }: SourceSwarm): ListedNode | undefined {
+  return nodes.find(({ ID }) => ID === engineSwarm.NodeID);
+}
+
+export function volumeUses(containers: readonly EngineContainer[], { services }: SourceSwarm): VolumeUse[] {
+  return containers.flatMap(({ Labels, Mounts }) => {
+    const Spec = services.find(({ ID }) => ID === Labels?.['com.docker.swarm.service.id'])?.Spec;
+    const plain = (path: string) => path.replace(/\/+$/, '');
+    return (Mounts ?? []).flatMap(({ Type, Name: name = '', Destination: target }) => {
+      if (!Spec || Type !== 'volume') return [];
+      const source = Spec.TaskTemplate.ContainerSpec?.Mounts?.find(
+        ({ Target }) => plain(Target) === plain(target),
+      )?.Source;
+      return { service: Spec.Name, name, target, isAnonymous: !source || /\.(ID|Task\.Name)\b/.test(source) };
+    });
+  });
+}
+
+/** Returns why a host can't be asked as a node of a Swarm. */
+export function engineFault(host: EngineHost): string | undefined {
+  const { LocalNodeState, Error: error } = host.engineSwarm;
+  if (hasLeft(host))
+    return `${host.name}: its Docker is in no Swarm: leave it out. "shoal setup" without --from-swarm adds hosts later`;
+  if (LocalNodeState === 'locked') return `${host.name}: it is locked: run "docker swarm unlock" on it`;
+  return LocalNodeState === 'active' && !error
+    ? undefined
+    : `${host.name}: its Swarm does not work: ${error || LocalNodeState}`;
+}
+
+export function nodeFaults({ swarm, hosts }: Inspection): string[] {
+  const ofNodes = swarm.nodes.flatMap((node) => {
+    const isNamed = hosts.some((host) => swarmNodeOf(host, swarm) === node);
+    const remove = `${node.Spec.Role === 'manager' ? `docker node demote ${node.ID} && ` : ''}docker node rm ${node.ID}`;
+    const port = node.ManagerStatus?.Addr ? splitHostPort(node.ManagerStatus.Addr).port : clusterPort;
+    return about(`node ${nodeName(node)}`, [
+      isHealthy(node)
+        ? !isNamed && `it is missing from the command: add USER@${node.Status.Addr}`
+        : `it is down: start it, or give up its data with "${remove}"`,
+      node.Spec.Availability === 'pause' &&
+        `it is paused: run "docker node update --availability active ${node.ID}", or drain it`,
+      port !== clusterPort && `it listens on port ${port}, and setup can use only ${clusterPort}: demote it`,
+    ]);
+  });
+  const networks = swarm.networks.filter(({ Scope }) => Scope === 'swarm').map(({ Name }) => Name);
+  const ofHosts = hosts.flatMap((host) => {
+    const [node, { NodeAddr }] = [swarmNodeOf(host, swarm), host.engineSwarm];
+    if (!node) return engineFault(host) ?? `${host.name}: it belongs to another Swarm: leave it out`;
+    const attached = host.containers
+      .filter(({ Labels }) => !Labels?.[taskLabel])
+      .flatMap(({ Names, NetworkSettings }) =>
+        Object.keys(NetworkSettings.Networks ?? {})
+          .filter((network) => networks.includes(network))
+          .map((network) => `${network} ${Names[0]?.slice(1)}`),
+      );
+    return about(host.name, [
+      isMember(host) &&
+        'it is already in a Shoal cluster: run "shoal swarm leave" on it, or use "shoal import"',
+      nodeName(node) !== host.hostname &&
+        `the Swarm calls it ${nodeName(node)}, and Shoal would call it ${host.hostname}: run "hostnamectl set-hostname ${nodeName(node)}" on it`,
+      !NodeAddr.includes(':') &&
+        !ownAddresses(host).includes(NodeAddr) &&
+        `its address in the Swarm, ${NodeAddr}, is not one of its own, and behind NAT Shoal needs further ports: move without an outage (docs/guides/moving.md)`,
+      ...attached.map(
+        (words) =>
+          `a container that is no task would lose its network: run "docker network disconnect ${words}" there`,
+      ),
+    ]);
+  });
+  return [...ofNodes, ...ofHosts];
+}
+
+/** An image without a digest and a registry's name has probably been built on the nodes, so the Swarm can't pull it either. */
+export function isFromRegistry(image: string): boolean {
+  return image.includes('@') || registryOf(image) !== dockerHub;
+}
+
+export function serviceFaults(
+  { swarm, hosts, images }: Inspection,
+  acceptedLosses: readonly string[],
+): string[] {
+  return swarm.services.flatMap((service) => {
+    const { Name, TaskTemplate, Mode } = service.Spec;
+    const [image, update] = [imageOf(service), service.UpdateStatus?.State ?? ''];
+    const { refusal } = images.get(image) ?? {};
+    const accept = `or add --accept-loss ${Name}`;
+    const login = `docker login${registryOf(image) === dockerHub ? '' : ` ${registryOf(image)}`}`;
+    const losses = [
+      refusal &&
+        isFromRegistry(image) &&
+        `its image ${image} can’t be pulled (${refusal}): run "${login}" here or on a manager, ${accept}`,
+      ...hosts.flatMap(({ hostname, filled }) =>
+        filled
+          .filter((use) => use.service === Name)
+          .map(
+            ({ name, target }) =>
+              `the data in its anonymous volume at ${target} would be lost (${name} on ${hostname}): copy it to a volume with a fixed name and mount that, ${accept}`,
+          ),
+      ),
+    ];
+    const hasGap =
+      Mode.Replicated && slotsOf(swarm, service).some(({ number }, index) => number !== index + 1);
+    return about(`service ${Name}`, [
+      ...(acceptedLosses.includes(Name) ? [] : losses),
+      unfinishedUpdates.includes(update) &&
+        `its last update is not complete (${update}), so its tasks may run another version than it would start: wait, or run "docker service rollback ${Name}" or "docker service update ${Name}"`,
+      TaskTemplate.Placement?.Constraints?.some((one) => /^\s*node\.id\b/i.test(one)) &&
+        'it has a constraint on node.id, and the nodes get new IDs: use node.hostname instead, also in its stack file',
+      hasGap &&
+        usesSlotNumber(service) &&
+        'it uses {{.Task.Slot}}, and its slots have a gap, which would be closed: scale it up until no number is missing',
+    ]);
+  });
+}

@@ -1,0 +1,263 @@
+/** Decides what `shoal setup --from-swarm` does. In: the inspection of a Swarm, and the flags. Out: steps and requests, or faults. Pure. */
+import type { NetworkResource } from '../../../proto/api/docker.ts';
+import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
+import { defaultPool } from '../../../proto/networks/default-pool.ts';
+import { wireguardPorts } from '../../../proto/options/ports.ts';
+import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
+import { counted } from '../../../proto/syntax/wording.ts';
+import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
+import { clusterPort, type Facts } from '../facts.ts';
+import { firewallCommands } from '../firewall.ts';
+import { defaultDataPathPort, hostFaults, type Release } from '../host-faults.ts';
+import { firewallAdvice, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
+import { importedTasks, layoutOf, type SourceService } from './layout.ts';
+import {
+  type Inspection,
+  imageOf,
+  isFromRegistry,
+  nodeFaults,
+  serviceFaults,
+  swarmNodeOf,
+  volumeUses,
+} from './losses.ts';
+
+export interface Choices {
+  readonly release: Release;
+  readonly clientVersion: string;
+  readonly opensPorts: boolean;
+  /** The host name for each volume. */
+  readonly volumes: ReadonlyMap<string, string>;
+  /** The content of secrets by name, in base64. */
+  readonly secrets: ReadonlyMap<string, string>;
+  readonly acceptedLosses: readonly string[];
+  /** Returns what a new cluster would answer to an import. */
+  readonly preview: (body: ImportBody) => ImportSummary;
+}
+
+export type TakeoverPlan = ReturnType<typeof planTakeover>;
+
+/** A task gets a template rendered, and a plugin may give each task another value. */
+export function readableSecrets({ secrets }: SourceSwarm, given: Choices['secrets']): SourceSwarm['secrets'] {
+  return secrets.filter(({ Spec }) => !Spec.Driver && !Spec.Templating && !given.has(Spec.Name));
+}
+
+/** `values` are the secrets that were read, by ID. Until then, a placeholder stands for each. */
+export function planTakeover(inspection: Inspection, choices: Choices, values?: ReadonlyMap<string, string>) {
+  const { swarm, hosts } = inspection;
+  const readable = readableSecrets(swarm, choices.secrets);
+  const read = readable.flatMap(({ ID, Spec }) => {
+    const value = values ? values.get(ID) : 'AA==';
+    return value ? [[Spec.Name, value] as const] : [];
+  });
+  const lans = hosts.flatMap(({ networks }) => networks);
+  const { body: objects, untaken } = planImport(
+    {
+      ...swarm,
+      services: swarm.services.map(withAssignedPorts),
+      networks: swarm.networks.map((one) => withoutSubnets(one, lans)),
+    },
+    { secrets: new Map([...read, ...choices.secrets]), secretsHere: new Set(), keepSubnets: true },
+  );
+  const logins = swarm.services.flatMap((service) => {
+    const login = inspection.images.get(imageOf(service))?.login;
+    return login ? { ...login, service: service.Spec.Name } : [];
+  });
+  const RegistryAuth = Object.fromEntries(logins.map(({ service, header }) => [service, header]));
+  const request = { ...objects, Tasks: importedTasks(swarm), RegistryAuth };
+  const owners = chooseOwners(inspection, choices.volumes, choices.preview(request));
+  const body: ImportBody = { ...request, Volumes: owners.chosen };
+  const summary = choices.preview(body);
+  const setup = planHosts(inspection, choices);
+  const uses = hosts.flatMap(({ hostname, containers }) =>
+    volumeUses(containers, swarm).flatMap(({ name, isAnonymous }) => (isAnonymous ? [] : { name, hostname })),
+  );
+  const recorded = summary.volumes ?? [];
+  const preparation = planLines({ ...setup, joins: [] }, { hosts, cluster: undefined }, choices.release);
+  const faults = [
+    ...setup.faults,
+    ...nodeFaults(inspection),
+    swarm.services.length === 0 &&
+      'the Swarm has no service to take over: run "docker swarm leave --force" on each host, and then "shoal setup" without --from-swarm',
+    ...serviceFaults(inspection, choices.acceptedLosses),
+    ...untaken.map(({ what, why }) => `${what}: ${why}`),
+    ...summary.refused.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`),
+    ...owners.faults,
+  ];
+  return {
+    setup,
+    body,
+    layout: layoutOf(swarm),
+    volumes: [...recorded, ...uses.filter((use) => !recorded.some(({ name }) => name === use.name))].filter(
+      ({ name, hostname }) => holdersOf(inspection, name).some((host) => host.hostname === hostname),
+    ),
+    faults: faults.flatMap((fault) => fault || []),
+    steps: [
+      ...preparation,
+      ...(readable.length > 0
+        ? [`read ${counted(readable.length, 'secret')} through a temporary service`]
+        : []),
+      'stop all tasks, which begins the outage',
+      'leave the Swarm, whose state stays on its hosts',
+      ...planLines(setup, { hosts, cluster: undefined }, choices.release).slice(preparation.length),
+      ...summaryLines({ ...summary, refused: [], labelled: summary.absent, absent: [] }, []),
+      'start each task on the node where it runs now',
+    ],
+    notes: [
+      ...setup.notes,
+      ...logins.map(({ service, origin }) => `service ${service} gets the registry login of ${origin}`),
+      ...swarmNotes(inspection, lans),
+    ],
+  };
+}
+
+/** Clients know the ports that the Swarm has chosen. */
+function withAssignedPorts(service: SourceService): SourceService {
+  const { Spec, Endpoint } = service;
+  const Ports = Spec.EndpointSpec?.Ports?.map((port) => {
+    const isSame = (one: typeof port) => one.TargetPort === port.TargetPort && one.Protocol === port.Protocol;
+    const assigned = Endpoint.Ports?.filter(isSame)[Spec.EndpointSpec!.Ports!.filter(isSame).indexOf(port)];
+    return port.PublishedPort || !assigned ? port : assigned;
+  });
+  return Ports ? { ...service, Spec: { ...Spec, EndpointSpec: { ...Spec.EndpointSpec, Ports } } } : service;
+}
+
+export function overlapsAny(
+  configs: Parameters<typeof subnetsOf>[0] | null,
+  ranges: readonly string[],
+): boolean {
+  const others = subnetsOf(ranges.map((Subnet) => ({ Subnet })));
+  return subnetsOf(configs ?? []).some((subnet) => others.some((other) => overlaps(subnet, other)));
+}
+
+/** Shoal's hosts have an address in each network, so a network that overlaps a LAN gets a new subnet. */
+function withoutSubnets(network: NetworkResource, lans: readonly string[]): NetworkResource {
+  return overlapsAny(network.IPAM?.Config, lans) ? { ...network, IPAM: {} } : network;
+}
+
+function swarmNotes({ swarm, images }: Inspection, lans: readonly string[]): string[] {
+  const overlays = swarm.networks.filter(({ Driver }) => Driver === 'overlay');
+  return [
+    ...overlays.map(
+      (network) =>
+        !network.Ingress &&
+        withoutSubnets(network, lans) !== network &&
+        `network ${network.Name} gets a new subnet, because its present one overlaps a network of a host`,
+    ),
+    overlays.some(({ Ingress, Options }) => Ingress && Object.keys(Options ?? {}).length > 1) &&
+      'the network ingress gets the default options',
+    swarm.cluster.Spec.CAConfig.ExternalCAs?.length && 'the cluster gets its own certificate authority',
+    ...[...images].map(
+      ([image, { refusal }]) =>
+        refusal &&
+        !isFromRegistry(image) &&
+        `no registry offers ${image}, so its tasks can start only on nodes that have it`,
+    ),
+  ].flatMap((note) => note || []);
+}
+
+function holdersOf({ hosts }: Inspection, name: string) {
+  return hosts.flatMap(({ hostname, volumes }) =>
+    volumes.filter(({ Name }) => Name === name).map((volume) => ({ hostname, ...volume })),
+  );
+}
+
+/** Chooses the owners that the running tasks don't determine. */
+function chooseOwners(
+  inspection: Inspection,
+  wished: Choices['volumes'],
+  { volumes = [], undecided = [] }: ImportSummary,
+) {
+  const chosen: Record<string, string> = {};
+  const faults: string[] = [];
+  const names = [...volumes.map(({ name }) => name), ...undecided];
+  for (const name of new Set([...names, ...wished.keys()])) {
+    const [holders, wish] = [holdersOf(inspection, name), wished.get(name)];
+    const copies = holders.map(({ hostname, CreatedAt }) => `${hostname} (created ${CreatedAt})`).join(', ');
+    if (wish !== undefined) {
+      if (!names.includes(name))
+        faults.push(`--volume ${name}: no service needs one node for a volume of this name`);
+      else if (holders.some(({ hostname }) => hostname === wish)) chosen[name] = wish;
+      else faults.push(`--volume ${name}: ${wish} has no copy. The copies are on ${copies || 'no node'}`);
+    } else if (holders.some(({ Driver, Options }) => !isLocalVolume(Driver, Options ?? {})))
+      chosen[name] = '';
+    else if (!undecided.includes(name)) continue;
+    else if (holders.length < 2) chosen[name] = holders[0]?.hostname ?? '';
+    else
+      faults.push(
+        `volume ${name}: it has copies on ${copies}, and no task or several use one: look at ${holders[0]!.Mountpoint} there, and choose with --volume ${name}=HOSTNAME. All its services then run on that node, unless they have the label shoal.volume.sticky=false`,
+      );
+  }
+  return { chosen, faults };
+}
+
+/** The nodes keep their roles and addresses, which are known to work. */
+function planHosts(
+  { swarm, hosts }: Inspection,
+  { release, clientVersion, opensPorts }: Choices,
+): Plan & { joins: Join[] } {
+  const dataPathPort = swarm.cluster.DataPathPort || defaultDataPathPort;
+  const swarmPorts = [`${clusterPort}/tcp`, `${dataPathPort}/udp`];
+  // The hosts as they will be when they have left the Swarm.
+  const facts: Facts = {
+    hosts: hosts.map((host) => ({
+      ...host,
+      has: host.has.filter((thing) => thing !== 'swarm'),
+      usedPorts: host.usedPorts.filter((port) => !swarmPorts.includes(port)),
+    })),
+    cluster: { id: '', manager: '', nodes: [], isEncrypted: false, hasAutolock: false, dataPathPort },
+  };
+  const walled = facts.hosts
+    .map((host) => ({ host, commands: firewallCommands(host, facts) }))
+    .filter(({ commands }) => commands.length > 0);
+  const opened = walled.filter(({ host }) => opensPorts && host.firewall?.kind !== 'other');
+  const closed = walled.filter((one) => !opened.includes(one));
+  const encrypts = swarm.networks.some(({ Options }) => Options?.encrypted !== undefined);
+  const needed = closed.filter(({ host }) => encrypts && host.firewall?.kind !== 'other');
+  const joins = hosts.flatMap((host): Join | [] => {
+    const node = swarmNodeOf(host, swarm);
+    if (!node) return [];
+    const settings = { Availability: node.Spec.Availability, DataPathAddr: host.dataPathAddress };
+    return { host: host.name, role: node.Spec.Role, address: host.engineSwarm.NodeAddr, settings };
+  });
+  return {
+    faults: [
+      ...(release.version === clientVersion
+        ? []
+        : [`--package: a takeover needs this client’s release, ${clientVersion}`]),
+      ...hostFaults(facts, release, false),
+      ...needed.map(
+        (one) =>
+          `${one.host.name}: encrypted networks need other ports than with Docker: ${firewallAdvice(one)}`,
+      ),
+    ],
+    notes: [
+      ...closed
+        .filter((one) => !needed.includes(one))
+        .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${firewallAdvice(one)}`),
+      ...(encrypts
+        ? [
+            `encrypted networks use WireGuard, so a provider’s firewall must let ${wireguardPorts.join(',')}/udp through`,
+          ]
+        : []),
+    ],
+    openings: opened.map(({ host, commands }) => ({ host: host.name, commands })),
+    ...preparationOf(facts, release),
+    joins: joins.sort((a, b) => a.role.localeCompare(b.role)),
+    promotions: [],
+    asksToPromote: false,
+    encrypts: false,
+  };
+}
+
+/** The fields of the request that creates a cluster with the Swarm's settings. Raft's and the heartbeats' settings are not comparable. */
+export function clusterSettings({ cluster }: SourceSwarm) {
+  const { Labels, Orchestration, TaskDefaults, CAConfig, EncryptionConfig } = cluster.Spec;
+  const { DataPathPort, SubnetSize, DefaultAddrPool } = cluster;
+  return {
+    Spec: { Labels, Orchestration, TaskDefaults, CAConfig: { NodeCertExpiry: CAConfig.NodeCertExpiry } },
+    AutoLockManagers: EncryptionConfig.AutoLockManagers,
+    DataPathPort,
+    ...(DefaultAddrPool?.join() !== defaultPool && { DefaultAddrPool, SubnetSize }),
+  };
+}

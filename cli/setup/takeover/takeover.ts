@@ -1,0 +1,262 @@
+/**
+ * Takes over a running Docker Swarm. In: its hosts. Out: a Shoal cluster of the same hosts, with the Swarm's objects. The import is one log entry.
+ * A run that was killed before that entry has lost the secrets, so the next run brings the Swarm back and begins again.
+ */
+import type { NetworkResource } from '../../../proto/api/docker.ts';
+import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
+import type { NetworkSpec } from '../../../proto/objects/objects.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { joinHostPort } from '../../../proto/syntax/host-port.ts';
+import { confirm } from '../../client/confirmation.ts';
+import { defaultSocket } from '../../client/hosts.ts';
+import { print } from '../../output/output.ts';
+import { clusterPort, type HostFacts } from '../facts.ts';
+import { printPlan, together } from '../fleet.ts';
+import { detached, takeoverCommand } from '../programs/programs.ts';
+import { contextOf, finish, grantLines, install, joinAll, openPorts, type Run } from '../setup.ts';
+import {
+  askUnlockKey,
+  digestOf,
+  saveRecord,
+  setAvailability,
+  survey,
+  untilStarted,
+  untilStopped,
+} from './engines.ts';
+import { inspect, readSecrets, removeReader } from './inspection.ts';
+import { engineFault, type Inspection, swarmNodeOf } from './losses.ts';
+import {
+  type Choices,
+  clusterSettings,
+  overlapsAny,
+  planTakeover,
+  readableSecrets,
+  type TakeoverPlan,
+} from './plan.ts';
+import { newestRecord, type Survey, savedState, type TakeoverRecord } from './record.ts';
+import { bringBack, checkUndo } from './undo.ts';
+
+export async function takeOver(run: Run, choices: Choices): Promise<void> {
+  const { fleet } = run;
+  let found = await survey(fleet);
+  const earlier = newestRecord(found.hosts);
+  if (earlier && (await hasImported(run, found))) {
+    fleet.refuse(earlier.isUndoing ? ['an undo was interrupted: finish it with --undo'] : []);
+    print('The Swarm has already been taken over.');
+    return run.isDryRun ? undefined : conclude(run, found, earlier);
+  }
+  let key: string | undefined;
+  if (earlier) {
+    await checkUndo(run, found, earlier);
+    print('An earlier run ended before it had stored the secrets, so the Swarm is brought back first.');
+    if (run.isDryRun) return;
+    key = earlier.keyDigest && (await askUnlockKey(run, earlier.keyDigest));
+    await bringBack(run, found, earlier, key);
+    found = await survey(fleet);
+  }
+
+  const { hosts } = found;
+  const managers = hosts.filter(({ engineSwarm }) => engineSwarm.ControlAvailable);
+  const manager = managers.find((host) => !engineFault(host))?.name;
+  if (!manager) {
+    const faults = hosts.flatMap((host) => engineFault(host) ?? []);
+    return fleet.refuse(
+      faults.length > 0 ? faults : ['no host is a manager of the Swarm: name all its hosts'],
+    );
+  }
+  const { engine } = fleet.host(manager);
+  const inspection = await fleet.step(manager, 'reading the Swarm', () => inspect(fleet, hosts, engine));
+  const plan = planTakeover(inspection, choices);
+  const context = contextOf(run, found);
+  const faults = [...plan.faults, ...context.faults];
+  if (run.isDryRun || faults.length === 0)
+    printPlan(
+      [...plan.steps, ...grantLines(run, managers)],
+      plan.notes,
+      `Plan for the new cluster ${context.name}:`,
+    );
+  fleet.refuse(faults);
+  if (run.isDryRun) return;
+
+  const { UnlockKey } = await engine.get<{ UnlockKey: string }>('/swarm/unlockkey');
+  if (UnlockKey && key !== UnlockKey) key = await askUnlockKey(run, digestOf(UnlockKey));
+  await openPorts(run, plan.setup);
+  await install(run, found, plan.setup);
+  const values = await secretsOf(run, inspection, manager, choices);
+  if (!run.isConfirmed)
+    await confirm(
+      'Everything is ready. Stop all tasks now, and start them under Shoal?',
+      'begin the outage',
+      'Shoal is installed, and the Swarm runs as before',
+    );
+
+  const record = await freeze(run, manager, inspection, plan, key);
+  // A task may have moved during the installation, and can't any more.
+  const last = await inspect(fleet, (await survey(fleet)).hosts, engine, inspection.images);
+  const nodes = last.swarm.nodes.map((node) => ({
+    ...node,
+    Spec: { ...node.Spec, Availability: record.availability[node.Description.Hostname] ?? 'active' },
+  }));
+  const final = planTakeover({ ...last, swarm: { ...last.swarm, nodes } }, choices, values);
+  if (final.faults.length > 0) {
+    await bringBack(run, found, record, key);
+    fleet.refuse(final.faults, 'the Swarm has changed since the plan was made, and keeps running');
+  }
+  const finalRecord = { ...record, serial: 2, layout: final.layout, volumes: final.volumes };
+  await saveRecord(fleet, hosts, finalRecord);
+  const startMs = run.clock.monotonicMs();
+  await offeringUndo(switchOver(run, manager, last, final, key));
+  await conclude(run, { hosts, cluster: undefined }, finalRecord, startMs);
+}
+
+/** A takeover needs a service, and the import creates all objects at once. */
+async function hasImported({ fleet }: Run, { cluster }: Survey): Promise<boolean> {
+  for (const path of cluster ? ['/services', '/secrets', '/configs'] : [])
+    if ((await fleet.host(cluster!.manager).api.get<unknown[]>(path)).length > 0) return true;
+  return false;
+}
+
+async function secretsOf({ fleet }: Run, { swarm, hosts }: Inspection, manager: string, choices: Choices) {
+  const { engine } = fleet.host(manager);
+  const secrets = readableSecrets(swarm, choices.secrets);
+  await removeReader(fleet, hosts, engine);
+  if (secrets.length === 0) return new Map<string, string>();
+  // A manager has all secrets anyway.
+  const active = hosts.filter((host) => swarmNodeOf(host, swarm)?.Spec.Availability === 'active');
+  const host = active.find(({ engineSwarm }) => engineSwarm.ControlAvailable) ?? active[0] ?? hosts[0]!;
+  return fleet
+    .step(host.name, 'reading the secrets', () =>
+      readSecrets(fleet, host, swarmNodeOf(host, swarm)!, engine, secrets),
+    )
+    .finally(() => removeReader(fleet, [host], engine));
+}
+
+/** Pauses all nodes, so that no task can start on another node's copy of its volume. The tasks keep running. */
+function freeze(
+  { fleet }: Run,
+  manager: string,
+  { swarm, hosts }: Inspection,
+  { layout, volumes }: TakeoverPlan,
+  key: string | undefined,
+) {
+  const availability = Object.fromEntries(
+    swarm.nodes.map(({ Description, Spec }) => [Description.Hostname, Spec.Availability]),
+  );
+  const record: TakeoverRecord = {
+    format: 1,
+    serial: 1,
+    keyDigest: key && digestOf(key),
+    availability,
+    layout,
+    volumes,
+  };
+  return fleet.step(manager, 'pausing the Swarm’s nodes', async ({ engine }) => {
+    await saveRecord(fleet, hosts, record);
+    await setAvailability(engine, (name) => (availability[name] === 'drain' ? 'drain' : 'pause'));
+    return record;
+  });
+}
+
+async function switchOver(
+  run: Run,
+  manager: string,
+  { swarm, hosts }: Inspection,
+  plan: TakeoverPlan,
+  UnlockKey: string | undefined,
+) {
+  const { fleet, release } = run;
+  // Leaving alone would kill the tasks without their grace periods.
+  await fleet.step(manager, 'stopping the Swarm’s tasks', async ({ engine }) => {
+    await setAvailability(engine, () => 'drain');
+    await untilStopped(fleet, hosts, manager, engine, true);
+  });
+  await together(
+    hosts.map(({ name, engineRoot }) =>
+      fleet.step(name, 'leaving the Swarm', (remote) =>
+        remote.run(detached(takeoverCommand('leave', engineRoot))),
+      ),
+    ),
+  );
+  const [first, ...others] = plan.setup.joins;
+  await fleet.step(first!.host, 'creating the cluster', async (remote) => {
+    const AdvertiseAddr = joinHostPort(first!.address!, clusterPort);
+    await remote.api.post('/swarm/init', {
+      ...clusterSettings(swarm),
+      ...first!.settings,
+      AdvertiseAddr,
+      UnlockKey,
+    });
+    await fleet.untilReady(remote, remote, release.version);
+  });
+  await joinAll(run, first!.host, others);
+  await fleet.step(first!.host, 'importing', async ({ api }) => {
+    const ingress = (await api.get<NetworkResource[]>('/networks')).filter(({ Ingress }) => Ingress);
+    const body = avoiding(
+      plan.body,
+      ingress.flatMap(({ IPAM }) => IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? []),
+    );
+    const { refused } = await api.post<ImportSummary>('/swarm/import', { ...body, DryRun: true });
+    if (refused.length > 0)
+      throw new ShoalError(
+        'invalid-argument',
+        refused.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`).join('\n'),
+      );
+    await api.post('/swarm/import', { ...body, DryRun: false });
+  });
+}
+
+/** The new ingress network may have taken the subnet of a network, which then gets another. */
+function avoiding(body: ImportBody, subnets: readonly string[]): ImportBody {
+  const Networks = (body.Networks as NetworkSpec[]).map(({ IPAMOptions, ...network }) => {
+    if (!overlapsAny(IPAMOptions?.Configs, subnets)) return { ...network, IPAMOptions };
+    print(`Note: network ${network.Name} gets a new subnet, because the network ingress has its present one`);
+    return network;
+  });
+  return { ...body, Networks };
+}
+
+function offeringUndo<T>(work: Promise<T>): Promise<T> {
+  return work.catch((cause) => {
+    throw new ShoalError('unavailable', `${messageOf(cause)}\nTo bring the Swarm back instead, add --undo.`, {
+      cause,
+    });
+  });
+}
+
+/** `startMs` is the beginning of the outage, which only the run that stopped the tasks knows. */
+async function conclude(
+  run: Run,
+  { hosts }: Survey,
+  record: TakeoverRecord,
+  startMs?: number,
+): Promise<void> {
+  const { fleet } = run;
+  const isManager = ({ swarm }: HostFacts) => swarm?.ControlAvailable;
+  const manager = hosts.find((host) => isManager(host) || host.engineSwarm.ControlAvailable)!.name;
+  const hint = '"shoal service why NAME" on a manager says why';
+  await offeringUndo(
+    fleet.step(manager, 'waiting for the services', ({ api }) =>
+      untilStarted(fleet, manager, api, record.layout, hint),
+    ),
+  );
+  if (startMs !== undefined)
+    print(`The outage lasted ${Math.ceil((run.clock.monotonicMs() - startMs) / 1000)} s.`);
+  const facts = await fleet.survey();
+  const context = contextOf(run, facts);
+  const saved = [...new Set(hosts.map((host) => `${savedState(host)}*`))].join(' ');
+  await finish(run, context, facts.hosts.filter(isManager), true).finally(() =>
+    print(
+      [
+        'From now on:',
+        `  Deploy with "shoal stack deploy", or with "docker --context ${context.name} stack deploy".`,
+        `  On a manager, "docker" reaches the cluster with DOCKER_HOST=unix://${defaultSocket}.`,
+        `  A CI job sets DOCKER_HOST=${fleet.host(manager).url}${defaultSocket}, or gets a limited user (docs/guides/deploy-from-ci.md).`,
+        ...(record.keyDigest
+          ? ['  The Swarm’s unlock key also unlocks this cluster, with "shoal swarm unlock".']
+          : []),
+        '  To bring the Swarm back, run this command with --undo.',
+        `  The Swarm’s saved state contains its secrets. When you no longer need the way back, run this as root on each host: rm -r ${saved}`,
+      ].join('\n'),
+    ),
+  );
+}

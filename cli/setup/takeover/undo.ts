@@ -1,0 +1,248 @@
+/** Brings a Docker Swarm back from any point of a takeover. In: the hosts with their record. Out: the Swarm, with each task where its data is. */
+import type { Info } from '../../../proto/api/docker.ts';
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
+import { compareTaskStates, isLive } from '../../../proto/objects/task-state.ts';
+import { ignoring, messageOf } from '../../../proto/runtime/errors.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
+import type { ApiClient } from '../../client/api-client.ts';
+import { confirm } from '../../client/confirmation.ts';
+import { contextOfCluster, removeContext } from '../../client/contexts.ts';
+import { print } from '../../output/output.ts';
+import { isHealthy, isMember } from '../facts.ts';
+import { type Fleet, printPlan, together } from '../fleet.ts';
+import { detached, takeoverCommand } from '../programs/programs.ts';
+import type { Run } from '../setup.ts';
+import {
+  askUnlockKey,
+  readWorkload,
+  saveRecord,
+  setAvailability,
+  survey,
+  untilStarted,
+  untilStopped,
+  update,
+} from './engines.ts';
+import { removeReader } from './inspection.ts';
+import { type Layout, layoutOf, type SourceService, slotsOf, startRounds, type Workload } from './layout.ts';
+import { engineFault } from './losses.ts';
+import {
+  type EngineHost,
+  hasLeft,
+  newestRecord,
+  type Survey,
+  type TakeoverRecord,
+  undoFaults,
+} from './record.ts';
+
+const swarmTimeoutMs = 180_000;
+/** A task that is not assigned by then does not fit on its node any more. */
+const assignTimeoutMs = 30_000;
+
+export async function undo(run: Run): Promise<void> {
+  const { fleet } = run;
+  const found = await survey(fleet);
+  const record = newestRecord(found.hosts);
+  if (!record) {
+    const gone = found.hosts.filter(hasLeft);
+    fleet.refuse(gone.map(({ name }) => `${name}: it has no saved state of a Swarm`));
+    const manager = found.hosts.find((host) => host.engineSwarm.ControlAvailable && !engineFault(host));
+    if (manager && !run.isDryRun) await removeReader(fleet, found.hosts, fleet.host(manager.name).engine);
+    return print('There is nothing to undo: these hosts are in their Swarm.');
+  }
+  await checkUndo(run, found, record);
+  const restored = found.hosts.filter(hasLeft).map(({ name }) => name);
+  printPlan(
+    [
+      ...(found.hosts.some(isMember) ? ['stop all tasks, and dissolve the Shoal cluster'] : []),
+      ...(restored.length > 0
+        ? [
+            `${shortList(restored)}: restart Docker with the Swarm’s state, which also stops containers that are no tasks`,
+          ]
+        : []),
+      'start each task of the Swarm on the node that has its data',
+    ],
+    [
+      'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
+    ],
+  );
+  if (run.isDryRun) return;
+  const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
+  if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
+  await bringBack(run, found, record, key);
+  print('The Swarm runs again. Shoal stays installed; "apt-get purge shoal" removes it.');
+}
+
+export async function checkUndo({ fleet, clock }: Run, found: Survey, record: TakeoverRecord): Promise<void> {
+  const volumes = found.cluster
+    ? await fleet.host(found.cluster.manager).api.get<ListedVolume[]>('/swarm/volumes')
+    : [];
+  fleet.refuse(
+    undoFaults(record, found, volumes, clock.now()),
+    'the Swarm can’t be brought back, and nothing was changed',
+  );
+}
+
+export async function bringBack(
+  { fleet }: Run,
+  found: Survey,
+  before: TakeoverRecord,
+  UnlockKey: string | undefined,
+): Promise<void> {
+  const { hosts } = found;
+  const record = hosts.some(isMember) ? await dissolve(fleet, found, before) : before;
+  await together(
+    hosts
+      .filter(hasLeft)
+      .map(({ name, engineRoot }) =>
+        fleet.step(name, 'restoring the Swarm’s state', (remote) =>
+          remote.run(detached(takeoverCommand('restore', engineRoot))),
+        ),
+      ),
+  );
+  const manager = await untilSwarmWorks(fleet, hosts, UnlockKey);
+  await fleet.step(manager, 'starting the Swarm’s tasks', async ({ engine }) => {
+    await startTasks(fleet, hosts, manager, record);
+    await together(
+      hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('forget', engineRoot))),
+    );
+    await untilStarted(fleet, manager, engine, record.layout, '"docker service ps --no-trunc NAME" says why');
+  });
+}
+
+/** Returns the record with the hosts on which the tasks ran last, because that is where their newest data is. */
+async function dissolve(
+  fleet: Fleet,
+  { hosts, cluster }: Survey,
+  before: TakeoverRecord,
+): Promise<TakeoverRecord> {
+  const workload = cluster && (await readWorkload(fleet.host(cluster.manager).api));
+  const now: Layout = workload && !before.isUndoing ? layoutOf(workload) : {};
+  const layouts = Object.entries(before.layout).map(([name, old]) => [
+    name,
+    { ...old, hosts: old.hosts?.map((host, index) => now[name]?.hosts?.[index] ?? host) },
+  ]);
+  const record: TakeoverRecord = {
+    ...before,
+    serial: before.serial + 1,
+    layout: Object.fromEntries(layouts),
+    isUndoing: true,
+  };
+  await saveRecord(fleet, hosts, record);
+  if (cluster && workload) {
+    await fleet.step(cluster.manager, 'stopping Shoal’s tasks', async ({ api }) => {
+      for (const { ID } of workload.services) await api.post(`/services/${ID}/stop`);
+      await untilStopped(fleet, hosts, cluster.manager, api, true);
+    });
+    const context = contextOfCluster(cluster.id);
+    if (context) await removeContext(context.name).catch((error) => print(`Note: ${messageOf(error)}`));
+  }
+  // Workers go first, because they report to the managers.
+  for (const isManager of [false, true]) {
+    const members = hosts.filter((host) => isMember(host) && !!host.swarm?.ControlAvailable === isManager);
+    await together(
+      members.map(({ name }) =>
+        fleet.step(name, 'leaving the Shoal cluster', ({ api }) =>
+          api.post('/swarm/leave', undefined, { force: 'true' }),
+        ),
+      ),
+    );
+  }
+  return record;
+}
+
+/** Unlocks the managers, waits until all nodes have returned, and returns a manager's name. */
+async function untilSwarmWorks(
+  fleet: Fleet,
+  hosts: readonly EngineHost[],
+  UnlockKey: string | undefined,
+): Promise<string> {
+  let manager = '';
+  await together(
+    hosts.map(({ name }) =>
+      fleet.step(name, 'waiting for the Swarm', (remote) =>
+        fleet.until(remote, swarmTimeoutMs, async () => {
+          const { Swarm } = await remote.engine.get<Info>('/info');
+          if (Swarm.LocalNodeState === 'locked') await remote.engine.post('/swarm/unlock', { UnlockKey });
+          if (Swarm.LocalNodeState !== 'active' || Swarm.Error)
+            return Swarm.Error || `its node is ${Swarm.LocalNodeState}`;
+          if (!Swarm.ControlAvailable) return undefined;
+          manager ||= name;
+          const nodes = await remote.engine.get<Workload['nodes']>('/nodes');
+          return nodes.every(isHealthy) ? undefined : 'not all nodes are ready';
+        }),
+      ),
+    ),
+  );
+  return manager;
+}
+
+function isPlaced(workload: Workload, service: SourceService, replicas: number): boolean {
+  const slots = slotsOf(workload, service);
+  return (
+    slots.filter(({ task }) => isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0)
+      .length >= replicas
+  );
+}
+
+async function startTasks(
+  fleet: Fleet,
+  hosts: readonly EngineHost[],
+  manager: string,
+  { availability, layout }: TakeoverRecord,
+): Promise<void> {
+  const remote = fleet.host(manager);
+  const { engine } = remote;
+  const { nodes } = await readWorkload(engine);
+  // The nodes get their availability back last, so the Swarm is either untouched or complete.
+  if (nodes.every(({ Description, Spec }) => Spec.Availability === availability[Description.Hostname]))
+    return;
+  const allow = (hostname?: string) =>
+    setAvailability(engine, (name) =>
+      availability[name] === 'drain' ? 'drain' : name === hostname ? 'active' : 'pause',
+    );
+  await allow();
+  const workload = await readWorkload(engine);
+  const stopped = workload.services
+    .filter((service) => !isPlaced(workload, service, layout[service.Spec.Name]?.hosts?.length ?? 0))
+    .map(({ Spec }) => Spec.Name);
+  for (const name of stopped) await scale(engine, name, 0);
+  // Two tasks must never write to one volume.
+  await fleet.until(remote, assignTimeoutMs, async () => {
+    const now = await readWorkload(engine);
+    const ids = now.services.filter(({ Spec }) => stopped.includes(Spec.Name)).map(({ ID }) => ID);
+    return now.tasks.some((task) => ids.includes(task.ServiceID) && isLive(task))
+      ? 'services are scaling down'
+      : undefined;
+  });
+  await untilStopped(fleet, hosts, manager, engine, false);
+  const active = Object.keys(availability).filter((name) => availability[name] === 'active');
+  for (const { hostname, replicas } of startRounds(layout, stopped, active)) {
+    for (const [name, count] of replicas) await scale(engine, name, count);
+    await allow(hostname);
+    const lack = async () => {
+      const now = await readWorkload(engine);
+      const isWaited = (name: string) => layout[name]!.running > 0;
+      const waiting = now.services.filter(
+        (one) =>
+          replicas.has(one.Spec.Name) &&
+          isWaited(one.Spec.Name) &&
+          !isPlaced(now, one, replicas.get(one.Spec.Name)!),
+      );
+      return waiting.length > 0
+        ? `${shortList(waiting.map(({ Spec }) => Spec.Name))} must be assigned to ${hostname}`
+        : undefined;
+    };
+    await fleet.until(remote, assignTimeoutMs, lack).catch(ignoring('timeout'));
+    await allow();
+  }
+  // Otherwise `docker service rollback` would return to a lower number of replicas.
+  for (const name of stopped) await scale(engine, name, layout[name]!.hosts!.length);
+  await setAvailability(engine, (name) => availability[name] ?? 'active');
+}
+
+function scale(engine: ApiClient, name: string, Replicas: number): Promise<unknown> {
+  return update<SourceService>(engine, `/services/${name}`, (spec) => ({
+    ...spec,
+    Mode: { Replicated: { Replicas } },
+  }));
+}
