@@ -4,8 +4,9 @@ import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
 import { defaultPool } from '../../../proto/networks/default-pool.ts';
 import { wireguardPorts } from '../../../proto/options/ports.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
-import { counted } from '../../../proto/syntax/wording.ts';
+import { counted, shortList } from '../../../proto/syntax/wording.ts';
 import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
 import { clusterPort, type Facts } from '../facts.ts';
 import { firewallCommands } from '../firewall.ts';
@@ -105,7 +106,10 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     ],
     notes: [
       ...setup.notes,
-      ...logins.map(({ service, origin }) => `service ${service} gets the registry login of ${origin}`),
+      ...[...groupBy(logins, ({ origin }) => origin)].map(
+        ([origin, all]) =>
+          `the cluster stores the registry login of ${origin} for ${shortList(all.map(({ service }) => service))}`,
+      ),
       ...swarmNotes(inspection, lans),
     ],
   };

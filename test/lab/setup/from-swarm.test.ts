@@ -1,8 +1,10 @@
 /** `shoal setup --from-swarm` on a Swarm of a manager and a worker. The tests build on each other. */
 import assert from 'node:assert/strict';
-import { withoutChange } from './swarm/checks.ts';
+import { blocksIn } from '../debian/documented-commands.ts';
+import { waitFor } from '../lab.ts';
+import { assertTraefikAnswers, withoutChange } from './swarm/checks.ts';
 import { addFaults, faultMessages, removeFaults } from './swarm/faults.ts';
-import { SwarmLab, secrets, swarmLabMissing } from './swarm/swarm-lab.ts';
+import { boundMs, SwarmLab, secrets, swarmLabMissing } from './swarm/swarm-lab.ts';
 import { assertDeploysReplaceNoTask, fromSwarm, takeOver, undo } from './swarm/takeover.ts';
 
 describe('lab: shoal setup --from-swarm', function () {
@@ -41,4 +43,21 @@ describe('lab: shoal setup --from-swarm', function () {
   it('replaces no task when the same file is deployed again', () => assertDeploysReplaceNoTask(lab));
 
   it('brings the Swarm back with the newer rows', () => undo(lab));
+
+  it('moves the worker with the guide’s commands, while the Swarm keeps serving', async () => {
+    await lab.manager.shell('docker service update -d --constraint-add node.hostname==h2 shop_db');
+    await lab.workstation.shell('cp /mnt/stack/shop_password .');
+    const machines = { 'on h1': lab.manager, 'on h2': lab.worker, 'on your machine': lab.workstation };
+    for (const { where, script } of blocksIn('docs/guides/moving.md', 'Without an outage'))
+      await machines[where as keyof typeof machines].shell(script.replaceAll('10.77.0.', '10.0.0.'));
+    const rows = await waitFor('the database under Shoal', boundMs, () =>
+      lab.workstation.shell("shoal service exec shop_db psql -Atc 'select id from rows' </dev/null"),
+    );
+    const stored = new Set(rows.split('\n'));
+    assert.deepEqual(
+      lab.record('writer/rows').filter((row) => !stored.has(row)),
+      [],
+    );
+    await assertTraefikAnswers(lab);
+  });
 });

@@ -91,15 +91,19 @@ export async function assertNoRowIsMissing(lab: SwarmLab): Promise<void> {
   );
 }
 
+export async function assertTraefikAnswers(lab: SwarmLab): Promise<void> {
+  const request = ['-sSf', '--noproxy', '*', '-m', '5', '-H', 'Host: shop.lab.test', lab.manager.address];
+  const page = await waitFor('Traefik’s route', boundMs, () => lab.onSwitch('curl', ...request));
+  assert.equal(page.stdout, 'shop\n');
+}
+
 /** The application works under `system` with all its data, and the cluster is as it was `before`. */
 export async function assertApplicationWorks(lab: SwarmLab, system: System, before: Snapshot): Promise<void> {
   const states = await lab.onHosts("docker info -f '{{.Swarm.LocalNodeState}}'");
   assert.deepEqual(new Set(states), new Set([system === 'swarm' ? 'active' : 'inactive']));
   await lab.waitForTasks(system);
   await assertNoRowIsMissing(lab);
-  const request = ['-sSf', '--noproxy', '*', '-m', '5', '-H', 'Host: shop.lab.test', lab.manager.address];
-  const page = await waitFor('Traefik’s route', boundMs, () => lab.onSwitch('curl', ...request));
-  assert.equal(page.stdout, 'shop\n');
+  await assertTraefikAnswers(lab);
   assert.deepEqual(await describeCluster(lab, system), before.cluster);
   assert.deepEqual(await jobRuns(lab), before.jobRuns, 'the job must not run again');
 
