@@ -79,7 +79,7 @@ export interface Task extends Meta<TaskId> {
     StartAt?: number;
     /** The node on which the slot last used its volumes. If the volumes have no record, the task can run only on this node. */
     Home?: NodeId;
-    /** The node on which the slot last wrote to a bind mount, or that has the image of a one-off container. The task runs there if it can. */
+    /** The node on which the slot last wrote to a bind mount or ran before an import, or that has the image of a one-off container. The task runs there if it can. */
     PreferredNode?: NodeId;
     /** The host name of a project's replica (manager/model/services/host-name.ts). */
     Hostname?: string;

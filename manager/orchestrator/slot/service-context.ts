@@ -10,7 +10,7 @@ import { isOneOff, serviceOption } from '../../../proto/options/service-options.
 import { type Change, newMeta } from '../../model/change.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
-import { notRunningSince } from '../../model/services/failures.ts';
+import { endedByItself, notRunningSince } from '../../model/services/failures.ts';
 import { slotHostname } from '../../model/services/host-name.ts';
 import { nodeWithImage } from '../../model/services/one-off.ts';
 import { slotKey } from '../../model/tables.ts';
@@ -131,7 +131,11 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const message = 'pending task scheduling';
   const before = view.get('task', replaces);
   const EmptySince = before && takesOver === undefined ? notRunningSince(view, before) : undefined;
-  const PreferredNode = isOneOff(Spec) ? nodeWithImage(view, Spec) : undefined;
+  // An imported replica that fails, as many do until their database runs, must stay with its own copy of a volume.
+  const staysWithData = before && endedByItself(before) && Spec.TaskTemplate.ContainerSpec.Mounts?.length;
+  const PreferredNode = isOneOff(Spec)
+    ? nodeWithImage(view, Spec)
+    : staysWithData && before.Private.PreferredNode;
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,

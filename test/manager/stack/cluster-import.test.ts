@@ -10,7 +10,7 @@ import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts'
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
-import { VolumeWorld } from '../volumes/volume-world.ts';
+import { mount, VolumeWorld } from '../volumes/volume-world.ts';
 
 const random = seededRandom(4);
 const ids: NewId = () => newId(random);
@@ -97,6 +97,25 @@ describe('import: objects of another cluster', () => {
         .sort(),
       ['n1 complete', 'n2 complete', 'n3 running', 'n3 running'],
     );
+  });
+
+  it('restarts an imported replica on the node that has its own copy of a volume', () => {
+    const world = new VolumeWorld().load('n3');
+    const TaskTemplate = { ContainerSpec: { Mounts: [mount('cache')] } };
+    const services = [makeSpec({ Name: 'web', Mode: { Replicated: { Replicas: 2 } }, TaskTemplate })];
+    const tasks = ['n1', 'n3'].map((Hostname, index) => ({
+      Service: 'web',
+      Slot: index + 1,
+      Hostname,
+      State: 'running' as const,
+    }));
+    const objects = { networks: [], configs: [], secrets: [], services, nodeLabels: {}, tasks };
+    world.apply(planImport(world.store, objects, { ...options, now: world.now }).changes);
+    const { ID } = world.store.find('service', 'name', 'web')[0]!;
+    for (const _ of [1, 2]) {
+      for (const task of world.run().running(ID)) world.end(task, 'failed', 'no database');
+      assert.deepEqual(world.runFor(60_000).nodes(ID).sort(), ['n1', 'n3']);
+    }
   });
 
   it('a second import changes nothing', () => {
