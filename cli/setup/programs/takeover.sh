@@ -40,11 +40,13 @@ case $step in
     cp -al "$state" "$saved" || { rm -rf "$saved"; cp -a "$state" "$saved"; }
     sync -f "$saved"
     # Leaving can run into Docker's time limit after the other managers have left.
+    echo waiting for docker swarm leave
     engine swarm leave --force || engine swarm leave --force
     ;;
   restore)
     # Docker reads the state only when it starts. The saved state is used up, because a Raft member must never return to an earlier state.
     [ -e "$saved/docker-state.json" ]
+    echo restarting Docker
     systemctl stop docker.socket docker.service
     find "$state" -mindepth 1 -delete
     mv "$saved"/* "$state"

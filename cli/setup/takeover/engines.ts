@@ -27,7 +27,9 @@ export async function survey(fleet: Fleet): Promise<Survey> {
   );
   const examined = hosts.map(async (host): Promise<EngineHost> => {
     const remote = fleet.host(host.name);
-    const info = await remote.engine.get<Info & { DockerRootDir: string }>('/info');
+    const info = await remote.engine.get<Info & { DockerRootDir: string; LiveRestoreEnabled: boolean }>(
+      '/info',
+    );
     const output = await remote.run(takeoverCommand('facts', info.DockerRootDir));
     const file = (key: string) => filesIn(output, key)[0];
     const certificate = file('certificate');
@@ -35,6 +37,7 @@ export async function survey(fleet: Fleet): Promise<Survey> {
       ...host,
       engineSwarm: info.Swarm,
       engineRoot: info.DockerRootDir,
+      hasLiveRestore: info.LiveRestoreEnabled,
       dataPathAddress: JSON.parse(file('settings') ?? '{}').DataPathAddr ?? '',
       systemFolders: valuesIn(output, 'system'),
       volumes: (await remote.engine.get<{ Volumes: EngineVolume[] | null }>('/volumes')).Volumes ?? [],

@@ -3,6 +3,7 @@ import type { ListedNode } from '../../../proto/api/docker.ts';
 import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { splitHostPort } from '../../../proto/syntax/host-port.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
@@ -158,12 +159,15 @@ export function serviceFaults(
           ),
       ),
     ];
-    const hasGap =
-      Mode.Replicated && slotsOf(swarm, service).some(({ number }, index) => number !== index + 1);
+    const slots = slotsOf(swarm, service);
+    const hasGap = Mode.Replicated && slots.some(({ number }, index) => number !== index + 1);
     return about(`service ${Name}`, [
       ...(acceptedLosses.includes(Name) ? [] : losses),
       unfinishedUpdates.includes(update) &&
         `its last update is not complete (${update}), so its tasks may run another version than it would start: wait, or run "docker service rollback ${Name}" or "docker service update ${Name}"`,
+      service.JobStatus &&
+        slots.some(({ task }) => hasRunningContainer(task)) &&
+        'the job is running, and would begin again: wait until it has ended, or remove it',
       TaskTemplate.Placement?.Constraints?.some((one) => /^\s*node\.id\b/i.test(one)) &&
         'it has a constraint on node.id, and the nodes get new IDs: use node.hostname instead, also in its stack file',
       hasGap &&

@@ -33,6 +33,7 @@ export interface EngineVolume {
 export interface EngineHost extends HostFacts {
   readonly engineSwarm: SwarmInfo;
   readonly engineRoot: string;
+  readonly hasLiveRestore: boolean;
   readonly dataPathAddress: string;
   /** The directories that the host's programs need. */
   readonly systemFolders: readonly string[];
@@ -76,11 +77,13 @@ export function undoFaults(
   );
   const hostFaults = hosts
     .filter((host) => names.includes(host.hostname) && hasLeft(host))
-    .map((host) =>
+    .flatMap((host) => [
       host.savedUntilMs === undefined
         ? `${host.name}: the Swarm’s state in ${savedState(host)} has been removed`
         : host.savedUntilMs < nowMs && `${host.name}: its certificate for the Swarm has expired`,
-    );
+      host.hasLiveRestore &&
+        `${host.name}: Docker can’t start in a Swarm with live-restore: turn that off in /etc/docker/daemon.json, and run "systemctl reload docker"`,
+    ]);
   const volumeFaults = record.volumes.map(({ name, hostname }) => {
     const now = volumes.find(({ Name, ID }) => Name === name && ID !== '');
     const isThere = hosts

@@ -2,8 +2,10 @@
  * Takes over a running Docker Swarm. In: its hosts. Out: a Shoal cluster of the same hosts, with the Swarm's objects. The import is one log entry.
  * A run that was killed before that entry has lost the secrets, so the next run brings the Swarm back and begins again.
  */
-import type { NetworkResource } from '../../../proto/api/docker.ts';
+
+import type { ListedNode, NetworkResource } from '../../../proto/api/docker.ts';
 import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { NetworkSpec } from '../../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
@@ -43,7 +45,7 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   if (earlier && (await hasImported(run, found))) {
     fleet.refuse(earlier.isUndoing ? ['an undo was interrupted: finish it with --undo'] : []);
     print('The Swarm has already been taken over.');
-    return run.isDryRun ? undefined : conclude(run, found, earlier);
+    return run.isDryRun ? undefined : conclude(run, found.hosts, earlier);
   }
   let key: string | undefined;
   if (earlier) {
@@ -90,23 +92,16 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
       'Shoal is installed, and the Swarm runs as before',
     );
 
-  const record = await freeze(run, manager, inspection, plan, key);
-  // A task may have moved during the installation, and can't any more.
-  const last = await inspect(fleet, (await survey(fleet)).hosts, engine, inspection.images);
-  const nodes = last.swarm.nodes.map((node) => ({
-    ...node,
-    Spec: { ...node.Spec, Availability: record.availability[node.Description.Hostname] ?? 'active' },
-  }));
-  const final = planTakeover({ ...last, swarm: { ...last.swarm, nodes } }, choices, values);
+  const { record, frozen } = await offeringUndo(freeze(run, manager, inspection, key));
+  const final = planTakeover(frozen, choices, values);
   if (final.faults.length > 0) {
     await bringBack(run, found, record, key);
     fleet.refuse(final.faults, 'the Swarm has changed since the plan was made, and keeps running');
   }
-  const finalRecord = { ...record, serial: 2, layout: final.layout, volumes: final.volumes };
-  await saveRecord(fleet, hosts, finalRecord);
+  await saveRecord(fleet, hosts, { ...record, serial: 2, layout: final.layout, volumes: final.volumes });
   const startMs = run.clock.monotonicMs();
-  await offeringUndo(switchOver(run, manager, last, final, key));
-  await conclude(run, { hosts, cluster: undefined }, finalRecord, startMs);
+  await offeringUndo(switchOver(run, manager, frozen, final, key));
+  await conclude(run, hosts, { ...record, layout: final.layout }, startMs);
 }
 
 /** A takeover needs a service, and the import creates all objects at once. */
@@ -131,29 +126,23 @@ async function secretsOf({ fleet }: Run, { swarm, hosts }: Inspection, manager: 
     .finally(() => removeReader(fleet, [host], engine));
 }
 
-/** Pauses all nodes, so that no task can start on another node's copy of its volume. The tasks keep running. */
-function freeze(
-  { fleet }: Run,
-  manager: string,
-  { swarm, hosts }: Inspection,
-  { layout, volumes }: TakeoverPlan,
-  key: string | undefined,
-) {
-  const availability = Object.fromEntries(
-    swarm.nodes.map(({ Description, Spec }) => [Description.Hostname, Spec.Availability]),
-  );
-  const record: TakeoverRecord = {
-    format: 1,
-    serial: 1,
-    keyDigest: key && digestOf(key),
-    availability,
-    layout,
-    volumes,
-  };
+/** Pauses all nodes, so that no task can move any more, and inspects the Swarm again. The tasks keep running. */
+function freeze({ fleet }: Run, manager: string, { hosts, images }: Inspection, key: string | undefined) {
   return fleet.step(manager, 'pausing the Swarm’s nodes', async ({ engine }) => {
+    const nodes = await engine.get<ListedNode[]>('/nodes');
+    const availability = Object.fromEntries(nodes.map((node) => [nodeName(node), node.Spec.Availability]));
+    const record: TakeoverRecord = {
+      format: 1,
+      serial: 1,
+      keyDigest: key && digestOf(key),
+      availability,
+      layout: {},
+      volumes: [],
+    };
     await saveRecord(fleet, hosts, record);
     await setAvailability(engine, (name) => (availability[name] === 'drain' ? 'drain' : 'pause'));
-    return record;
+    const now = await inspect(fleet, (await survey(fleet)).hosts, engine, images);
+    return { record, frozen: { ...now, swarm: { ...now.swarm, nodes } } };
   });
 }
 
@@ -226,7 +215,7 @@ function offeringUndo<T>(work: Promise<T>): Promise<T> {
 /** `startMs` is the beginning of the outage, which only the run that stopped the tasks knows. */
 async function conclude(
   run: Run,
-  { hosts }: Survey,
+  hosts: Survey['hosts'],
   record: TakeoverRecord,
   startMs?: number,
 ): Promise<void> {

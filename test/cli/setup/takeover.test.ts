@@ -66,6 +66,7 @@ function host(number: number, more: object = {}): InspectedHost {
   });
   const engine = {
     engineRoot: '/var/lib/docker',
+    hasLiveRestore: false,
     dataPathAddress: '',
     systemFolders: [],
     record: undefined,
@@ -146,6 +147,14 @@ describe('setup: the takeover of a Swarm', () => {
       'macvlan',
       { networks: [overlay('lan', '10.9.0.0/24', { Driver: 'macvlan' })] },
       /^network lan: its driver is macvlan/,
+    ],
+    [
+      'a running job',
+      {
+        services: [service('job', {}, { more: { JobStatus: { JobIteration: {} } } })],
+        tasks: [task('job', 1, 1)],
+      },
+      /^service job: the job is running/,
     ],
     ['CSI', { clusterVolumes: ['disk' as never] }, /^volume disk: .* CSI/],
     [
@@ -351,6 +360,7 @@ describe('setup: the way back to a Swarm', () => {
       { host: { savedUntilMs: 0 } },
       /^h1: its certificate for the Swarm has expired$/,
     ],
+    ['live-restore', { host: { hasLiveRestore: true } }, /^h1: .* live-restore/],
     ['a newer node', { members: [1, 2] }, /^the Swarm did not have h2/],
     ['a cluster that does not answer', { members: [] }, /^the Shoal cluster does not answer/],
   ];
