@@ -10,9 +10,10 @@ import { packageVersion } from '../../proto/runtime/version.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { parseSshHost } from '../client/ssh-connection.ts';
+import type { Finding } from '../diagnosis/finding.ts';
 import { parseCount } from '../flags/value-parsers.ts';
 import { readSecret } from '../import/import-command.ts';
-import { print } from '../output/output.ts';
+import { print, printNote } from '../output/output.ts';
 import { realRandom } from '../runtime.ts';
 import { Fleet } from '../setup/fleet.ts';
 import {
@@ -104,7 +105,13 @@ export function addSetupCommand(program: Command, context: Context): void {
       // A socket's path may have about 100 bytes, and the temporary directory of macOS takes half of that.
       const folder = await mkdtemp(join(tmpdir().length > 30 ? '/tmp' : tmpdir(), 'shoal-setup-'));
       process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
-      process.once('SIGINT', () => process.exit(interruptedStatus));
+      process.once('SIGINT', () => {
+        const outage = flags.fromSwarm
+          ? ' If the tasks were already stopped, they stay down until then.'
+          : '';
+        if (!flags.dryRun) printNote(`\nRun the same command again to continue.${outage}`);
+        process.exit(interruptedStatus);
+      });
       await run(context, remoteHosts(hosts, folder), folder, { ...program.opts(), ...flags });
     });
 }
@@ -135,7 +142,16 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   const fleet = new Fleet(hosts, clock, async (api) => {
     const nodes = await api.get<ListedNode[]>('/nodes');
     const count = nodes.filter(({ Spec }) => Spec.Role === 'manager').length;
-    return reportOf(api, expectedProblems(!!flags.upgrade, count, flags.fromSwarm ? count : managers));
+    const report = await reportOf(
+      api,
+      expectedProblems(!!flags.upgrade, count, flags.fromSwarm ? count : managers),
+    );
+    // A takeover has waited for all tasks that ran before, so what is wrong with a service is not its fault.
+    const isNote = ({ where }: Finding) => flags.fromSwarm && where.startsWith('service ');
+    return {
+      ...report,
+      findings: report.findings.map((one) => (isNote(one) ? { ...one, note: true as const } : one)),
+    };
   });
   const questions = new Questions();
   const consent = flags.yes ? 'given' : questions.hasTerminal ? 'ask' : 'none';

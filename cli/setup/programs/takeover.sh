@@ -47,10 +47,13 @@ case $step in
     # Docker reads the state only when it starts. The saved state is used up, because a Raft member must never return to an earlier state.
     [ -e "$saved/docker-state.json" ]
     echo restarting Docker
+    running=$(engine ps -q)
     systemctl stop docker.socket docker.service
     find "$state" -mindepth 1 -delete
     mv "$saved"/* "$state"
     rmdir "$saved"
     systemctl start docker.service
+    # These containers are no tasks, and may have no restart policy.
+    for container in $running; do engine start "$container" || true; done
     ;;
 esac

@@ -11,8 +11,14 @@ import { type Fleet, together } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { Run } from '../setup.ts';
 import { type Layout, lackingServices, type Workload } from './layout.ts';
-import { type EngineContainer, taskLabel } from './losses.ts';
-import type { EngineHost, EngineVolume, Survey, TakeoverRecord } from './record.ts';
+import {
+  type EngineContainer,
+  type EngineHost,
+  type EngineVolume,
+  type Survey,
+  type TakeoverRecord,
+  taskLabel,
+} from './record.ts';
 
 /** Tasks may have long grace periods, and databases long health checks. */
 const stopTimeoutMs = 30 * 60_000;
@@ -41,6 +47,7 @@ export async function survey(fleet: Fleet): Promise<Survey> {
       dataPathAddress: JSON.parse(file('settings') ?? '{}').DataPathAddr ?? '',
       systemFolders: valuesIn(output, 'system'),
       volumes: (await remote.engine.get<{ Volumes: EngineVolume[] | null }>('/volumes')).Volumes ?? [],
+      containers: await remote.engine.get('/containers/json'),
       record: JSON.parse(file('record') ?? 'null') ?? undefined,
       savedUntilMs: certificate ? Date.parse(new X509Certificate(certificate).validTo) : undefined,
     };

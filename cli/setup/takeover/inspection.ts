@@ -1,4 +1,4 @@
-/** Reads what the Swarm's API does not return: the engines' containers, the logins for images, and the secrets' values. */
+/** Reads what the Swarm's API does not return: the data in anonymous volumes, the logins for images, and the secrets' values. */
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import { ignoring, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
@@ -8,7 +8,7 @@ import { readSwarm } from '../../import/swarm-reader.ts';
 import type { Fleet } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import { filesIn, valuesIn } from './engines.ts';
-import { type EngineContainer, type ImageAccess, type Inspection, imageOf, volumeUses } from './losses.ts';
+import { type ImageAccess, type Inspection, imageOf, volumeUses } from './losses.ts';
 import type { EngineHost } from './record.ts';
 
 /** The name of the temporary service and of its image. */
@@ -28,8 +28,7 @@ export async function inspect(
   const swarm = { ...all, services: all.services.filter(({ Spec }) => Spec.Name !== reader) };
   const inspected = hosts.map(async (host) => {
     const remote = fleet.host(host.name);
-    const containers = await remote.engine.get<EngineContainer[]>('/containers/json');
-    const anonymous = volumeUses(containers, swarm).filter(({ isAnonymous }) => isAnonymous);
+    const anonymous = volumeUses(host.containers, swarm).filter(({ isAnonymous }) => isAnonymous);
     const pathOf = ({ name }: { name: string }) => `${host.engineRoot}/volumes/${name}/_data`;
     const filled =
       anonymous.length > 0
@@ -37,7 +36,6 @@ export async function inspect(
         : '';
     return {
       ...host,
-      containers,
       filled: anonymous.filter((use) => filled.split('\n').includes(pathOf(use))),
     };
   });

@@ -2,23 +2,14 @@
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { Labels } from '../../../proto/objects/objects.ts';
-import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { splitHostPort } from '../../../proto/syntax/host-port.ts';
+import { defaultSocket } from '../../client/hosts.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
 import { clusterPort, isHealthy, isMember } from '../facts.ts';
 import { type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
-import { type EngineHost, hasLeft } from './record.ts';
-
-export interface EngineContainer {
-  readonly Names: readonly string[];
-  readonly Labels: Labels | null;
-  readonly Mounts:
-    | readonly { readonly Type: string; readonly Name?: string; readonly Destination: string }[]
-    | null;
-  readonly NetworkSettings: { readonly Networks: Readonly<Record<string, unknown>> | null };
-}
+import { attachedContainers, type EngineContainer, type EngineHost, hasLeft } from './record.ts';
 
 /** A volume that a running task mounts. */
 export interface VolumeUse {
@@ -30,7 +21,6 @@ export interface VolumeUse {
 }
 
 export interface InspectedHost extends EngineHost {
-  readonly containers: readonly EngineContainer[];
   /** The anonymous volumes that contain files. */
   readonly filled: readonly VolumeUse[];
 }
@@ -47,7 +37,6 @@ export interface Inspection {
   readonly images: ReadonlyMap<string, ImageAccess>;
 }
 
-export const taskLabel = 'com.docker.swarm.task.id';
 const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_paused'];
 
 type Faults = (string | false | undefined)[];
@@ -103,17 +92,9 @@ export function nodeFaults({ swarm, hosts }: Inspection): string[] {
       port !== clusterPort && `it listens on port ${port}, and setup can use only ${clusterPort}: demote it`,
     ]);
   });
-  const networks = swarm.networks.filter(({ Scope }) => Scope === 'swarm').map(({ Name }) => Name);
   const ofHosts = hosts.flatMap((host) => {
     const [node, { NodeAddr }] = [swarmNodeOf(host, swarm), host.engineSwarm];
     if (!node) return engineFault(host) ?? `${host.name}: it belongs to another Swarm: leave it out`;
-    const attached = host.containers
-      .filter(({ Labels }) => !Labels?.[taskLabel])
-      .flatMap(({ Names, NetworkSettings }) =>
-        Object.keys(NetworkSettings.Networks ?? {})
-          .filter((network) => networks.includes(network))
-          .map((network) => `${network} ${Names[0]?.slice(1)}`),
-      );
     return about(host.name, [
       isMember(host) &&
         'it is already in a Shoal cluster: run "shoal swarm leave" on it, or use "shoal import"',
@@ -122,10 +103,7 @@ export function nodeFaults({ swarm, hosts }: Inspection): string[] {
       !NodeAddr.includes(':') &&
         !ownAddresses(host).includes(NodeAddr) &&
         `its address in the Swarm, ${NodeAddr}, is not one of its own, and behind NAT Shoal needs further ports: move without an outage (docs/guides/moving.md)`,
-      ...attached.map(
-        (words) =>
-          `a container that is no task would lose its network: run "docker network disconnect ${words}" there`,
-      ),
+      ...attachedContainers(host, swarm.networks, `docker -H unix://${defaultSocket} run`),
     ]);
   });
   return [...ofNodes, ...ofHosts];
@@ -150,12 +128,12 @@ export function serviceFaults(
       refusal &&
         isFromRegistry(image) &&
         `its image ${image} can’t be pulled (${refusal}): run "${login}" here or on a manager, ${accept}`,
-      ...hosts.flatMap(({ hostname, filled }) =>
+      ...hosts.flatMap(({ hostname, engineRoot, filled }) =>
         filled
           .filter((use) => use.service === Name)
           .map(
             ({ name, target }) =>
-              `the data in its anonymous volume at ${target} would be lost (${name} on ${hostname}): copy it to a volume with a fixed name and mount that, ${accept}`,
+              `the data in its anonymous volume at ${target} would be lost: while nothing writes, run "docker volume create NEW && cp -a ${engineRoot}/volumes/${name}/_data ${engineRoot}/volumes/NEW" on ${hostname}, and mount NEW with a constraint on that node; ${accept}`,
           ),
       ),
     ];
@@ -163,8 +141,9 @@ export function serviceFaults(
     const hasGap = Mode.Replicated && slots.some(({ number }, index) => number !== index + 1);
     return about(`service ${Name}`, [
       ...(acceptedLosses.includes(Name) ? [] : losses),
-      unfinishedUpdates.includes(update) &&
-        `its last update is not complete (${update}), so its tasks may run another version than it would start: wait, or run "docker service rollback ${Name}" or "docker service update ${Name}"`,
+      slots.some(({ task }) => isLive(task)) &&
+        unfinishedUpdates.includes(update) &&
+        `its last update is not complete, so its tasks may run another version than it would start: ${update.endsWith('paused') ? `run "docker service rollback -d ${Name}", or go on with "docker service update -d ${Name}"` : 'wait for it'}`,
       service.JobStatus &&
         slots.some(({ task }) => hasRunningContainer(task)) &&
         'the job is running, and would begin again: wait until it has ended, or remove it',

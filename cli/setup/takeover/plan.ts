@@ -74,6 +74,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     volumeUses(containers, swarm).flatMap(({ name, isAnonymous }) => (isAnonymous ? [] : { name, hostname })),
   );
   const recorded = summary.volumes ?? [];
+  const unowned = uses.filter((use) => !recorded.some(({ name }) => name === use.name));
   const preparation = planLines({ ...setup, joins: [] }, { hosts, cluster: undefined }, choices.release);
   const faults = [
     ...setup.faults,
@@ -89,8 +90,8 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     setup,
     body,
     layout: layoutOf(swarm),
-    volumes: [...recorded, ...uses.filter((use) => !recorded.some(({ name }) => name === use.name))].filter(
-      ({ name, hostname }) => holdersOf(inspection, name).some((host) => host.hostname === hostname),
+    volumes: [...recorded, ...unowned].filter(({ name, hostname }) =>
+      holdersOf(inspection, name).some((host) => host.hostname === hostname),
     ),
     faults: faults.flatMap((fault) => fault || []),
     steps: [
@@ -102,6 +103,10 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
       'leave the Swarm, whose state stays on its hosts',
       ...planLines(setup, { hosts, cluster: undefined }, choices.release).slice(preparation.length),
       ...summaryLines({ ...summary, refused: [], labelled: summary.absent, absent: [] }, []),
+      ...[...groupBy(unowned, ({ name }) => name)].map(
+        ([name, all]) =>
+          `= volume ${name} on ${shortList([...new Set(all.map(({ hostname }) => hostname))])}: each node keeps its own`,
+      ),
       'start each task on the node where it runs now',
     ],
     notes: [

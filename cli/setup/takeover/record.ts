@@ -1,5 +1,5 @@
 /** What a takeover stores on each host for the way back, and when there is no way back. The record has no secret and no spec. Pure. */
-import type { SwarmInfo } from '../../../proto/api/docker.ts';
+import type { NetworkResource, SwarmInfo } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Labels, NodeAvailability } from '../../../proto/objects/objects.ts';
@@ -29,6 +29,17 @@ export interface EngineVolume {
   readonly Options?: Labels | null;
 }
 
+export interface EngineContainer {
+  readonly Names: readonly string[];
+  readonly Labels: Labels | null;
+  readonly Mounts:
+    | readonly { readonly Type: string; readonly Name?: string; readonly Destination: string }[]
+    | null;
+  readonly NetworkSettings: { readonly Networks: Readonly<Record<string, unknown>> | null };
+}
+
+export const taskLabel = 'com.docker.swarm.task.id';
+
 /** A host with the facts about its Docker Engine. */
 export interface EngineHost extends HostFacts {
   readonly engineSwarm: SwarmInfo;
@@ -38,6 +49,8 @@ export interface EngineHost extends HostFacts {
   /** The directories that the host's programs need. */
   readonly systemFolders: readonly string[];
   readonly volumes: readonly EngineVolume[];
+  /** Those that run. */
+  readonly containers: readonly EngineContainer[];
   readonly record: TakeoverRecord | undefined;
   /** When the certificate in the Swarm's saved state expires. Undefined without a saved state. */
   readonly savedUntilMs: number | undefined;
@@ -61,11 +74,32 @@ export function savedState({ engineRoot }: EngineHost): string {
   return `${engineRoot}/swarm.before-shoal`;
 }
 
-/** `volumes` are those of the Shoal cluster. */
+/** Returns a fault for each container that is no task, but uses a network of the cluster. `run` is the command that creates it later. */
+export function attachedContainers(
+  { containers }: EngineHost,
+  networks: readonly NetworkResource[],
+  run: string,
+): string[] {
+  return containers
+    .filter(({ Labels }) => !Labels?.[taskLabel])
+    .flatMap(({ Names, NetworkSettings }) =>
+      networks
+        .filter(({ Name, Scope }) => Scope === 'swarm' && NetworkSettings.Networks?.[Name])
+        .map(({ Name }) => {
+          const container = Names[0]!.slice(1);
+          return `container ${container} would lose its network: run "docker network disconnect ${Name} ${container}" there, and afterwards create the container again with "${run}"`;
+        }),
+    );
+}
+
+/** `volumes` and `networks` are those of the Shoal cluster. */
 export function undoFaults(
   record: TakeoverRecord,
   { hosts, cluster }: Survey,
-  volumes: readonly ListedVolume[],
+  {
+    volumes,
+    networks,
+  }: { readonly volumes: readonly ListedVolume[]; readonly networks: readonly NetworkResource[] },
   nowMs: number,
 ): string[] {
   const names = Object.keys(record.availability);
@@ -81,6 +115,7 @@ export function undoFaults(
       host.savedUntilMs === undefined
         ? `${host.name}: the Swarm’s state in ${savedState(host)} has been removed`
         : host.savedUntilMs < nowMs && `${host.name}: its certificate for the Swarm has expired`,
+      ...attachedContainers(host, networks, 'docker run').map((fault) => `${host.name}: ${fault}`),
       host.hasLiveRestore &&
         `${host.name}: Docker can’t start in a Swarm with live-restore: turn that off in /etc/docker/daemon.json, and run "systemctl reload docker"`,
     ]);

@@ -50,7 +50,9 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   let key: string | undefined;
   if (earlier) {
     await checkUndo(run, found, earlier);
-    print('An earlier run ended before it had stored the secrets, so the Swarm is brought back first.');
+    print(
+      'An earlier run ended before it had stored the secrets, so the Swarm is brought back first. Docker restarts on the hosts that have left it.',
+    );
     if (run.isDryRun) return;
     key = earlier.keyDigest && (await askUnlockKey(run, earlier.keyDigest));
     await bringBack(run, found, earlier, key);

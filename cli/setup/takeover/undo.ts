@@ -1,5 +1,5 @@
 /** Brings a Docker Swarm back from any point of a takeover. In: the hosts with their record. Out: the Swarm, with each task where its data is. */
-import type { Info } from '../../../proto/api/docker.ts';
+import type { Info, NetworkResource } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { compareTaskStates, isLive } from '../../../proto/objects/task-state.ts';
 import { ignoring, messageOf } from '../../../proto/runtime/errors.ts';
@@ -56,7 +56,7 @@ export async function undo(run: Run): Promise<void> {
       ...(found.hosts.some(isMember) ? ['stop all tasks, and dissolve the Shoal cluster'] : []),
       ...(restored.length > 0
         ? [
-            `${shortList(restored)}: restart Docker with the Swarm’s state, which also stops containers that are no tasks`,
+            `${shortList(restored)}: restart Docker with the Swarm’s state, which also restarts containers that are no tasks`,
           ]
         : []),
       'start each task of the Swarm on the node that has its data',
@@ -69,15 +69,20 @@ export async function undo(run: Run): Promise<void> {
   const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
   if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
   await bringBack(run, found, record, key);
-  print('The Swarm runs again. Shoal stays installed; "apt-get purge shoal" removes it.');
+  print(
+    'The Swarm runs again. Shoal and its firewall rules stay; "apt-get purge shoal" removes the package.',
+  );
 }
 
 export async function checkUndo({ fleet, clock }: Run, found: Survey, record: TakeoverRecord): Promise<void> {
-  const volumes = found.cluster
-    ? await fleet.host(found.cluster.manager).api.get<ListedVolume[]>('/swarm/volumes')
-    : [];
+  const list = async <T>(path: string) =>
+    found.cluster ? fleet.host(found.cluster.manager).api.get<T[]>(path) : [];
+  const objects = {
+    volumes: await list<ListedVolume>('/swarm/volumes'),
+    networks: await list<NetworkResource>('/networks'),
+  };
   fleet.refuse(
-    undoFaults(record, found, volumes, clock.now()),
+    undoFaults(record, found, objects, clock.now()),
     'the Swarm can’t be brought back, and nothing was changed',
   );
 }
@@ -141,9 +146,12 @@ async function dissolve(
     const members = hosts.filter((host) => isMember(host) && !!host.swarm?.ControlAvailable === isManager);
     await together(
       members.map(({ name }) =>
-        fleet.step(name, 'leaving the Shoal cluster', ({ api }) =>
-          api.post('/swarm/leave', undefined, { force: 'true' }),
-        ),
+        fleet.step(name, 'leaving the Shoal cluster', async ({ api }) => {
+          const answer = await api.post<{ Warnings?: string[] } | undefined>('/swarm/leave', undefined, {
+            force: 'true',
+          });
+          for (const warning of answer?.Warnings ?? []) print(`Note: ${name}: ${warning}`);
+        }),
       ),
     );
   }

@@ -42,6 +42,8 @@ function service(
   };
 }
 
+const tool = { Names: ['/tool'], NetworkSettings: { Networks: { net: {} } } };
+
 let created = 0;
 function task(ServiceID: string, Slot: number | undefined, host: number, State = 'running') {
   const DesiredState = State === 'running' ? 'running' : 'shutdown';
@@ -170,7 +172,7 @@ describe('setup: the takeover of a Swarm', () => {
     [
       'data in an anonymous volume',
       { hosts: anonymous },
-      /^service web: .* anonymous volume at \/data .*a1 on h1.*--accept-loss web$/,
+      /^service web: .* anonymous volume at \/data .*a1\/_data .* on h1.*--accept-loss web$/,
     ],
     [
       'an image that can’t be pulled',
@@ -179,7 +181,10 @@ describe('setup: the takeover of a Swarm', () => {
     ],
     [
       'a paused update',
-      { services: [service('web', {}, { more: { UpdateStatus: { State: 'paused' } } })] },
+      {
+        services: [service('web', {}, { more: { UpdateStatus: { State: 'paused' } } })],
+        tasks: [task('web', 1, 1)],
+      },
       /^service web: its last update/,
     ],
     [
@@ -210,7 +215,7 @@ describe('setup: the takeover of a Swarm', () => {
       'a container on an overlay network',
       {
         networks: [overlay('net', '10.9.0.0/24')],
-        hosts: [{ containers: [{ Names: ['/tool'], NetworkSettings: { Networks: { net: {} } } }] }, {}],
+        hosts: [{ containers: [tool] }, {}],
       },
       /^h1: .*"docker network disconnect net tool"/,
     ],
@@ -361,6 +366,11 @@ describe('setup: the way back to a Swarm', () => {
       /^h1: its certificate for the Swarm has expired$/,
     ],
     ['live-restore', { host: { hasLiveRestore: true } }, /^h1: .* live-restore/],
+    [
+      'a container on a network',
+      { host: { containers: [tool] } },
+      /^h1: container tool would lose its network/,
+    ],
     ['a newer node', { members: [1, 2] }, /^the Swarm did not have h2/],
     ['a cluster that does not answer', { members: [] }, /^the Shoal cluster does not answer/],
   ];
@@ -372,7 +382,10 @@ describe('setup: the way back to a Swarm', () => {
         cluster: members.length > 0 ? clusterOf(members) : undefined,
       };
       const volumes = [{ ID: 'v', Name: 'data', Generation: 1, ...changes.volume }] as ListedVolume[];
-      assert.match(undoFaults(record, facts, volumes, 1).join('\n'), fault);
+      assert.match(
+        undoFaults(record, facts, { volumes, networks: [overlay('net', '10.9.0.0/24')] }, 1).join('\n'),
+        fault,
+      );
     });
   }
 });

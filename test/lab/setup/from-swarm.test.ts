@@ -4,7 +4,7 @@ import { blocksIn } from '../debian/documented-commands.ts';
 import { waitFor } from '../lab.ts';
 import { assertTraefikAnswers, withoutChange } from './swarm/checks.ts';
 import { addFaults, faultMessages, removeFaults } from './swarm/faults.ts';
-import { boundMs, SwarmLab, secrets, swarmLabMissing } from './swarm/swarm-lab.ts';
+import { boundMs, busybox, SwarmLab, secrets, swarmLabMissing } from './swarm/swarm-lab.ts';
 import { assertDeploysReplaceNoTask, fromSwarm, takeOver, undo } from './swarm/takeover.ts';
 
 describe('lab: shoal setup --from-swarm', function () {
@@ -42,7 +42,11 @@ describe('lab: shoal setup --from-swarm', function () {
 
   it('replaces no task when the same file is deployed again', () => assertDeploysReplaceNoTask(lab));
 
-  it('brings the Swarm back with the newer rows', () => undo(lab));
+  it('brings the Swarm back with the newer rows, and restarts a container that is no task', async () => {
+    await lab.manager.shell(`docker run -d --name plain --stop-signal KILL ${busybox} sleep 1d`);
+    await undo(lab);
+    assert.equal(await lab.manager.shell("docker inspect -f '{{.State.Status}}' plain"), 'running');
+  });
 
   it('moves the worker with the guide’s commands, while the Swarm keeps serving', async () => {
     await lab.manager.shell('docker service update -d --constraint-add node.hostname==h2 shop_db');
