@@ -415,6 +415,7 @@ export class DataPlane {
   async #reconcile(): Promise<boolean> {
     const ofBridges = this.#reconciler.isStale ? await this.#checkHost() : [];
     const [received, desired] = [this.#received, this.#desired];
+    this.#readiness.keepOnly(desired);
     const problems = await this.#reconciler.run({
       desired,
       syncRules: async (readsKernel) => {

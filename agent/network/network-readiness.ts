@@ -69,6 +69,12 @@ export class NetworkReadiness {
     });
   }
 
+  /** To be called before each reconciliation, which removes the other networks even if a container asks for one meanwhile. */
+  keepOnly({ networks }: DesiredDataPlane): void {
+    for (const id of this.#ready.keys())
+      if (!networks.some((network) => network.id === id)) this.#ready.delete(id);
+  }
+
   /**
    * To be called after each reconciliation. `names` maps network ids to the engine's names, `bridges` are the existing bridges,
    * and `problems` are the failures.
@@ -87,9 +93,6 @@ export class NetworkReadiness {
       const name = names.get(network.id);
       if (name === undefined || !bridges.has(bridgeName(network))) continue;
       this.#ready.set(network.id, { name, nameservers: nameserversOf(network), gateways: network.gateways });
-    }
-    for (const id of this.#ready.keys()) {
-      if (!desired.networks.some((network) => network.id === id)) this.#ready.delete(id);
     }
     for (const [id, set] of this.#waiting) {
       const ready = this.#currentNetwork(id);

@@ -35,6 +35,15 @@ describe('networks that tasks wait for', () => {
     });
   });
 
+  it('must become ready again if they are asked for during their removal', async () => {
+    const without = desired([], []);
+    ready.keepOnly(without);
+    const waiting = ready.wait(first.id);
+    ready.settle(without, new Map(), new Set());
+    ready.settle(wanted, new Map([[first.id, 'new']]), bridges);
+    assert.equal((await waiting).name, 'new');
+  });
+
   it('must become ready again after they are recreated, because this node’s DNS address has changed', async () => {
     const before = wanted;
     wanted = desired([again], []);
