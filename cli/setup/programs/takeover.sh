@@ -46,6 +46,8 @@ case $step in
   restore)
     # Docker reads the state only when it starts. The saved state is used up, because a Raft member must never return to an earlier state.
     [ -e "$saved/docker-state.json" ]
+    # Shoal leaves the networks of stopped containers, which would have the names of the Swarm's networks.
+    engine network prune --force --filter "label=$1"
     echo restarting Docker
     running=$(engine ps -q)
     systemctl stop docker.socket docker.service

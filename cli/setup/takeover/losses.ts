@@ -70,6 +70,8 @@ export function volumeUses(containers: readonly EngineContainer[], { services }:
 /** Returns why a host can't be asked as a node of a Swarm. */
 export function engineFault(host: EngineHost): string | undefined {
   const { LocalNodeState, Error: error } = host.engineSwarm;
+  if (isMember(host))
+    return `${host.name}: it is already in a Shoal cluster. "shoal setup" without --from-swarm adds hosts to that`;
   if (hasLeft(host))
     return `${host.name}: its Docker is in no Swarm: leave it out. "shoal setup" without --from-swarm adds hosts later`;
   if (LocalNodeState === 'locked') return `${host.name}: it is locked: run "docker swarm unlock" on it`;
@@ -94,10 +96,9 @@ export function nodeFaults({ swarm, hosts }: Inspection): string[] {
   });
   const ofHosts = hosts.flatMap((host) => {
     const [node, { NodeAddr }] = [swarmNodeOf(host, swarm), host.engineSwarm];
-    if (!node) return engineFault(host) ?? `${host.name}: it belongs to another Swarm: leave it out`;
+    if (!node || isMember(host))
+      return engineFault(host) ?? `${host.name}: it belongs to another Swarm: leave it out`;
     return about(host.name, [
-      isMember(host) &&
-        'it is already in a Shoal cluster: run "shoal swarm leave" on it, or use "shoal import"',
       nodeName(node) !== host.hostname &&
         `the Swarm calls it ${nodeName(node)}, and Shoal would call it ${host.hostname}: run "hostnamectl set-hostname ${nodeName(node)}" on it`,
       !NodeAddr.includes(':') &&

@@ -8,7 +8,7 @@ import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import { counted, shortList } from '../../../proto/syntax/wording.ts';
 import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
-import { clusterPort, type Facts } from '../facts.ts';
+import { clusterPort, type Facts, isMember } from '../facts.ts';
 import { firewallCommands } from '../firewall.ts';
 import { defaultDataPathPort, hostFaults, type Release } from '../host-faults.ts';
 import { firewallAdvice, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
@@ -207,13 +207,15 @@ function planHosts(
 ): Plan & { joins: Join[] } {
   const dataPathPort = swarm.cluster.DataPathPort || defaultDataPathPort;
   const swarmPorts = [`${clusterPort}/tcp`, `${dataPathPort}/udp`];
-  // The hosts as they will be when they have left the Swarm.
+  // The hosts as they will be when they have left the Swarm. Members of a Shoal cluster have a fault already.
   const facts: Facts = {
-    hosts: hosts.map((host) => ({
-      ...host,
-      has: host.has.filter((thing) => thing !== 'swarm'),
-      usedPorts: host.usedPorts.filter((port) => !swarmPorts.includes(port)),
-    })),
+    hosts: hosts
+      .filter((host) => !isMember(host))
+      .map((host) => ({
+        ...host,
+        has: host.has.filter((thing) => thing !== 'swarm'),
+        usedPorts: host.usedPorts.filter((port) => !swarmPorts.includes(port)),
+      })),
     cluster: { id: '', manager: '', nodes: [], isEncrypted: false, hasAutolock: false, dataPathPort },
   };
   const walled = facts.hosts

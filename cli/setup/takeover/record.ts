@@ -87,7 +87,7 @@ export function attachedContainers(
         .filter(({ Name, Scope }) => Scope === 'swarm' && NetworkSettings.Networks?.[Name])
         .map(({ Name }) => {
           const container = Names[0]!.slice(1);
-          return `container ${container} would lose its network: run "docker network disconnect ${Name} ${container}" there, and afterwards create the container again with "${run}"`;
+          return `container ${container} would lose its network: run "docker network disconnect ${Name} ${container}" there, and afterwards remove the container and create it again with "${run}"`;
         }),
     );
 }

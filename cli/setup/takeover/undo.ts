@@ -1,6 +1,7 @@
 /** Brings a Docker Swarm back from any point of a takeover. In: the hosts with their record. Out: the Swarm, with each task where its data is. */
 import type { Info, NetworkResource } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
+import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isLive } from '../../../proto/objects/task-state.ts';
 import { ignoring, messageOf } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
@@ -100,7 +101,7 @@ export async function bringBack(
       .filter(hasLeft)
       .map(({ name, engineRoot }) =>
         fleet.step(name, 'restoring the Swarm’s state', (remote) =>
-          remote.run(detached(takeoverCommand('restore', engineRoot))),
+          remote.run(detached(takeoverCommand('restore', engineRoot, networkIdLabel))),
         ),
       ),
   );
@@ -146,12 +147,9 @@ async function dissolve(
     const members = hosts.filter((host) => isMember(host) && !!host.swarm?.ControlAvailable === isManager);
     await together(
       members.map(({ name }) =>
-        fleet.step(name, 'leaving the Shoal cluster', async ({ api }) => {
-          const answer = await api.post<{ Warnings?: string[] } | undefined>('/swarm/leave', undefined, {
-            force: 'true',
-          });
-          for (const warning of answer?.Warnings ?? []) print(`Note: ${name}: ${warning}`);
-        }),
+        fleet.step(name, 'leaving the Shoal cluster', ({ api }) =>
+          api.post('/swarm/leave', undefined, { force: 'true' }),
+        ),
       ),
     );
   }

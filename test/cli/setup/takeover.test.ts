@@ -138,6 +138,11 @@ describe('setup: the takeover of a Swarm', () => {
       /^h3: its Docker is in no Swarm/,
     ],
     ['a host of another Swarm', { hosts: [{}, {}, {}] }, /^h3: it belongs to another Swarm/],
+    [
+      'a host of a Shoal cluster',
+      { hosts: [{}, member(2, 'worker')] },
+      /^h2: it is already in a Shoal cluster/,
+    ],
     ['a renamed host', { hosts: [{}, { hostname: 'new' }] }, /^h2: the Swarm calls it h2/],
     [
       'a host behind NAT',

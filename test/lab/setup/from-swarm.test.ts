@@ -44,7 +44,12 @@ describe('lab: shoal setup --from-swarm', function () {
 
   it('brings the Swarm back with the newer rows, and restarts a container that is no task', async () => {
     await lab.manager.shell(`docker run -d --name plain --stop-signal KILL ${busybox} sleep 1d`);
+    await lab.cluster(
+      'shoal',
+      `docker network create -d overlay --attachable tools; docker create --network tools ${busybox} true`,
+    );
     await undo(lab);
+    assert.equal(await lab.manager.shell('docker network ls -q -f name=tools'), '');
     assert.equal(await lab.manager.shell("docker inspect -f '{{.State.Status}}' plain"), 'running');
   });
 
@@ -55,7 +60,7 @@ describe('lab: shoal setup --from-swarm', function () {
     for (const { where, script } of blocksIn('docs/guides/moving.md', 'Without an outage'))
       await machines[where as keyof typeof machines].shell(script.replaceAll('10.77.0.', '10.0.0.'));
     const rows = await waitFor('the database under Shoal', boundMs, () =>
-      lab.workstation.shell("shoal service exec shop_db psql -Atc 'select id from rows' </dev/null"),
+      lab.workstation.shell("shoal task exec shop_db.1 psql -Atc 'select id from rows' </dev/null"),
     );
     const stored = new Set(rows.split('\n'));
     assert.deepEqual(
