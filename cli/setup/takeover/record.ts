@@ -18,6 +18,7 @@ export interface TakeoverRecord {
   readonly layout: Layout;
   /** The copies that the Swarm's services use. */
   readonly volumes: readonly { readonly name: string; readonly hostname: string }[];
+  readonly isImported?: true;
   readonly isUndoing?: true;
 }
 

@@ -42,8 +42,12 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   const { fleet } = run;
   let found = await survey(fleet);
   const earlier = newestRecord(found.hosts);
-  if (earlier && (await hasImported(run, found))) {
-    fleet.refuse(earlier.isUndoing ? ['an undo was interrupted: finish it with --undo'] : []);
+  if (earlier && (earlier.isImported || (await hasImported(run, found)))) {
+    if (earlier.isUndoing) fleet.refuse(['an undo was interrupted: finish it with --undo']);
+    if (!found.cluster)
+      fleet.refuse([
+        'the Swarm has been taken over, but no manager of the new cluster answers: name, start and unlock its managers',
+      ]);
     print('The Swarm has already been taken over.');
     return run.isDryRun ? undefined : conclude(run, found.hosts, earlier);
   }
@@ -100,17 +104,17 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
     await bringBack(run, found, record, key);
     fleet.refuse(final.faults, 'the Swarm has changed since the plan was made, and keeps running');
   }
-  await saveRecord(fleet, hosts, { ...record, serial: 2, layout: final.layout, volumes: final.volumes });
+  const complete = { ...record, layout: final.layout, volumes: final.volumes };
+  await saveRecord(fleet, hosts, { ...complete, serial: 2 });
   const startMs = run.clock.monotonicMs();
   await offeringUndo(switchOver(run, manager, frozen, final, key));
-  await conclude(run, hosts, { ...record, layout: final.layout }, startMs);
+  await saveRecord(fleet, hosts, { ...complete, serial: 3, isImported: true });
+  await conclude(run, hosts, complete, startMs);
 }
 
-/** A takeover needs a service, and the import creates all objects at once. */
+/** For a run that was killed before it could record its import. A takeover needs a service, and the import creates all objects at once. */
 async function hasImported({ fleet }: Run, { cluster }: Survey): Promise<boolean> {
-  for (const path of cluster ? ['/services', '/secrets', '/configs'] : [])
-    if ((await fleet.host(cluster!.manager).api.get<unknown[]>(path)).length > 0) return true;
-  return false;
+  return !!cluster && (await fleet.host(cluster.manager).api.get<unknown[]>('/services')).length > 0;
 }
 
 async function secretsOf({ fleet }: Run, { swarm, hosts }: Inspection, manager: string, choices: Choices) {
