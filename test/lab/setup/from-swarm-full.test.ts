@@ -39,4 +39,15 @@ describe('lab: shoal setup --from-swarm with three managers', function () {
     assert.match(output, /nothing was changed/i);
     await assertNoRowIsMissing(lab);
   });
+
+  it('leaves the cluster alone when it is repeated after all services were removed', async () => {
+    const id = await lab.cluster(
+      'shoal',
+      'docker service rm $(docker service ls -q) >/dev/null; docker node ls -q',
+    );
+    // doctor may find that volumes are left over.
+    const output = await fromSwarm(lab, '--yes').catch(String);
+    assert.match(output, /has already been taken over/);
+    assert.equal(await lab.cluster('shoal', 'docker node ls -q'), id);
+  });
 });
