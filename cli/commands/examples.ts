@@ -10,6 +10,10 @@ export const examples: Record<string, readonly { comment: string; command: strin
       command: 'shoal setup --open-ports root@192.0.2.11 root@192.0.2.14',
     },
     {
+      comment: 'See what a takeover of a Docker Swarm would move',
+      command: 'shoal setup --from-swarm --dry-run root@192.0.2.11 root@192.0.2.12',
+    },
+    {
       comment: "Upgrade to this client's release",
       command: 'shoal setup --upgrade root@192.0.2.11 root@192.0.2.12 admin@192.0.2.13',
     },

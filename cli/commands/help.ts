@@ -38,6 +38,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     'Common options': 'context dry-run open-ports managers package yes help',
     Access: 'sudo-password-stdin no-docker-group replace-connection',
     Upgrades: 'upgrade ignore-doctor backup-key-file',
+    'Taking over a Docker Swarm': 'from-swarm undo volume secret accept-loss',
   },
   'service create': serviceFlags,
   'service update': serviceFlags,
