@@ -227,7 +227,7 @@ async function startTasks(
     await allow(hostname);
     const lack = async () => {
       const now = await readWorkload(engine);
-      const isWaited = (name: string) => layout[name]!.running > 0;
+      const isWaited = (name: string) => layout[name]!.hosts!.some(Boolean);
       const waiting = now.services.filter(
         (one) =>
           replicas.has(one.Spec.Name) &&
