@@ -225,20 +225,22 @@ async function startTasks(
   for (const { hostname, replicas } of startRounds(layout, stopped, active)) {
     for (const [name, count] of replicas) await scale(engine, name, count);
     await allow(hostname);
-    const lack = async () => {
+    const lackOf = (isWaited: (service: SourceService) => unknown) => async () => {
       const now = await readWorkload(engine);
-      const isWaited = (name: string) => layout[name]!.hosts!.some(Boolean);
       const waiting = now.services.filter(
         (one) =>
-          replicas.has(one.Spec.Name) &&
-          isWaited(one.Spec.Name) &&
-          !isPlaced(now, one, replicas.get(one.Spec.Name)!),
+          replicas.has(one.Spec.Name) && isWaited(one) && !isPlaced(now, one, replicas.get(one.Spec.Name)!),
       );
       return waiting.length > 0
-        ? `${shortList(waiting.map(({ Spec }) => Spec.Name))} must be assigned to ${hostname}`
+        ? `${shortList(waiting.map(({ Spec }) => Spec.Name))} must start on ${hostname}, and "docker service ps --no-trunc NAME" says why it does not`
         : undefined;
     };
-    await fleet.until(remote, assignTimeoutMs, lack).catch(ignoring('timeout'));
+    // A replica with data must not be left to a later round, where it would start on another node.
+    const hasData = ({ Spec }: SourceService) =>
+      layout[Spec.Name]!.running > 0 && Spec.TaskTemplate.ContainerSpec?.Mounts?.length;
+    await fleet.until(remote, swarmTimeoutMs, lackOf(hasData));
+    const hasRun = ({ Spec }: SourceService) => layout[Spec.Name]!.hosts!.some(Boolean);
+    await fleet.until(remote, assignTimeoutMs, lackOf(hasRun)).catch(ignoring('timeout'));
     await allow();
   }
   // Otherwise `docker service rollback` would return to a lower number of replicas.
