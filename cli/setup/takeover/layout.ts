@@ -1,6 +1,12 @@
 /** Says where the services of a Docker Swarm or of a Shoal cluster run. In: the objects that both APIs return. Out: slots and their hosts. Pure. */
 import type { ImportedTask } from '../../../proto/api/stacks.ts';
-import { currentTask, hasRunningContainer, isActive, isLive } from '../../../proto/objects/task-state.ts';
+import {
+  compareTaskStates,
+  currentTask,
+  hasRunningContainer,
+  isActive,
+  isLive,
+} from '../../../proto/objects/task-state.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { SourceSwarm, SourceTask } from '../../import/import-plan.ts';
 
@@ -98,6 +104,15 @@ export function lackingServices(workload: Workload, before: Layout): string[] {
     const wanted = Math.min(before[Name]?.running ?? 0, Mode.Replicated?.Replicas ?? Infinity);
     return now[Name]!.running < wanted ? `${Name} (${now[Name]!.running}/${wanted})` : [];
   });
+}
+
+/** Whether at least `replicas` of the service's slots have a task that is assigned to a node. */
+export function isPlaced(workload: Workload, service: SourceService, replicas: number): boolean {
+  const slots = slotsOf(workload, service);
+  return (
+    slots.filter(({ task }) => isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0)
+      .length >= replicas
+  );
 }
 
 export interface Round {

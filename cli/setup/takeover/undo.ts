@@ -2,7 +2,7 @@
 import type { Info, NetworkResource } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, isLive } from '../../../proto/objects/task-state.ts';
+import { isLive } from '../../../proto/objects/task-state.ts';
 import { ignoring, messageOf } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { ApiClient } from '../../client/api-client.ts';
@@ -24,7 +24,7 @@ import {
   update,
 } from './engines.ts';
 import { removeReader } from './inspection.ts';
-import { type Layout, layoutOf, type SourceService, slotsOf, startRounds, type Workload } from './layout.ts';
+import { isPlaced, type Layout, layoutOf, type SourceService, startRounds, type Workload } from './layout.ts';
 import { engineFault } from './losses.ts';
 import {
   type EngineHost,
@@ -180,14 +180,6 @@ async function untilSwarmWorks(
     ),
   );
   return manager;
-}
-
-function isPlaced(workload: Workload, service: SourceService, replicas: number): boolean {
-  const slots = slotsOf(workload, service);
-  return (
-    slots.filter(({ task }) => isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0)
-      .length >= replicas
-  );
 }
 
 async function startTasks(
