@@ -121,7 +121,7 @@ export interface ImportBody<Spec = unknown> {
   readonly Services: readonly Spec[];
   readonly NodeLabels: Readonly<Record<string, Labels>>;
   readonly Tasks?: readonly ImportedTask[];
-  /** The host name of each volume's owner, which overrides what the tasks say. A volume with an empty name gets no owner. */
+  /** The host name of each volume's owner, which overrides what the tasks say. With an empty host name, the volume gets no owner. */
   readonly Volumes?: Readonly<Record<string, string>>;
   /** X-Registry-Auth by the service's name. */
   readonly RegistryAuth?: Readonly<Record<string, string>>;

@@ -110,7 +110,7 @@ export function nodeFaults({ swarm, hosts }: Inspection): string[] {
   return [...ofNodes, ...ofHosts];
 }
 
-/** An image without a digest and a registry's name has probably been built on the nodes, so the Swarm can't pull it either. */
+/** An image that has neither a digest nor a registry's name has probably been built on the nodes, so the Swarm can't pull it either. */
 export function isFromRegistry(image: string): boolean {
   return image.includes('@') || registryOf(image) !== dockerHub;
 }
