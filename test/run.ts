@@ -3,7 +3,7 @@
  * longest unit tests (`workers/selection.ts`); `--all` runs everything except the campaigns, which `--campaigns` runs. Arguments select stages, and a
  * selected stage runs all of its files: lint types page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains
  * a PART. `--workers=N` runs N files at once; the default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless
- * it was skipped because the corpus is absent (`corpus.ts`).
+ * it was skipped because the corpus is absent (`corpus.ts`). `--list` only prints the names of the selected files.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -30,6 +30,7 @@ import {
   needsKernel,
   type Selection,
   selectJobs,
+  shortName,
 } from './workers/selection.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
@@ -91,11 +92,12 @@ function useCompileCache(folder: string): void {
   spawnSync(join(root, 'deploy', 'shoald'), ['--version']);
 }
 
-function parseCommandLine(): Selection & { workers: number | undefined } {
+function parseCommandLine(): Selection & { workers: number | undefined; list: boolean } {
   const { values, positionals } = parseArgs({
     options: {
       all: { type: 'boolean' },
       campaigns: { type: 'boolean' },
+      list: { type: 'boolean' },
       workers: { type: 'string' },
       only: { type: 'string' },
     },
@@ -108,12 +110,16 @@ function parseCommandLine(): Selection & { workers: number | undefined } {
   const workers = values.workers === undefined ? undefined : Number(values.workers);
   if (workers !== undefined && !(Number.isInteger(workers) && workers > 0))
     throw new Error(`--workers takes a whole number above 0, not ${values.workers}`);
-  const { only, campaigns = false, all = campaigns } = values;
-  return { stages: positionals, workers, only: only?.split(',') ?? [], all, campaigns };
+  const { only, campaigns = false, all = campaigns, list = false } = values;
+  return { stages: positionals, workers, list, only: only?.split(',') ?? [], all, campaigns };
 }
 
 async function main(): Promise<void> {
-  const { workers, ...selection } = parseCommandLine();
+  const { workers, list, ...selection } = parseCommandLine();
+  if (list) {
+    const names = selectJobs(testFiles(), selection).map(({ path }) => shortName(path));
+    return console.log([...new Set(names)].sort().join('\n'));
+  }
   const folder = mkdtempSync(join(tmpdir(), 'shoal-test-'));
   const removeFolder = () => rmSync(folder, { recursive: true, force: true });
   const hasColor = Boolean(process.stdout.isTTY) && !process.env.NO_COLOR;

@@ -20,7 +20,7 @@ function help(): string {
   const rows = benches.map(({ name, description }) => `  ${name.padEnd(11)} ${description}`);
   return [
     'usage: npm run bench -- NAME [--json] [--runs N] [--no-peer] [--tiny]',
-    '       npm run bench -- --tiny',
+    '       npm run bench -- --tiny | --list',
     '',
     ...rows,
     '',
@@ -28,6 +28,7 @@ function help(): string {
     '  --no-peer  ours only',
     '  --json     nothing but one line of JSON a metric on standard output',
     '  --tiny     only check that the bench works, at a tiny size; without NAME, check all benches',
+    '  --list     only print the names of the benches',
     '',
     '  A limit guards against regressions: the exit code is 1 when a limit is broken.',
     '  A target is a figure that Shoal does not reach yet: it is only reported.',
@@ -56,11 +57,16 @@ async function main(): Promise<number> {
       json: { type: 'boolean', default: false },
       'no-peer': { type: 'boolean', default: false },
       tiny: { type: 'boolean', default: false },
+      list: { type: 'boolean', default: false },
       runs: { type: 'string' },
       nodes: { type: 'string' },
       managers: { type: 'string' },
     },
   });
+  if (values.list) {
+    for (const { name } of benches) console.log(name);
+    return 0;
+  }
   if (values.tiny && positionals.length === 0) return checkAll();
   const bench = benches.find(({ name }) => name === positionals[0]);
   const runs = values.runs === undefined ? sized(undefined, 1) : countAbove0('runs', values.runs);

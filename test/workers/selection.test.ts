@@ -63,6 +63,13 @@ describe('the list of test files', () => {
     );
   });
 
+  it('has campaigns only in the stage lab, because a release runs them only there', () => {
+    const paths = Object.keys(testFiles).map((name) => `dist/test/${name}.test.js`);
+    const campaigns = (...stages: string[]) =>
+      selectJobs(paths, { stages, only: [], all: true, campaigns: true });
+    assert.deepEqual(campaigns('lab'), campaigns());
+  });
+
   it('has one lab file for each main feature', () => {
     const features = files.flatMap(({ feature }) => feature ?? []);
     assert.equal(new Set(features).size, features.length);

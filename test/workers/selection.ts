@@ -20,7 +20,7 @@ export function isShort({ stages, only, all, campaigns }: Selection): boolean {
 }
 
 /** Returns a test file's short name, such as `lab/nodes/failover` for `dist/test/lab/nodes/failover.test.js`. */
-function shortName(path: string): string {
+export function shortName(path: string): string {
   return path.replace(/^dist\/test\//, '').replace(/\.test\.js$/, '');
 }
 
