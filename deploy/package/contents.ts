@@ -59,17 +59,18 @@ const copied = [
 ];
 const executable = new Set(['deploy/run-daemon', 'deploy/shoald', 'dist/cli/shoal.js', 'dist/cli/shoald.js']);
 
-export interface Manifest {
+interface Manifest {
   readonly name: string;
   readonly version: string;
   readonly description: string;
   readonly license: string;
+  readonly repository?: unknown;
   readonly engines: Record<string, string>;
   readonly bin: Record<string, string>;
 }
 
-/** Fills `target` from the clone at `root`; returns the manifest. */
-export async function writeContents(root: string, target: string): Promise<Manifest> {
+/** Fills `target` from the clone at `root`. */
+export async function writeContents(root: string, target: string): Promise<void> {
   rmSync(target, { recursive: true, force: true });
   const protocols = readdirSync(join(root, 'proto')).filter((name) => name.endsWith('.proto'));
   for (const path of [...copied, ...protocols.map((name) => join('proto', name))]) {
@@ -94,8 +95,8 @@ export async function writeContents(root: string, target: string): Promise<Manif
     writeFileSync(join(target, path), text);
   };
   const all = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest;
-  const { name, version, description, license, engines, bin } = all;
-  const manifest = { name, version, description, license, engines, bin };
+  const { name, version, description, license, repository, engines, bin } = all;
+  const manifest = { name, version, description, license, repository, engines, bin };
   const pages = [makeClient(), makeDaemon()].flatMap((program) => manualPages(program, version));
   const man = pages.map(({ file }) => join('man', file));
   write('package.json', `${JSON.stringify({ ...manifest, type: 'module', man }, undefined, 2)}\n`);
@@ -104,7 +105,6 @@ export async function writeContents(root: string, target: string): Promise<Manif
   for (const shell of shells) write(join('completion', `shoal.${shell}`), scripts[shell]);
   const { mtime } = statSync(join(root, 'CHANGELOG.md'));
   writeFileSync(join(target, releaseArchive), await archiveOf(target, mtime));
-  return manifest;
 }
 
 function archiveOf(folder: string, mtime: Date): Promise<Uint8Array> {

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { type Architecture, architectures, makePackage } from '../../cli/setup/package/debian-package.ts';
 import { type Release, readRelease, releaseArchive } from '../../cli/setup/package/release.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { type Manifest, writeContents } from './contents.ts';
+import { writeContents } from './contents.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const folder = join(root, 'dist', 'packages');
@@ -21,9 +21,12 @@ function say(path: string): void {
   console.log(relative(process.cwd(), path));
 }
 
-function buildNpm({ name, version }: Manifest): void {
-  execFileSync('npm', ['pack', '--silent', '--pack-destination', folder], { cwd: contents, stdio: 'ignore' });
-  say(join(folder, `${name}-${version}.tgz`));
+function buildNpm(): void {
+  const file = execFileSync('npm', ['pack', '--silent', '--pack-destination', folder], {
+    cwd: contents,
+    encoding: 'utf8',
+  });
+  say(join(folder, file.trim()));
 }
 
 function ownArchitecture(): Architecture {
@@ -54,10 +57,10 @@ async function main(names: readonly string[]): Promise<void> {
   const unknown = names.find((name) => !kinds.some((kind) => kind === name));
   if (unknown) throw new Error(`${unknown} is no package: the packages are ${kinds.join(', ')}`);
   const wanted = names.length > 0 ? names : ['npm', 'deb'];
-  const manifest = await writeContents(root, contents);
+  await writeContents(root, contents);
   const release = await readRelease(contents);
   if (wanted.includes('release')) copyFileSync(join(contents, releaseArchive), join(root, releaseArchive));
-  if (wanted.includes('npm')) buildNpm(manifest);
+  if (wanted.includes('npm')) buildNpm();
   if (wanted.includes('deb')) {
     for (const architecture of wantedArchitectures()) {
       say(await makePackage(release, architecture, folder));

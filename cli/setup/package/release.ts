@@ -48,7 +48,7 @@ export async function ownRelease(): Promise<Release> {
 /** A clone changes with every build, so it is bundled on demand. Only a clone has the bundler, which needs the development tools. */
 async function bundleClone(bundler: string): Promise<Release> {
   const { writeContents } = (await import(pathToFileURL(bundler).href)) as {
-    writeContents: (root: string, target: string) => Promise<unknown>;
+    writeContents: (root: string, target: string) => Promise<void>;
   };
   const folder = await mkdtemp(join(tmpdir(), 'shoal-release-'));
   try {
