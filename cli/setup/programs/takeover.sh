@@ -8,6 +8,20 @@ shift 2
 engine() { docker -H unix:///var/run/docker.sock "$@"; }
 # Prints a line with a key and a file in base64, if the file exists. It never fails, because an error would show the lines before.
 say_file() { [ ! -e "$2" ] || echo "$1 $(base64 -w0 "$2")"; }
+# Restarts Docker with the Swarm's state from the given folder, or without any.
+restart_with() {
+  echo restarting Docker
+  running=$(engine ps -q)
+  systemctl stop docker.socket docker.service
+  find "$state" -mindepth 1 -delete
+  for folder; do
+    mv "$folder"/* "$state"
+    rmdir "$folder"
+  done
+  systemctl start docker.service
+  # These containers are no tasks, and may have no restart policy.
+  for container in $running; do engine start "$container" || true; done
+}
 
 case $step in
   facts)
@@ -39,23 +53,15 @@ case $step in
     rm -rf "$saved"
     cp -al "$state" "$saved" || { rm -rf "$saved"; cp -a "$state" "$saved"; }
     sync -f "$saved"
-    # Leaving can run into Docker's time limit after the other managers have left.
+    # Leaving can run into Docker's time limit after the other managers have left, and never ends if a task hangs.
     echo waiting for docker swarm leave
-    engine swarm leave --force || engine swarm leave --force
+    engine swarm leave --force || engine swarm leave --force || restart_with
     ;;
   restore)
     # Docker reads the state only when it starts. The saved state is used up, because a Raft member must never return to an earlier state.
     [ -e "$saved/docker-state.json" ]
     # Shoal leaves the networks of stopped containers, which would have the names of the Swarm's networks.
     engine network prune --force --filter "label=$1"
-    echo restarting Docker
-    running=$(engine ps -q)
-    systemctl stop docker.socket docker.service
-    find "$state" -mindepth 1 -delete
-    mv "$saved"/* "$state"
-    rmdir "$saved"
-    systemctl start docker.service
-    # These containers are no tasks, and may have no restart policy.
-    for container in $running; do engine start "$container" || true; done
+    restart_with "$saved"
     ;;
 esac
