@@ -106,13 +106,60 @@ export function lackingServices(workload: Workload, before: Layout): string[] {
   });
 }
 
-/** Whether at least `replicas` of the service's slots have a task that is assigned to a node. */
-export function isPlaced(workload: Workload, service: SourceService, replicas: number): boolean {
-  const slots = slotsOf(workload, service);
-  return (
-    slots.filter(({ task }) => isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0)
-      .length >= replicas
-  );
+/** Returns the number of slots whose task is assigned to a node, or that have a running container if `isStarted`. */
+function placedReplicas(workload: Workload, service: SourceService, isStarted = false): number {
+  return slotsOf(workload, service).filter(
+    ({ task }) =>
+      isLive(task) &&
+      (isStarted ? hasRunningContainer(task) : compareTaskStates(task.Status.State, 'assigned') >= 0),
+  ).length;
+}
+
+/** Returns the services that an undo has to start. If an earlier undo `hasScaled` them, one with other replicas was scaled by the user. */
+export function stoppedServices(workload: Workload, layout: Layout, hasScaled: boolean): SourceService[] {
+  return workload.services.filter((service) => {
+    const replicas = layout[service.Spec.Name]?.hosts?.length ?? 0;
+    if (hasScaled && service.Spec.Mode.Replicated?.Replicas !== replicas) return false;
+    return placedReplicas(workload, service) < replicas;
+  });
+}
+
+/** Returns the hosts that may have the service's data, or none if a replica has never run. */
+function hostsWithData({ Spec }: SourceService, layout: Layout): Set<string | null> {
+  const hosts = new Set(layout[Spec.Name]?.hosts);
+  return Spec.TaskTemplate.ContainerSpec?.Mounts?.length && !hosts.has(null) ? hosts : new Set();
+}
+
+/** Docker Swarm replaces a failed task on any node, so an undo limits a service with data to its hosts until everything runs. */
+export function undoConstraints(service: SourceService, layout: Layout, nodes: Workload['nodes']): string[] {
+  const hosts = hostsWithData(service, layout);
+  return nodes
+    .filter(({ Description }) => hosts.size > 0 && !hosts.has(Description.Hostname))
+    .map(({ ID }) => `node.id!=${ID}`);
+}
+
+/** A takeover refuses constraints on node.id, so in a service of the layout they are those of an undo. */
+export function isNodeIdConstraint(constraint: string): boolean {
+  return /^\s*node\.id\b/i.test(constraint);
+}
+
+/**
+ * Returns the services that keep `round` from ending. Constraints can't tie each replica to a different host, so those with data on several
+ * hosts are `required`: their containers must run before another node accepts tasks.
+ */
+export function awaitedServices(workload: Workload, layout: Layout, { replicas }: Round) {
+  const namesOf = (isStarted: boolean, counts: (service: SourceService, before: ServiceLayout) => boolean) =>
+    workload.services
+      .filter((one) => placedReplicas(workload, one, isStarted) < (replicas.get(one.Spec.Name) ?? 0))
+      .filter((one) => counts(one, layout[one.Spec.Name]!))
+      .map(({ Spec }) => Spec.Name);
+  return {
+    required: namesOf(
+      true,
+      (one, { running, hosts }) => running === hosts!.length && hostsWithData(one, layout).size > 1,
+    ),
+    wanted: namesOf(false, (_, { hosts }) => hosts!.some(Boolean)),
+  };
 }
 
 export interface Round {

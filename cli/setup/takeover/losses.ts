@@ -8,7 +8,7 @@ import { defaultSocket } from '../../client/hosts.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
 import { clusterPort, isHealthy, isMember } from '../facts.ts';
-import { type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
+import { isNodeIdConstraint, type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
 import { attachedContainers, type EngineContainer, type EngineHost, hasLeft } from './record.ts';
 
 /** A volume that a running task mounts. */
@@ -148,7 +148,7 @@ export function serviceFaults(
       service.JobStatus &&
         slots.some(({ task }) => hasRunningContainer(task)) &&
         'the job is running, and would begin again: wait until it has ended, or remove it',
-      TaskTemplate.Placement?.Constraints?.some((one) => /^\s*node\.id\b/i.test(one)) &&
+      TaskTemplate.Placement?.Constraints?.some(isNodeIdConstraint) &&
         'it has a constraint on node.id, and the nodes get new IDs: use node.hostname instead, also in its stack file',
       hasGap &&
         usesSlotNumber(service) &&

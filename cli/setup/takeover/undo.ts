@@ -24,7 +24,16 @@ import {
   update,
 } from './engines.ts';
 import { removeReader } from './inspection.ts';
-import { isPlaced, type Layout, layoutOf, type SourceService, startRounds, type Workload } from './layout.ts';
+import {
+  awaitedServices,
+  isNodeIdConstraint,
+  type Layout,
+  layoutOf,
+  type SourceService,
+  startRounds,
+  stoppedServices,
+  undoConstraints,
+} from './layout.ts';
 import { engineFault } from './losses.ts';
 import {
   type EngineHost,
@@ -38,6 +47,7 @@ import {
 const swarmTimeoutMs = 180_000;
 /** A task that is not assigned by then does not fit on its node any more. */
 const assignTimeoutMs = 30_000;
+const startHint = '"docker service ps --no-trunc NAME" says why';
 
 export async function undo(run: Run): Promise<void> {
   const { fleet } = run;
@@ -96,22 +106,26 @@ export async function bringBack(
 ): Promise<void> {
   const { hosts } = found;
   const record = hosts.some(isMember) ? await dissolve(fleet, found, before) : before;
-  await together(
-    hosts
-      .filter(hasLeft)
-      .map(({ name, engineRoot }) =>
-        fleet.step(name, 'restoring the Swarm’s state', (remote) =>
-          remote.run(detached(takeoverCommand('restore', engineRoot, networkIdLabel))),
-        ),
-      ),
-  );
-  const manager = await untilSwarmWorks(fleet, hosts, UnlockKey);
-  await fleet.step(manager, 'starting the Swarm’s tasks', async ({ engine }) => {
+  // A worker's Docker starts slowly while the managers are locked, so no host waits for another.
+  await together(hosts.map((host) => restore(fleet, host, UnlockKey)));
+  const manager = await managerOf(fleet, hosts);
+  await fleet.step(manager, 'starting the Swarm’s tasks', async (remote) => {
+    const { engine } = remote;
+    await fleet.until(remote, swarmTimeoutMs, async () =>
+      (await readWorkload(engine)).nodes.every(isHealthy) ? undefined : 'not all nodes are ready',
+    );
     await startTasks(fleet, hosts, manager, record);
+    await untilStarted(fleet, manager, engine, record.layout, startHint);
+    // Docker Swarm stops scheduling a waiting task when its service changes, so this comes after the wait.
+    for (const { Spec } of (await readWorkload(engine)).services) {
+      if (!record.layout[Spec.Name]?.hosts) continue;
+      await change(engine, Spec.Name, { constraints: [] });
+      // Otherwise `docker service rollback` would return to the constraints.
+      await change(engine, Spec.Name, {});
+    }
     await together(
       hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('forget', engineRoot))),
     );
-    await untilStarted(fleet, manager, engine, record.layout, '"docker service ps --no-trunc NAME" says why');
   });
 }
 
@@ -156,30 +170,24 @@ async function dissolve(
   return record;
 }
 
-/** Unlocks the managers, waits until all nodes have returned, and returns a manager's name. */
-async function untilSwarmWorks(
-  fleet: Fleet,
-  hosts: readonly EngineHost[],
-  UnlockKey: string | undefined,
-): Promise<string> {
-  let manager = '';
-  await together(
-    hosts.map(({ name }) =>
-      fleet.step(name, 'waiting for the Swarm', (remote) =>
-        fleet.until(remote, swarmTimeoutMs, async () => {
-          const { Swarm } = await remote.engine.get<Info>('/info');
-          if (Swarm.LocalNodeState === 'locked') await remote.engine.post('/swarm/unlock', { UnlockKey });
-          if (Swarm.LocalNodeState !== 'active' || Swarm.Error)
-            return Swarm.Error || `its node is ${Swarm.LocalNodeState}`;
-          if (!Swarm.ControlAvailable) return undefined;
-          manager ||= name;
-          const nodes = await remote.engine.get<Workload['nodes']>('/nodes');
-          return nodes.every(isHealthy) ? undefined : 'not all nodes are ready';
-        }),
-      ),
-    ),
+async function restore(fleet: Fleet, host: EngineHost, UnlockKey: string | undefined): Promise<void> {
+  if (hasLeft(host))
+    await fleet.step(host.name, 'restoring the Swarm’s state', (remote) =>
+      remote.run(detached(takeoverCommand('restore', host.engineRoot, networkIdLabel))),
+    );
+  await fleet.step(host.name, 'waiting for the Swarm', (remote) =>
+    fleet.until(remote, swarmTimeoutMs, async () => {
+      const { Swarm } = await remote.engine.get<Info>('/info');
+      if (Swarm.LocalNodeState === 'locked') await remote.engine.post('/swarm/unlock', { UnlockKey });
+      if (Swarm.LocalNodeState !== 'active') return `its node is ${Swarm.LocalNodeState}`;
+      return Swarm.Error || undefined;
+    }),
   );
-  return manager;
+}
+
+async function managerOf(fleet: Fleet, hosts: readonly EngineHost[]): Promise<string> {
+  const infos = await Promise.all(hosts.map(({ name }) => fleet.host(name).engine.get<Info>('/info')));
+  return hosts[infos.findIndex(({ Swarm }) => Swarm.ControlAvailable)]!.name;
 }
 
 async function startTasks(
@@ -191,19 +199,19 @@ async function startTasks(
   const remote = fleet.host(manager);
   const { engine } = remote;
   const { nodes } = await readWorkload(engine);
-  // The nodes get their availability back last, so the Swarm is either untouched or complete.
-  if (nodes.every(({ Description, Spec }) => Spec.Availability === availability[Description.Hostname]))
-    return;
+  // The nodes get their availability back last, so the Swarm is then either untouched or has had all rounds.
+  const isComplete = nodes.every(
+    ({ Description, Spec }) => Spec.Availability === availability[Description.Hostname],
+  );
   const allow = (hostname?: string) =>
     setAvailability(engine, (name) =>
       availability[name] === 'drain' ? 'drain' : name === hostname ? 'active' : 'pause',
     );
   await allow();
-  const workload = await readWorkload(engine);
-  const stopped = workload.services
-    .filter((service) => !isPlaced(workload, service, layout[service.Spec.Name]?.hosts?.length ?? 0))
-    .map(({ Spec }) => Spec.Name);
-  for (const name of stopped) await scale(engine, name, 0);
+  const services = stoppedServices(await readWorkload(engine), layout, isComplete);
+  const stopped = services.map(({ Spec }) => Spec.Name);
+  for (const one of services)
+    await change(engine, one.Spec.Name, { replicas: 0, constraints: undoConstraints(one, layout, nodes) });
   // Two tasks must never write to one volume.
   await fleet.until(remote, assignTimeoutMs, async () => {
     const now = await readWorkload(engine);
@@ -214,35 +222,35 @@ async function startTasks(
   });
   await untilStopped(fleet, hosts, manager, engine, false);
   const active = Object.keys(availability).filter((name) => availability[name] === 'active');
-  for (const { hostname, replicas } of startRounds(layout, stopped, active)) {
-    for (const [name, count] of replicas) await scale(engine, name, count);
-    await allow(hostname);
-    const lackOf = (isWaited: (service: SourceService) => unknown) => async () => {
-      const now = await readWorkload(engine);
-      const waiting = now.services.filter(
-        (one) =>
-          replicas.has(one.Spec.Name) && isWaited(one) && !isPlaced(now, one, replicas.get(one.Spec.Name)!),
-      );
-      return waiting.length > 0
-        ? `${shortList(waiting.map(({ Spec }) => Spec.Name))} must start on ${hostname}, and "docker service ps --no-trunc NAME" says why it does not`
+  for (const round of startRounds(layout, stopped, active)) {
+    for (const [name, replicas] of round.replicas) await change(engine, name, { replicas });
+    await allow(round.hostname);
+    const lackOf = (kind: 'required' | 'wanted') => async () => {
+      const names = awaitedServices(await readWorkload(engine), layout, round)[kind];
+      return names.length > 0
+        ? `${shortList(names)} must start on ${round.hostname}. ${startHint}; if it hangs, restart Docker there`
         : undefined;
     };
-    // A replica with data must not be left to a later round, where it would start on another node.
-    const hasData = ({ Spec }: SourceService) =>
-      layout[Spec.Name]!.running > 0 && Spec.TaskTemplate.ContainerSpec?.Mounts?.length;
-    await fleet.until(remote, swarmTimeoutMs, lackOf(hasData));
-    const hasRun = ({ Spec }: SourceService) => layout[Spec.Name]!.hosts!.some(Boolean);
-    await fleet.until(remote, assignTimeoutMs, lackOf(hasRun)).catch(ignoring('timeout'));
+    await fleet.until(remote, swarmTimeoutMs, lackOf('required'));
+    await fleet.until(remote, assignTimeoutMs, lackOf('wanted')).catch(ignoring('timeout'));
     await allow();
   }
-  // Otherwise `docker service rollback` would return to a lower number of replicas.
-  for (const name of stopped) await scale(engine, name, layout[name]!.hosts!.length);
   await setAvailability(engine, (name) => availability[name] ?? 'active');
 }
 
-function scale(engine: ApiClient, name: string, Replicas: number): Promise<unknown> {
-  return update<SourceService>(engine, `/services/${name}`, (spec) => ({
-    ...spec,
-    Mode: { Replicated: { Replicas } },
-  }));
+/** `constraints` replace those that the undo has set before. */
+function change(
+  engine: ApiClient,
+  name: string,
+  { replicas, constraints }: { readonly replicas?: number; readonly constraints?: readonly string[] },
+): Promise<unknown> {
+  return update<SourceService>(engine, `/services/${name}`, ({ Mode, TaskTemplate, ...spec }) => {
+    const own = TaskTemplate.Placement?.Constraints?.filter((one) => !isNodeIdConstraint(one)) ?? [];
+    const Placement = constraints && { ...TaskTemplate.Placement, Constraints: [...own, ...constraints] };
+    return {
+      ...spec,
+      Mode: replicas === undefined ? Mode : { Replicated: { Replicas: replicas } },
+      TaskTemplate: { ...TaskTemplate, ...(Placement && { Placement }) },
+    };
+  });
 }

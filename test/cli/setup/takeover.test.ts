@@ -1,7 +1,14 @@
 /** The decisions of `shoal setup --from-swarm`, with the managers' own import as the preview. */
 import assert from 'node:assert/strict';
 import { realClock } from '../../../cli/runtime.ts';
-import { type Layout, layoutOf, startRounds } from '../../../cli/setup/takeover/layout.ts';
+import {
+  awaitedServices,
+  type Layout,
+  layoutOf,
+  startRounds,
+  stoppedServices,
+  undoConstraints,
+} from '../../../cli/setup/takeover/layout.ts';
 import type { InspectedHost, Inspection } from '../../../cli/setup/takeover/losses.ts';
 import { type Choices, clusterSettings, planTakeover } from '../../../cli/setup/takeover/plan.ts';
 import { type TakeoverRecord, undoFaults } from '../../../cli/setup/takeover/record.ts';
@@ -343,6 +350,44 @@ describe('setup: the way back to a Swarm', () => {
         );
     }
   });
+
+  it('starts a service whose task waits, unless the user has scaled it since an earlier undo', () => {
+    const services = [service('waits'), service('runs'), service('scaled', {}, { Replicas: 0 })];
+    const tasks = [{ ...task('waits', 1, 1), Status: { State: 'pending' } }, task('runs', 1, 1)];
+    const layout = Object.fromEntries(services.map(({ ID }) => [ID, { running: 1, hosts: ['h1'] }]));
+    const stopped = (hasScaled: boolean) =>
+      stoppedServices(inspection({ services, tasks }).swarm, layout, hasScaled).map(({ ID }) => ID);
+    assert.deepEqual([stopped(false), stopped(true)], [['waits', 'scaled'], ['waits']]);
+  });
+
+  const limits: [string, object, (string | null)[], string[]][] = [
+    ['data on one host', mounting('data'), ['h2', 'h2'], ['node.id!=id1']],
+    ['data on all hosts', mounting('data'), ['h1', 'h2'], []],
+    ['a replica that has never run', mounting('data'), ['h2', null], []],
+    ['no mounts', {}, ['h2'], []],
+  ];
+  for (const [name, container, hosts, expected] of limits) {
+    it(`sets ${expected.length} constraints for a service with ${name}`, () => {
+      const { services, nodes } = inspection({ services: [service('db', container)] }).swarm;
+      assert.deepEqual(undoConstraints(services[0]!, { db: { running: 1, hosts } }, nodes), expected);
+    });
+  }
+
+  const waits: [string, object, number, string, { required: string[]; wanted: string[] }][] = [
+    ['with data that is pending', mounting('data'), 2, 'pending', { required: ['db'], wanted: ['db'] }],
+    ['with data that is assigned', mounting('data'), 2, 'assigned', { required: ['db'], wanted: [] }],
+    ['with data that runs', mounting('data'), 2, 'running', { required: [], wanted: [] }],
+    ['that was not healthy before', mounting('data'), 1, 'pending', { required: [], wanted: ['db'] }],
+    ['without data that is assigned', {}, 2, 'assigned', { required: [], wanted: [] }],
+  ];
+  for (const [name, container, running, State, expected] of waits) {
+    it(`knows how long a round waits for a replica ${name}`, () => {
+      const tasks = [{ ...task('db', 1, 1), Status: { State } }];
+      const { swarm } = inspection({ services: [service('db', container)], tasks });
+      const round = { hostname: 'h1', replicas: new Map([['db', 1]]) };
+      assert.deepEqual(awaitedServices(swarm, { db: { running, hosts: ['h1', 'h2'] } }, round), expected);
+    });
+  }
 
   const record = {
     availability: { h1: 'active' },

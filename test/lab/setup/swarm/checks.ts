@@ -13,6 +13,8 @@ const descriptions = {
   nodes: `docker node inspect $(docker node ls -q) \
     -f '{{.Description.Hostname}} {{.Status.State}} {{.Spec.Role}} {{.Spec.Availability}} {{range $k, $v := .Spec.Labels}}{{$k}}={{$v}},{{end}}'`,
   services: `docker service ls --format '{{.Name}} {{.Mode}} {{.Replicas}} {{.Ports}}' | sed 's/ job .*/ job/'`,
+  constraints: `docker service inspect $(docker service ls -q) \
+    -f '{{.Spec.Name}} {{with .Spec.TaskTemplate.Placement}}{{range .Constraints}}{{.}},{{end}}{{end}}'`,
   slots: "docker service ps shop_db shop_shard -f desired-state=running --format '{{.Name}} {{.Node}}'",
   subnets:
     "docker network inspect shop_front shop_back -f '{{.Name}} {{range .IPAM.Config}}{{.Subnet}}{{end}}'",

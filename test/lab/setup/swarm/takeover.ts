@@ -18,8 +18,17 @@ function command(lab: SwarmLab, flags: string): string {
 
 /** Returns the command's output, and fails if it exits with another status. */
 export function fromSwarm(lab: SwarmLab, flags: string, status = 0): Promise<string> {
-  return lab.workstation.shell(`status=0; ${command(lab, flags)} || status=$?
-    echo "exit status $status" >&2; test $status = ${status}`);
+  return lab.workstation
+    .shell(`status=0; ${command(lab, flags)} || status=$?
+      echo "exit status $status" >&2; test $status = ${status}`)
+    .catch(async (cause) => {
+      const script = `docker node ls; docker stack ps --no-trunc shop --format '{{.Name}} {{.Node}} {{.CurrentState}} {{.Error}}'`;
+      const tasks = await lab.cluster('swarm', script).catch(String);
+      const hosts = await lab.onHosts(
+        'hostname; ip -br link; journalctl -u docker -g "fatal task|timed out" -n 9 || true',
+      );
+      throw new Error([cause.message, tasks, ...hosts].join('\n'), { cause });
+    });
 }
 
 /** Kills the command and its ssh processes as soon as it has printed `step`, and returns its output. */
@@ -80,4 +89,5 @@ export async function undo(lab: SwarmLab): Promise<void> {
   const before = await takeSnapshot(lab, 'shoal');
   assert.match(await fromSwarm(lab, '--undo --yes'), /The Swarm runs again\./);
   await assertApplicationWorks(lab, 'swarm', before);
+  assert.equal(lab.record('graceful/stops').length, before.stops + 1, 'the tasks must stop only once');
 }
