@@ -87,7 +87,7 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   if (run.isDryRun) return;
 
   const { UnlockKey } = await engine.get<{ UnlockKey: string }>('/swarm/unlockkey');
-  if (UnlockKey && key !== UnlockKey) key = await askUnlockKey(run, digestOf(UnlockKey));
+  if (key !== UnlockKey) key = UnlockKey ? await askUnlockKey(run, digestOf(UnlockKey)) : undefined;
   await openPorts(run, plan.setup);
   await install(run, found, plan.setup);
   const values = await secretsOf(run, inspection, manager, choices);

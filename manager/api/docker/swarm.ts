@@ -132,6 +132,8 @@ function refuseInSwarm(host: ApiHost, forceNewCluster: boolean): void {
 
 function checkInit(body: SwarmInitRequest): void {
   checkHeartbeat(body.Spec?.Dispatcher?.HeartbeatPeriod);
+  if (body.UnlockKey && !(body.AutoLockManagers || body.Spec?.EncryptionConfig?.AutoLockManagers))
+    throw new ShoalError('invalid-argument', 'UnlockKey needs autolock: also set AutoLockManagers');
   if (body.UnlockKey) body.UnlockKey = formatUnlockKey(parseUnlockKey(body.UnlockKey));
   const port = body.DataPathPort ?? 0;
   if (port !== 0 && (port < 1024 || port > 49_151)) {

@@ -119,6 +119,10 @@ describe('api: membership', () => {
   it('passes init, join, leave and unlock to the daemon', async () => {
     assert.equal((await api.post('/swarm/init', { ListenAddr: '0.0.0.0:2377' })).status, 503);
     api.host.become({ kind: 'none' });
+    assert.match(
+      (await api.post('/swarm/init', { UnlockKey: 'k' })).json.message,
+      /UnlockKey needs autolock/,
+    );
     const init = await api.post('/swarm/init', { ListenAddr: '0.0.0.0:2377', Spec: { Labels: null } });
     assert.equal(init.json, api.host.nodeId);
     assert.match((await api.post('/swarm/join', { RemoteAddrs: [] })).json.message, /RemoteAddr is required/);
