@@ -34,6 +34,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `port-forwarding`: carries the connections of `shoal service forward` into its tasks
  * - `device-requests`: gives containers shared GPUs, CDI devices and a runtime
  * - `route-wildcards`: serves wildcard and sticky routes
+ * - `kept-hashes`: hashes the files of a moving volume while its tasks run
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -60,6 +61,7 @@ export const agentCapabilities = [
   'port-forwarding',
   'device-requests',
   'route-wildcards',
+  'kept-hashes',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

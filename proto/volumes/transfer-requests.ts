@@ -56,6 +56,11 @@ export interface DirectoryDigest {
   readonly links: string;
 }
 
+interface DigestFormat {
+  /** Asks for a digest that is made of a hash for each file, so that kept hashes can be used. Needs the capability `kept-hashes`. */
+  readonly isPerFile?: boolean;
+}
+
 type Nothing = Record<string, never>;
 
 export interface TransferRequests {
@@ -105,9 +110,13 @@ export interface TransferRequests {
     };
     progress: { readonly bytes: number };
   };
-  /** Reads the whole volume to compute its digest. Fails when a container writes to the volume. */
-  'digest-source': { request: SourceVolume; response: DirectoryDigest };
-  'digest-staging': { request: { readonly staging: string }; response: DirectoryDigest };
+  /** The node keeps the hashes of a volume's files until this request is cancelled. It responds at once if it already keeps them. */
+  'keep-hashes': { request: { readonly name: string }; response: Nothing };
+  /** Adds new and changed files to the kept hashes. Tasks and rsync may write to the volume meanwhile. */
+  'hash-files': { request: { readonly name: string }; response: Nothing };
+  /** Computes the digest of the whole volume. Fails when a container writes to the volume. */
+  'digest-source': { request: SourceVolume & DigestFormat; response: DirectoryDigest };
+  'digest-staging': { request: { readonly staging: string } & DigestFormat; response: DirectoryDigest };
   /** Sends a tar archive. Unless `isLive`, it fails when a container writes to the volume. */
   'send-archive': {
     request: SourceVolume & { readonly channel: TransferChannel; readonly isLive: boolean };

@@ -68,6 +68,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/tasks': ['secret-files'],
   'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],
   'agent/volumes/mirrors': ['drbd'],
+  'agent/volumes/transfer': ['kept-hashes'],
   cli: ['run-daemon', 'secrecy', 'terminal', 'usage-error'],
   'cli/completion': ['shells'],
   'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'some-services', 'translation'],

@@ -7,12 +7,11 @@
 import { statfs } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { fileURLToPath } from 'node:url';
 import { type ConnectionOptions, openConnection } from '../../../proto/bulk/connection.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import { transferProtocol } from '../../../proto/rpc/link-version.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { type Timer, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import type {
@@ -26,11 +25,11 @@ import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
 import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
-import { flushFileSystem, programOutput } from './programs.ts';
+import { computeDigest, KeptHashes } from './kept-hashes.ts';
+import { flushFileSystem } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
 import { receiveArchive, requireRemappedOwners, requireTar, sendArchive } from './tar.ts';
 
-const digestProgram = fileURLToPath(new URL('./digest-program.js', import.meta.url));
 const progressIntervalMs = 500;
 const flushIntervalMs = 1_000;
 /** The safety margin on the required disk space. The engine and the daemon need space too, and sizes vary by file system. */
@@ -72,9 +71,13 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
       done(inTurn(request.staging, () => transfers.createStaging(request, signal))),
     'send-copy': (request, call) => done(transfers.sendCopy(request, { signal: call.signal })),
     'receive-copy': (request, call) => inTurn(request.staging, () => transfers.receiveCopy(request, call)),
+    'keep-hashes': ({ name }, { signal }) => done(transfers.keepHashes(name, signal)),
+    'hash-files': ({ name }, { signal }) => done(transfers.hashFiles(name, signal)),
     'digest-source': (source, { signal }) => transfers.digestSource(source, signal),
-    'digest-staging': ({ staging }, { signal }) =>
-      inTurn(staging, async () => computeDigest(await transfers.stagingDirectory(staging), signal)),
+    'digest-staging': ({ staging, isPerFile }, { signal }) =>
+      inTurn(staging, async () =>
+        transfers.digest(staging, await transfers.stagingDirectory(staging), isPerFile, signal),
+      ),
     'send-archive': (request, call) => done(transfers.sendArchive(request, call)),
     'receive-archive': (request, call) =>
       done(inTurn(request.staging, () => transfers.receiveArchive(request, call))),
@@ -107,6 +110,7 @@ class Transfers {
   readonly #context: VolumeContext;
   /** The staging volumes whose last rsync pass completed and left no hard links. */
   readonly #withoutLinks = new Set<string>();
+  readonly #hashes = new Map<string, KeptHashes>();
 
   constructor(context: VolumeContext) {
     this.#context = context;
@@ -207,8 +211,25 @@ class Transfers {
     return {};
   }
 
-  async digestSource(source: SourceVolume, signal: AbortSignal): Promise<DirectoryDigest> {
-    const digest = await computeDigest(directoryOf(await this.source(source)), signal);
+  async keepHashes(name: string, signal: AbortSignal): Promise<void> {
+    if (this.#hashes.has(name)) return;
+    const hashes = new KeptHashes(this.#context.clock, signal);
+    this.#hashes.set(name, hashes);
+    await untilAborted(hashes.ended, signal).finally(() => this.#hashes.delete(name));
+  }
+
+  async hashFiles(name: string, signal: AbortSignal): Promise<void> {
+    await this.#hashes.get(name)?.update(directoryOf(await this.source({ name })), signal);
+  }
+
+  async digest(name: string, directory: string, isPerFile: boolean | undefined, signal: AbortSignal) {
+    const fromKept = isPerFile ? await this.#hashes.get(name)?.digest(directory) : undefined;
+    return fromKept ?? computeDigest(directory, signal, isPerFile);
+  }
+
+  async digestSource(source: Request<'digest-source'>, signal: AbortSignal): Promise<DirectoryDigest> {
+    const directory = directoryOf(await this.source(source));
+    const digest = await this.digest(source.name, directory, source.isPerFile, signal);
     await this.#requireNoWriter(source.name);
     return digest;
   }
@@ -308,12 +329,6 @@ class Transfers {
       timer.cancel();
     }
   }
-}
-
-/** Computes the digest that a move uses to compare the copy with its source. The computation shares no code with rsync. */
-export async function computeDigest(directory: string, signal: AbortSignal): Promise<DirectoryDigest> {
-  const text = await programOutput(process.execPath, [digestProgram, directory], signal, 'reading the files');
-  return JSON.parse(text) as DirectoryDigest;
 }
 
 /**

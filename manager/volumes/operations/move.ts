@@ -1,11 +1,12 @@
 /**
- * Moves volumes to another node with rsync. It copies in passes while the tasks run, makes a last pass after they have stopped,
- * and then compares all data.
+ * Moves volumes to another node with rsync. It copies and hashes the files in passes while the tasks run, makes a last pass after
+ * they have stopped, and then compares all data.
  */
 
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { within } from '../../../proto/runtime/runtime.ts';
 import { dataBytesOf } from '../../../proto/volumes/mirror-requests.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
@@ -20,6 +21,11 @@ import { replaceData, requireNoOtherContainer, type SourceNeeds } from './replac
 const longPassMs = 30_000;
 const maxLivePasses = 3;
 const sourceWaitMs = 2_000;
+/** The target hashes what has arrived about this often in a pass, but not for less data. Each round lists all files. */
+const hashRounds = 16;
+const minRoundBytes = 2 ** 27;
+/** Hashing only saves time, so these errors don't end a move. A failed flush does. */
+const harmlessErrors = ['unavailable', 'timeout', 'not-supported'] as const;
 
 type Run = OperationRun<MoveOperation>;
 
@@ -28,6 +34,7 @@ interface Pass {
   readonly repair?: keyof DirectoryDigest | undefined;
   readonly text: string;
   readonly totalBytes?: number | undefined;
+  readonly onBytes?: (bytes: number) => void;
 }
 
 export async function runMove(run: Run): Promise<void> {
@@ -106,20 +113,71 @@ async function copyWhileRunning(
     const startedMs = clock.monotonicMs();
     const progress =
       passes === 1 ? { text: `copying ${Name}`, totalBytes } : { text: `copying the changes of ${Name}` };
-    await copy(run, volume, staging, { isFinal: false, ...progress });
+    await (canKeepHashes(run) ? copyAndHash : copy)(run, volume, staging, { isFinal: false, ...progress });
     if (clock.monotonicMs() - startedMs < longPassMs) break;
   }
   await requireNoOtherContainer(run, volume, run.operation.Source, 'writes to');
 }
 
+function canKeepHashes({ view, operation }: Run): boolean {
+  return [operation.Source, operation.Target].every((id) =>
+    hasCapability(view.get('node', id)?.Description.Engine.Labels ?? {}, 'kept-hashes'),
+  );
+}
+
+/** Both nodes hash during the pass, which mostly waits for the network, and then hash what is left. */
+async function copyAndHash(run: Run, volume: Volume, staging: string, pass: Pass): Promise<void> {
+  const { Name } = volume.Spec;
+  const hashers = [
+    hasher(run, run.operation.Source, Name),
+    hasher(run, run.operation.Target, staging),
+  ] as const;
+  const [source, target] = hashers;
+  const roundBytes = Math.max(minRoundBytes, (pass.totalBytes ?? 0) / hashRounds);
+  let hashedBytes = 0;
+  const onBytes = (bytes: number): void => {
+    if (Math.abs(bytes - hashedBytes) >= roundBytes && target.start()) hashedBytes = bytes;
+  };
+  source.start();
+  await copy(run, volume, staging, { ...pass, onBytes });
+  run.report({ Text: `reading ${Name} to verify the copy` });
+  await Promise.all(hashers.map(({ finish }) => finish()));
+}
+
+/** Runs one round of hashing at a time on a node. */
+function hasher(run: Run, nodeId: NodeId, name: string) {
+  let round: Promise<unknown> | undefined;
+  const start = (): boolean => {
+    if (round) return false;
+    // The end of the operation cancels this request. A node that loses its hashes earlier only has to read the files again.
+    run.requestOnce(nodeId, 'keep-hashes', { name }).catch(() => {});
+    round = run
+      .requestOnce(nodeId, 'hash-files', { name })
+      .catch(
+        (error: unknown) => harmlessErrors.some((code) => isShoalError(error, code)) || Promise.reject(error),
+      )
+      .then(() => (round = undefined));
+    // A failed round stays, so `finish` throws its error.
+    round.catch(() => {});
+    return true;
+  };
+  const finish = async (): Promise<void> => {
+    await round;
+    start();
+    await round;
+  };
+  return { start, finish };
+}
+
 async function copyRest(run: Run, volume: Volume, staging: string): Promise<void> {
   const { Name } = volume.Spec;
   await copy(run, volume, staging, { isFinal: true, text: `copying the rest of ${Name}` });
-  const repair = await differenceOf(run, volume, staging);
+  const repair = await differenceOf(run, volume, staging, canKeepHashes(run));
   if (!repair) return;
   // Run a repair pass. A normal pass skips files with unchanged size and time, and keeps hard links that the source no longer has.
   await copy(run, volume, staging, { isFinal: true, repair, text: `correcting the copy of ${Name}` });
-  if (!(await differenceOf(run, volume, staging))) return;
+  // The cause of the difference is unknown, so this comparison trusts no kept hash.
+  if (!(await differenceOf(run, volume, staging, false))) return;
   const [source, target] = [run.operation.Source, run.operation.Target].map((id) => run.nodeName(id));
   throw new ShoalError(
     'failed-precondition',
@@ -127,25 +185,37 @@ async function copyRest(run: Run, volume: Volume, staging: string): Promise<void
   );
 }
 
-/** Both nodes read all of their data, because rsync has been seen to report success for an incorrect copy. */
-async function differenceOf(run: Run, volume: Volume, staging: string): Promise<Pass['repair']> {
+/** Compares all data of both nodes, because rsync has been seen to report success for an incorrect copy. */
+async function differenceOf(
+  run: Run,
+  volume: Volume,
+  staging: string,
+  isPerFile: boolean,
+): Promise<Pass['repair']> {
   run.report({ Text: `verifying ${volume.Spec.Name}` });
   const [source, staged] = await Promise.all([
-    run.request(run.operation.Source, 'digest-source', sourceOf(volume)),
-    run.request(run.operation.Target, 'digest-staging', { staging }),
+    run.request(run.operation.Source, 'digest-source', { ...sourceOf(volume), isPerFile }),
+    run.request(run.operation.Target, 'digest-staging', { staging, isPerFile }),
   ]);
   return (['links', 'content'] as const).find((part) => source[part] !== staged[part]);
 }
 
 /** Runs one pass of rsync, and repeats the pass if it is interrupted. */
-function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, isFinal, repair }: Pass) {
+function copy(
+  run: Run,
+  volume: Volume,
+  staging: string,
+  { text, totalBytes, isFinal, repair, onBytes }: Pass,
+) {
   const { Source, Target } = run.operation;
   return run.retrying(async () => {
     const pass = { channel: newChannel(run), isFinal, isCompared: true } as const;
     const ended = new AbortController();
     const { signal } = ended;
-    const onProgress = ({ bytes }: { bytes: number }) =>
+    const onProgress = ({ bytes }: { bytes: number }) => {
       run.report({ Text: text, Bytes: bytes, ...(totalBytes && { TotalBytes: totalBytes }) });
+      onBytes?.(bytes);
+    };
     const received = run.requestOnce(
       Target,
       'receive-copy',

@@ -1,12 +1,16 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { computeDigest } from '../../../../agent/volumes/transfer/transfer.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { computeDigest } from '../../../../agent/volumes/transfer/kept-hashes.ts';
+import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { bytesHashed, digestPrograms } from '../../../agent/volumes/transfer/digest-programs.ts';
+import { waitFor } from '../../../agent/wait.ts';
 import { isOldestRsyncMissing, oldestRsyncFolder } from '../../../lab/volumes/rsync-versions.ts';
 import { TransferCluster } from './transfer-cluster.ts';
+
+const ext4 = 0xef53;
 
 describe('verifying a moved volume', () => {
   const { PATH } = process.env;
@@ -48,6 +52,74 @@ describe('verifying a moved volume', () => {
       assert.ok(readFileSync(onTarget('table')).equals(table));
       assert.deepEqual(repairs, [undefined]);
       assert.ok(statSync(onTarget('sparse')).blocks < 2_000);
+    });
+  }
+
+  /** Puts a script in front of a program. The script ends by running that program with "$@". */
+  function wrap(program: string, script: string): void {
+    const path = process.env.PATH!.replace(`${cluster.folder}:`, '');
+    const text = `#!/bin/sh\n${script}\nPATH='${path}' exec ${program} "$@"\n`;
+    writeFileSync(join(cluster.folder, program), text, { mode: 0o755 });
+    process.env.PATH = `${cluster.folder}:${path}`;
+  }
+
+  it('finds and repairs the old bytes that rsync 3.2.7 leaves with --inplace and --sparse', async function () {
+    if (isOldestRsyncMissing()) return this.skip();
+    process.env.PATH = `${oldestRsyncFolder}:${PATH}`;
+    wrap('rsync', 'case "$*" in *--inplace*) set -- --sparse "$@";; esac');
+    const table = randomBytes(2 ** 20);
+    writeFileSync(onSource('table'), table);
+    const repairs: unknown[] = [];
+    const formats: unknown[] = [];
+    cluster.onRequest = (_node, kind, { isFinal, repair, isPerFile }) => {
+      if (kind === 'digest-staging') formats.push(isPerFile);
+      if (kind === 'receive-copy' && isFinal && repairs.push(repair) === 1)
+        writeFileSync(onSource('table'), table.fill(0, table.length - 8192));
+    };
+    await cluster.move();
+    assert.equal(await cluster.ended(), undefined);
+    assert.deepEqual(repairs, [undefined, 'content']);
+    assert.deepEqual(formats, [true, false]);
+    assert.ok(readFileSync(onTarget('table')).equals(table));
+  });
+
+  it('reads no unchanged file after the tasks have stopped, and leaves no process behind', async function () {
+    if (statfsSync(cluster.folder).type !== ext4) return this.skip();
+    const readings: number[][] = [];
+    cluster.onRequest = (_node, kind) => kind === 'flush-staging' && readings.push(bytesHashed());
+    await cluster.move();
+    assert.equal(await cluster.ended(), undefined);
+    const [before, after] = readings as [number[], number[]];
+    assert.deepEqual(
+      after.map((bytes, at) => bytes - before[at]! < statSync(onTarget('payload')).size),
+      [true, true],
+    );
+    await waitFor(() => digestPrograms().length === 0, 20_000);
+  });
+
+  it('needs no repair when one node has lost its hashes', async () => {
+    const repairs: unknown[] = [];
+    cluster.onRequest = (_node, kind, { isFinal, repair }) => {
+      if (kind === 'receive-copy' && isFinal && repairs.push(repair) === 1)
+        process.kill(digestPrograms()[0]!, 'SIGKILL');
+    };
+    await cluster.move();
+    assert.equal(await cluster.ended(), undefined);
+    assert.deepEqual(repairs, [undefined]);
+  });
+
+  for (const node of ['n1', 'n2']) {
+    it(`compares the digests of 0.4.0 when ${node} runs that version`, async () => {
+      const capabilities = agentCapabilities.filter((name) => name !== 'kept-hashes').join();
+      cluster.world.setNode(node, {
+        Description: { Engine: { Labels: { [capabilitiesLabel]: capabilities } } },
+      });
+      const requests: string[] = [];
+      cluster.onRequest = (_node, kind, { isPerFile }) =>
+        /hash|digest/.test(kind) && requests.push(`${kind} ${isPerFile}`);
+      await cluster.move();
+      assert.equal(await cluster.ended(), undefined);
+      assert.deepEqual(requests, ['digest-source false', 'digest-staging false']);
     });
   }
 
@@ -100,29 +172,31 @@ describe('verifying a moved volume', () => {
     });
   }
 
-  it('gives equal directories the same digest, and a different digest for each kind of difference', async () => {
-    const files = `mkdir d; echo a > d/a; echo a > d/b; ln -s a link; truncate -s 1M holes; echo x > "$(printf '\\377')"`;
-    const digestAfter = async (change: string) => {
-      const directory = join(cluster.folder, randomBytes(8).toString('hex'));
-      mkdirSync(directory);
-      shell(directory, `${files}; ${change}`);
-      return JSON.stringify(await computeDigest(directory, new AbortController().signal));
-    };
-    const changes = [
-      'true',
-      'echo b > d/a',
-      'mv d/b d/c',
-      'mkdir empty',
-      'chmod 604 d/a',
-      'chmod 701 .',
-      'ln -sf b link',
-      'ln -f d/a d/b',
-      'truncate -s 2M holes',
-      'printf x | dd of=holes bs=1 seek=1048575 status=none',
-      `mv "$(printf '\\377')" "$(printf '\\376')"`,
-    ];
-    const digests = await Promise.all(changes.map(digestAfter));
-    assert.equal(new Set(digests).size, changes.length);
-    assert.equal(await digestAfter('touch -d yesterday d/a; head -c 1M /dev/zero > holes'), digests[0]);
-  });
+  for (const isPerFile of [false, true]) {
+    it(`gives equal directories the same digest${isPerFile ? ' per file' : ''}, and a different digest for each kind of difference`, async () => {
+      const files = `mkdir d; echo a > d/a; echo a > d/b; ln -s a link; truncate -s 1M holes; echo x > "$(printf '\\377')"`;
+      const digestAfter = async (change: string) => {
+        const directory = join(cluster.folder, randomBytes(8).toString('hex'));
+        mkdirSync(directory);
+        shell(directory, `${files}; ${change}`);
+        return JSON.stringify(await computeDigest(directory, new AbortController().signal, isPerFile));
+      };
+      const changes = [
+        'true',
+        'echo b > d/a',
+        'mv d/b d/c',
+        'mkdir empty',
+        'chmod 604 d/a',
+        'chmod 701 .',
+        'ln -sf b link',
+        'ln -f d/a d/b',
+        'truncate -s 2M holes',
+        'printf x | dd of=holes bs=1 seek=1048575 status=none',
+        `mv "$(printf '\\377')" "$(printf '\\376')"`,
+      ];
+      const digests = await Promise.all(changes.map(digestAfter));
+      assert.equal(new Set(digests).size, changes.length);
+      assert.equal(await digestAfter('touch -d yesterday d/a; head -c 1M /dev/zero > holes'), digests[0]);
+    });
+  }
 });
