@@ -316,10 +316,12 @@ class Transfers {
   async #whileFlushing<T>(directory: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     let isDone = false;
-    const flush = async (): Promise<void> => {
-      // Errors are ignored here, because the last flush reports them.
-      await flushFileSystem(directory, signal).catch(() => {});
-      if (!isDone) timer = clock.after(flushIntervalMs, flush);
+    let flushed: Promise<void> | undefined;
+    const flush = (): void => {
+      flushed = flushFileSystem(directory, signal).then(() => {
+        if (!isDone) timer = clock.after(flushIntervalMs, flush);
+      });
+      flushed.catch(() => {});
     };
     let timer = clock.after(flushIntervalMs, flush);
     try {
@@ -327,6 +329,8 @@ class Transfers {
     } finally {
       isDone = true;
       timer.cancel();
+      // Linux reports a write error to only one flush, so a later flush would succeed.
+      await flushed;
     }
   }
 }

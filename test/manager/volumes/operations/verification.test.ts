@@ -97,6 +97,18 @@ describe('verifying a moved volume', () => {
     await waitFor(() => digestPrograms().length === 0, 20_000);
   });
 
+  it('fails when a flush during the copy fails, because Linux reports a write error only once', async () => {
+    const failed = join(cluster.folder, 'failed');
+    wrap('rsync', `case "$*" in *--archive*) until [ -e ${failed} ]; do sleep 0.05; done;; esac`);
+    wrap(
+      'sync',
+      `case "$*" in *shoal-staging*) mkdir ${failed} && echo 'Input/output error' >&2 && exit 1;; esac`,
+    );
+    await cluster.move();
+    assert.match((await cluster.ended()) ?? '', /node n2: sync failed: Input\/output error/);
+    await cluster.isCompleteOn(cluster.source);
+  });
+
   it('needs no repair when one node has lost its hashes', async () => {
     const repairs: unknown[] = [];
     cluster.onRequest = (_node, kind, { isFinal, repair }) => {
