@@ -8,6 +8,12 @@ import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mou
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
 import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
+import {
+  nodeIdLabel,
+  serviceIdLabel,
+  taskIdLabel,
+  taskNameLabel,
+} from '../../proto/objects/container-labels.ts';
 import type { PortConfig } from '../../proto/objects/objects.ts';
 import { type Privileges, privilegesLabel } from '../../proto/options/privileges.ts';
 import { optionLabel } from '../../proto/options/service-options.ts';
@@ -20,10 +26,7 @@ import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
 
-export const nodeIdLabel = 'com.docker.swarm.node.id';
-export const taskIdLabel = 'com.docker.swarm.task.id';
-export const taskNameLabel = 'com.docker.swarm.task.name';
-export const serviceIdLabel = 'com.docker.swarm.service.id';
+export { taskIdLabel };
 
 /** Docker's default time between the stop signal and SIGKILL. */
 const defaultStopGraceMs = 10_000;

@@ -1,6 +1,7 @@
 /** Removes a volume from the engine. */
+
+import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { ignoring, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { taskIdLabel } from './container-spec.ts';
 import type { Engine } from './engine.ts';
 
 /**

@@ -7,11 +7,11 @@ import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
+import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import type { CleanupPlan } from '../../proto/objects/host-checks.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
-import { taskIdLabel } from '../engine/container-spec.ts';
 import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
 import type { EngineStorage, StoredImage } from '../engine/engine.ts';
 import {

@@ -1,9 +1,9 @@
 /** Decides which images and containers of an engine may be removed, and when. Pure. */
 
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
+import { nodeIdLabel, taskIdLabel } from '../../proto/objects/container-labels.ts';
 import type { CleanupFate, CleanupPlanItem } from '../../proto/objects/host-checks.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
-import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
 import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
 import type { StoredContainer, StoredContainerDetails, StoredImage } from '../engine/engine.ts';
 

@@ -4,11 +4,11 @@
  * their state, without restarting them.
  */
 import pLimit from 'p-limit';
+import { nodeIdLabel, taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Log, Timer } from '../../proto/runtime/runtime.ts';
-import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerState, EngineEvent } from '../engine/engine.ts';
 import {
   type AgentStatus,

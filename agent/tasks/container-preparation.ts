@@ -3,6 +3,7 @@
  * files, image and container. To add a preparation step, add an entry to `work`.
  */
 import { clusterDigestOf } from '../../proto/images/cluster-images.ts';
+import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { DockerSocket } from '../docker-socket/docker-socket.ts';
 import {
@@ -10,7 +11,6 @@ import {
   containerOf,
   containerRequest,
   type NodeForTasks,
-  taskIdLabel,
 } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
 import type { ContainerRequest, ContainerState, Engine, PullResult } from '../engine/engine.ts';

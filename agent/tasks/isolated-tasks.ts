@@ -3,8 +3,9 @@
  * network or ports, which no other service can reach. The container is labelled as a task, so the agent removes it if a killed daemon leaves it behind.
  */
 
+import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
-import { containerOf, taskIdLabel } from '../engine/container-spec.ts';
+import { containerOf } from '../engine/container-spec.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { IsolatedContainers, TaskAssignment } from '../volumes/handler-types.ts';
 import { type PreparationOptions, prepareContainer } from './container-preparation.ts';

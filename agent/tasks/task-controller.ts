@@ -3,13 +3,14 @@
  * and a status for every change. The controller waits while the engine does not answer, so a task never fails because the engine is unavailable.
  */
 import type { LimitFunction } from 'p-limit';
+import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
-import { containerOf, namedVolumes, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
+import { containerOf, namedVolumes, stopGraceMs } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
 import { type AgentStatus, desiredTaskState, type WireTask } from '../message-conversion.ts';

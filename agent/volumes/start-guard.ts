@@ -3,13 +3,14 @@
  * their markers. The task may also be rejected, or made to wait for the previous writer. A task without named volumes causes no request to the engine.
  */
 import pLimit from 'p-limit';
+import { nodeIdLabel } from '../../proto/objects/container-labels.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { allowsOverlap } from '../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ClockAndLog, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
-import { containerLabels, type NodeForTasks, namedVolumes, nodeIdLabel } from '../engine/container-spec.ts';
+import { containerLabels, type NodeForTasks, namedVolumes } from '../engine/container-spec.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';

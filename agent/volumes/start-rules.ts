@@ -1,7 +1,13 @@
 /** Decides whether a task may start on this node's volumes, and which containers the task must wait for. Pure. */
+
+import {
+  nodeIdLabel,
+  serviceIdLabel,
+  taskIdLabel,
+  taskNameLabel,
+} from '../../proto/objects/container-labels.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
-import { nodeIdLabel, serviceIdLabel, taskIdLabel, taskNameLabel } from '../engine/container-spec.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 

@@ -5,8 +5,8 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { nodeIdLabel } from '../../agent/engine/container-spec.ts';
 import type { Engine } from '../../agent/engine/engine.ts';
+import { nodeIdLabel } from '../../proto/objects/container-labels.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 

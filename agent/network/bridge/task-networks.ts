@@ -3,11 +3,13 @@
  * for its first task, and removed some time after its last task is gone. Only the managers choose addresses. Networks that are not labelled with a
  * cluster network's id are never changed.
  */
+
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { ManagerKind } from '../../dispatcher-client.ts';
-import { type Attachment, taskIdLabel } from '../../engine/container-spec.ts';
+import type { Attachment } from '../../engine/container-spec.ts';
 import type { ContainerState, Engine, EngineNetworkRequest } from '../../engine/engine.ts';
 import type { WireNetwork, WireTask } from '../../message-conversion.ts';
 import type { DesiredNetwork, ReadyNetwork } from '../desired-state.ts';

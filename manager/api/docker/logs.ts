@@ -2,6 +2,7 @@
 import { type Request, type Response, Router } from 'express';
 import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { nodeIdLabel, serviceIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
@@ -108,9 +109,9 @@ function lineBytes(
 ): Buffer {
   const origin = Object.entries({
     ...line.attributes,
-    'com.docker.swarm.node.id': line.nodeId,
-    'com.docker.swarm.service.id': line.serviceId,
-    'com.docker.swarm.task.id': line.taskId,
+    [nodeIdLabel]: line.nodeId,
+    [serviceIdLabel]: line.serviceId,
+    [taskIdLabel]: line.taskId,
   })
     .sort(([one], [other]) => (one < other ? -1 : 1))
     .map(([key, value]) => `${queryEscaped(key)}=${queryEscaped(value)}`)

@@ -12,6 +12,7 @@ import { type Request, type RequestHandler, type Response, Router } from 'expres
 import type { WebSocket } from 'ws';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { nodeIdLabel, serviceIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -122,9 +123,9 @@ function containerAnswer(view: View, task: Task) {
       Cmd: Args ?? null,
       Labels: {
         ...Labels,
-        'com.docker.swarm.node.id': task.NodeID ?? '',
-        'com.docker.swarm.service.id': task.ServiceID,
-        'com.docker.swarm.task.id': task.ID,
+        [nodeIdLabel]: task.NodeID ?? '',
+        [serviceIdLabel]: task.ServiceID,
+        [taskIdLabel]: task.ID,
       },
     },
     HostConfig: {},

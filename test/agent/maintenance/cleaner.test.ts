@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { nodeIdLabel, taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { DiskUse } from '../../../agent/engine/disk-fullness.ts';
 import { Cleaner, type CleanerOptions } from '../../../agent/maintenance/cleaner.ts';
 import { planCleanup } from '../../../agent/maintenance/cleanup-rules.ts';
+import { nodeIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 

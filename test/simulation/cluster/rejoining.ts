@@ -3,8 +3,8 @@
  * again with a token, and its old node object is removed.
  */
 
-import { nodeIdLabel } from '../../../agent/engine/container-spec.ts';
 import { removal } from '../../../manager/api/docker/nodes.ts';
+import { nodeIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { newId } from '../../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../../proto/objects/objects.ts';

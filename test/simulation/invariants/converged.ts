@@ -1,9 +1,10 @@
 /** Checks whether a cluster without faults has reached its desired state, and describes what is missing. */
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import { isKnown } from '../../../manager/ca/re-enrolment.ts';
 import { slotKey } from '../../../manager/model/tables.ts';
 import { makeContext } from '../../../manager/orchestrator/slot/service-context.ts';
 import type { Store } from '../../../manager/store/store.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { simulatedAuthority } from '../cluster/certificates.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';

@@ -2,7 +2,7 @@
  * Invariants that must hold throughout a run. They are checked at each applied entry, each created container and each change of
  * leader. The run stops at the first violation and reports it.
  */
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
 import { vxlanIdsOf } from '../../../manager/allocator/ipam.ts';
 import {
@@ -16,6 +16,7 @@ import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import { slotKey } from '../../../manager/model/tables.ts';
 import type { RaftStatus } from '../../../manager/raft/raft-node.ts';
 import type { Store } from '../../../manager/store/store.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Network, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';

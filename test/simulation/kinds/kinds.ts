@@ -2,10 +2,11 @@
  * Drives the runs that test jobs, schedules and scaling. It simulates the tasks' load, and checks the invariants at every entry and every 250 ms. At the
  * end it checks that the services have reached their desired state.
  */
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import { buildServiceStatus } from '../../../manager/api/http/object-responses.ts';
 import { slotKey } from '../../../manager/model/tables.ts';
 import type { Store } from '../../../manager/store/store.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';

@@ -2,8 +2,9 @@
  * Simulates the load of tasks in runs that test jobs and scaling. The processes of some jobs fail, and the work of an autoscaled service is divided
  * evenly among its running containers.
  */
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import { autoscaleOptions } from '../../../manager/model/services/autoscaling.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { Labels, Service } from '../../../proto/objects/objects.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';

@@ -3,7 +3,6 @@
  * the faults they run only the commands that waiting tasks suggest.
  */
 
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import { namedVolumesOf } from '../../../agent/engine/simulated/simulated-requests.ts';
 import { compileCompose } from '../../../cli/compose/compose.ts';
 import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
@@ -17,6 +16,7 @@ import type { View } from '../../../manager/model/view.ts';
 import { copyOn, mayHoldData } from '../../../manager/model/volumes/copies.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';

@@ -2,8 +2,9 @@
  * Checks the invariants of volumes whenever a container starts. The checks ask the engines which containers run and what each copy of a volume contains.
  * From the store they use only the specs and the log entries of users' commands.
  */
-import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import type { View } from '../../../manager/model/view.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';

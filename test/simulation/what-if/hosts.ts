@@ -1,8 +1,9 @@
 /** What the machines of a run about `node what-if` have apart from Shoal: images, DRBD, keepalived and a LAN. Also says what really works on them. */
-import { serviceIdLabel } from '../../../agent/engine/container-spec.ts';
+
 import { namedVolumesOf } from '../../../agent/engine/simulated/simulated-requests.ts';
 import type { HostProbes } from '../../../manager/model/what-if-question.ts';
 import { engineImageName, isClusterImage } from '../../../proto/images/cluster-images.ts';
+import { serviceIdLabel } from '../../../proto/objects/container-labels.ts';
 import { dataPlaneLabel } from '../../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';

@@ -10,7 +10,6 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { taskIdLabel } from '../../../../agent/engine/container-spec.ts';
 import { copyOf } from '../../../../agent/volumes/inventory.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
 import type { Mirrors } from '../../../../agent/volumes/mirrors/mirrors.ts';
@@ -29,6 +28,7 @@ import { conversionOf } from '../../../../manager/volumes/replication/conversion
 import { lackOfProtection } from '../../../../manager/volumes/replication/replication-problems.ts';
 import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
+import { taskIdLabel } from '../../../../proto/objects/container-labels.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../../proto/objects/objects.ts';
 import { requireRole } from '../../../../proto/rpc/caller-identity.ts';
