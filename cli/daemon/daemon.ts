@@ -26,7 +26,7 @@ import type { Metrics } from '../../manager/metrics.ts';
 import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Log, poll, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { silentManagerAdvice } from './addresses/join-advice.ts';
 import { withdraw } from './addresses/join-checks.ts';
@@ -413,11 +413,6 @@ async function waitForSession(agent: Pick<Agent, 'session'>, clock: Clock): Prom
   );
 }
 
-async function sessionWithin(boundMs: number, agent: Pick<Agent, 'session'>, clock: Clock): Promise<boolean> {
-  const end = clock.monotonicMs() + boundMs;
-  while (agent.session.kind !== 'established') {
-    if (clock.monotonicMs() > end) return false;
-    await delay(clock, pollMs);
-  }
-  return true;
+function sessionWithin(boundMs: number, agent: Pick<Agent, 'session'>, clock: Clock): Promise<boolean> {
+  return poll({ clock, everyMs: pollMs, timeoutMs: boundMs }, () => agent.session.kind === 'established');
 }

@@ -5,7 +5,7 @@ import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, poll, within } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { counted } from '../../proto/syntax/wording.ts';
@@ -292,14 +292,8 @@ export class Fleet {
     return delay(this.#clock, loginLimitMs);
   }
 
-  /** Returns the first result that is done, or the last result when the time is up. */
-  async #poll<T>(timeoutMs: number, ask: () => Promise<T>, isDone: (result: T) => boolean): Promise<T> {
-    const endMs = this.#clock.monotonicMs() + timeoutMs;
-    for (;;) {
-      const result = await ask();
-      if (isDone(result) || this.#clock.monotonicMs() > endMs) return result;
-      await delay(this.#clock, pollMs);
-    }
+  #poll<T>(timeoutMs: number, ask: () => Promise<T>, isDone: (result: T) => boolean): Promise<T> {
+    return poll({ clock: this.#clock, everyMs: pollMs, timeoutMs }, ask, isDone);
   }
 }
 

@@ -91,6 +91,20 @@ export function delay(clock: Clock, delayMs: number): Promise<void> {
   });
 }
 
+/** Calls `ask` every `everyMs`. Returns the first result that is done, or the last result when the time is up. */
+export async function poll<T>(
+  { clock, everyMs, timeoutMs }: { clock: Clock; everyMs: number; timeoutMs: number },
+  ask: () => T | Promise<T>,
+  isDone: (result: T) => boolean = Boolean,
+): Promise<T> {
+  const endMs = clock.monotonicMs() + timeoutMs;
+  for (;;) {
+    const result = await ask();
+    if (isDone(result) || clock.monotonicMs() >= endMs) return result;
+    await delay(clock, everyMs);
+  }
+}
+
 /** Runs `work` with a signal that also aborts after `timeoutMs`, with the error 'timeout' and `message`. */
 export async function withTimeout<T>(
   { clock, signal }: { readonly clock: Clock; readonly signal?: AbortSignal | undefined },

@@ -8,7 +8,7 @@ import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/
 import type { Labels } from '../../../proto/objects/service-spec.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay, type Runtime, within } from '../../../proto/runtime/runtime.ts';
+import { delay, poll, type Runtime, within } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
 import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
@@ -72,8 +72,7 @@ export class Mirrors {
       if (mirror.isUsable) await within(clock, stopGraceMs, Promise.allSettled([stops]));
       else stops.catch(() => {});
       mirror.end();
-      const endMs = clock.monotonicMs() + endTimeoutMs - stopGraceMs;
-      while (!mirror.hasEnded && clock.monotonicMs() < endMs) await delay(clock, pollMs);
+      await poll({ clock, everyMs: pollMs, timeoutMs: endTimeoutMs - stopGraceMs }, () => mirror.hasEnded);
     };
     await Promise.all([...this.#mirrors].map(endOne));
   }
@@ -273,10 +272,9 @@ export class Mirrors {
     const { name, id } = mirror.entry;
     await removeEngineVolume(engine, name);
     mirror.end();
-    for (const endMs = clock.monotonicMs() + endTimeoutMs; !mirror.hasEnded; await delay(clock, pollMs)) {
-      if (clock.monotonicMs() > endMs)
-        throw new ShoalError('unavailable', `volume ${name} is still in use: ${mirror.error}`);
-    }
+    await poll({ clock, everyMs: pollMs, timeoutMs: endTimeoutMs }, () => mirror.hasEnded);
+    if (!mirror.hasEnded)
+      throw new ShoalError('unavailable', `volume ${name} is still in use: ${mirror.error}`);
     await mirror.delete();
     await this.#store(id, undefined);
     this.#mirrors.delete(mirror);

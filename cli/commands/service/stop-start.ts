@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { isLive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import {
   type Context,
   filterQuery,
@@ -62,16 +62,10 @@ export async function startService(context: Context, name: string): Promise<Serv
   const { clock } = context;
   await context.client().post(`${servicePath(name)}/start`);
   const service = await context.client().get<Service>(servicePath(name));
-  const endMs = clock.monotonicMs() + patienceMs;
   const before = await tasksOf(context, [name]);
   const hasTask = (tasks: readonly ListedTask[]) =>
     tasks.some((task) => isLive(task) || !before.some(({ ID }) => ID === task.ID));
-  if (service.JobStatus || before.length === 0) return service;
-  for (
-    let tasks = before;
-    !hasTask(tasks) && clock.monotonicMs() < endMs;
-    tasks = await tasksOf(context, [name])
-  )
-    await delay(clock, pollMs);
+  if (service.JobStatus || before.length === 0 || hasTask(before)) return service;
+  await poll({ clock, everyMs: pollMs, timeoutMs: patienceMs }, () => tasksOf(context, [name]), hasTask);
   return service;
 }

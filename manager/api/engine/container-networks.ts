@@ -4,7 +4,7 @@
  */
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { clusterNetworkId } from './engine-networks.ts';
 
@@ -49,7 +49,6 @@ export async function forgetRemovedContainers(
   const kept = before.length > 0 ? await host.checkAttachments?.() : undefined;
   if (!kept) return;
   const removed = new Set(before.filter((id) => !kept.includes(id)));
-  const endMs = host.clock.monotonicMs() + releaseTimeoutMs;
-  while (stored().some((id) => removed.has(id)) && host.clock.monotonicMs() < endMs)
-    await delay(host.clock, 20);
+  const isReleased = () => !stored().some((id) => removed.has(id));
+  await poll({ clock: host.clock, everyMs: 20, timeoutMs: releaseTimeoutMs }, isReleased);
 }
