@@ -7,6 +7,7 @@
 import { nodeName } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { compareVersions } from '../../proto/syntax/release.ts';
 import type { Change } from './change.ts';
 import { type Kind, tables } from './tables.ts';
 import { nodeNameById, type View } from './view.ts';
@@ -90,7 +91,7 @@ export function requireFeatureVersion(view: View, version: number, what: string)
 }
 
 function supports(release: string | undefined, version: number): boolean {
-  return version === 1 || (release ?? '').localeCompare(releases[version]!, 'en', { numeric: true }) >= 0;
+  return version === 1 || compareVersions(release ?? '', releases[version]!) >= 0;
 }
 
 /** Throws 'failed-precondition' when a node that runs `release` is too old to become a manager of this cluster. */

@@ -6,6 +6,7 @@ import { hasVote } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { isOurs, type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, problemOf, theCluster } from '../model/problem.ts';
@@ -32,10 +33,6 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
 
 function versionOf({ node }: NamedNode): string {
   return node.Description.Engine.Labels?.[daemonVersionLabel] ?? '0.1.0';
-}
-
-function compareVersions(one: string, other: string): number {
-  return one.localeCompare(other, 'en', { numeric: true });
 }
 
 function isUnreachable({ node }: NamedNode): boolean {
