@@ -149,8 +149,8 @@ function checkPrivileges(view: View, spec: ServiceSpec): void {
   }
 }
 
-/** Runs the checks that need no other objects. With 'by-name', secrets and configs may lack ids, as they do in a new stack. */
-export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-name' = 'by-id'): void {
+/** Runs the checks that need no other objects. */
+export function checkServiceShape(spec: ServiceSpec): void {
   checkName(spec.Name);
   readServiceOptions(spec.Labels);
   checkOptionsForMode(spec.Labels, Boolean(spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob));
@@ -165,9 +165,9 @@ export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-n
   } catch (error) {
     throw asSwarmError(error);
   }
-  checkTargets('secret', secretTargets(task), references);
-  checkTargets('config', configTargets(task), references);
-  checkContainer(task, references);
+  checkTargets('secret', secretTargets(task));
+  checkTargets('config', configTargets(task));
+  checkContainer(task);
   checkSpecTemplates(spec);
   checkMode(spec);
   checkUpdate(spec.UpdateConfig);
@@ -223,14 +223,10 @@ function configTargets(task: TaskSpec): Target[] {
   return references.map((ref) => ({ id: ref.ConfigID, name: ref.ConfigName, file: ref.File?.Name }));
 }
 
-function checkTargets(
-  what: 'secret' | 'config',
-  targets: readonly Target[],
-  references: 'by-id' | 'by-name',
-): void {
+function checkTargets(what: 'secret' | 'config', targets: readonly Target[]): void {
   const namesByTarget = new Map<string, string>();
   for (const { id, name, file } of targets) {
-    if ((id === '' && references === 'by-id') || name === '') throw invalid(`malformed ${what} reference`);
+    if (id === '' || name === '') throw invalid(`malformed ${what} reference`);
     if (file === undefined) throw invalid(`malformed ${what} reference, no target provided`);
     if (file === '') throw invalid(`malformed file ${what} reference, invalid target file name provided`);
     const otherName = namesByTarget.get(file);
@@ -246,7 +242,7 @@ const imageReference =
   /^(?:(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*|\[[a-fA-F0-9:]+\])(?::\d+)?\/)?[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*(?::\w[\w.-]{0,127})?(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,})?$/;
 const maximumImageLength = 512;
 
-function checkContainer(task: TaskSpec, references: 'by-id' | 'by-name'): void {
+function checkContainer(task: TaskSpec): void {
   const container = task.ContainerSpec;
   if (container.Image === '') throw invalid('ContainerSpec: image reference must be provided');
   if (container.Image.length > maximumImageLength || !imageReference.test(container.Image)) {
@@ -265,8 +261,6 @@ function checkContainer(task: TaskSpec, references: 'by-id' | 'by-name'): void {
     if (mount.Type === 'bind' && !mount.Source) {
       throw invalid(`ContainerSpec: the bind mount on ${mount.Target} needs a source`);
     }
-    const fault = mountFault(mount);
-    if (fault !== undefined && references === 'by-name') throw invalid(`ContainerSpec: ${fault}`);
   }
   if ((container.StopGracePeriod ?? 0) < 0) {
     throw invalid('ContainerSpec: StopGracePeriod cannot be negative');

@@ -3,7 +3,7 @@
 import { overlapWithHost } from '../../../proto/networks/host-overlap.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, portKey } from '../../../proto/networks/published-ports.ts';
-import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
+import type { ServiceId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
@@ -36,15 +36,11 @@ export function describePortConflict(
   return undefined;
 }
 
-/**
- * Returns an error message if a subnet of `spec` overlaps another network's subnet, and undefined otherwise. `self` is the network's id if it already
- * exists.
- */
-export function describeSubnetConflict(view: View, spec: NetworkSpec, self?: NetworkId): string | undefined {
+/** Returns an error message if a subnet of `spec` overlaps another network's subnet, and undefined otherwise. */
+export function describeSubnetConflict(view: View, spec: NetworkSpec): string | undefined {
   const asked = subnetsOf(spec.IPAMOptions?.Configs);
   if (asked.length === 0) return undefined;
   for (const other of view.list('network')) {
-    if (other.ID === self) continue;
     for (const theirs of subnetsOf(other.IPAMOptions.Configs)) {
       const ours = asked.find((subnet) => overlaps(subnet, theirs));
       if (ours) {

@@ -164,7 +164,6 @@ describe('allocator: networks', () => {
       describeSubnetConflict(world.store, spec),
       'subnet 10.9.0.0/16 of network b overlaps 10.9.0.0/29, which network net uses: choose another',
     );
-    assert.equal(describeSubnetConflict(world.store, spec, 'net' as NetworkId), undefined);
   });
 });
 
