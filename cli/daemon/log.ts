@@ -1,5 +1,5 @@
 /** The daemon's log. */
-import { type Logger, pino } from 'pino';
+import { pino } from 'pino';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { formatRecord, type LogFormat } from './log-lines.ts';
 import { writesToJournal } from './service/systemd.ts';
@@ -15,15 +15,11 @@ export function realLog(level: LogLevel, wanted: LogFormat): Log {
   const output = pino.destination({ fd: 2, sync: false });
   const formatted = { write: (json: string) => output.write(formatRecord(json, format, isJournal)) };
   const options = { level, base: {}, timestamp: pino.stdTimeFunctions.isoTime };
-  return wrap(pino(options, format === 'json' && !isJournal ? output : formatted));
-}
-
-function wrap(logger: Logger): Log {
+  const logger = pino(options, format === 'json' && !isJournal ? output : formatted);
   return {
     debug: (fields, message) => logger.debug(fields, message),
     info: (fields, message) => logger.info(fields, message),
     warn: (fields, message) => logger.warn(fields, message),
     error: (fields, message) => logger.error(fields, message),
-    child: (fields) => wrap(logger.child(fields)),
   };
 }

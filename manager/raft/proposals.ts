@@ -46,10 +46,6 @@ export class PendingProposals {
     this.#incarnation = Buffer.from(options.random.bytes(incarnationBytes));
   }
 
-  get size(): number {
-    return this.#pending.size;
-  }
-
   /**
    * Calls `propose` with the id and `data`, and resolves when that entry is applied. If `propose` throws, nothing was appended and the error is
    * rethrown.

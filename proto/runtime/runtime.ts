@@ -36,8 +36,6 @@ export interface Log {
   info(fields: Record<string, unknown>, message: string): void;
   warn(fields: Record<string, unknown>, message: string): void;
   error(fields: Record<string, unknown>, message: string): void;
-  /** A log that adds `fields` to all lines. */
-  child(fields: Record<string, unknown>): Log;
 }
 
 /** The clock and log that most components of a node receive from their owner. */
@@ -56,9 +54,6 @@ export const silentLog: Log = {
   info() {},
   warn() {},
   error() {},
-  child() {
-    return silentLog;
-  },
 };
 
 /** The result of `work`, or undefined when it takes longer than `timeoutMs`. */

@@ -36,7 +36,7 @@ describe('a data directory with a truncated file', function () {
   const hosts = new Hosts();
   let logged: string[] = [];
   const note = (fields: object, message: string) => void logged.push(`${message} ${JSON.stringify(fields)}`);
-  const log: Log = { ...silentLog, warn: note, error: note, child: () => log };
+  const log: Log = { ...silentLog, warn: note, error: note };
 
   afterEach(async () => {
     for (const port of [...hosts.running.keys()]) await hosts.stop(port);
