@@ -110,10 +110,12 @@ export class ApiClient {
     return this.via(method !== 'GET', (client) => client.#inTurn(() => work(client)));
   }
 
-  /** Call this before a setting that Docker's daemon would store as a label and ignore. */
-  async requireShoal(): Promise<void> {
-    const { Components } = await this.get<{ Components?: { Name: string }[] }>('/version');
-    if (!Components?.some(({ Name }) => Name === 'Shoal')) throw this.#notShoalError();
+  /** Returns the daemon's version of Shoal. Call it before a setting that Docker's daemon would store as a label and ignore. */
+  async requireShoal(): Promise<string> {
+    const { Components } = await this.get<{ Components?: { Name: string; Version: string }[] }>('/version');
+    const shoal = Components?.find(({ Name }) => Name === 'Shoal');
+    if (!shoal) throw this.#notShoalError();
+    return shoal.Version;
   }
 
   #notShoalError(): ShoalError {
@@ -293,11 +295,11 @@ export class ApiClient {
   }
 
   #unsupportedDaemon(path: string, { headers, statusCode }: IncomingMessage): ShoalError | undefined {
-    const old = /^Shoal\/(0\.[0-3]\.\S+)/.exec(String(headers.server))?.[1];
+    const old = /^Shoal\/(0\.[0-2]\.\S+)/.exec(String(headers.server))?.[1];
     if (old !== undefined) {
       return new ShoalError(
         'not-supported',
-        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.4.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)${this.#origin}`,
+        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.3.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)${this.#origin}`,
       );
     }
     this.#mustCheckRelease = false;

@@ -1,7 +1,7 @@
 /** The findings that `shoal doctor` reports: the cluster's problems and the results of host checks. */
 
 import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
-import { remedyLine } from '../../proto/problems/remedies.ts';
+import { adviceOf, remedyLine } from '../../proto/problems/remedies.ts';
 import { spanOf } from '../../proto/syntax/duration.ts';
 
 export interface Finding {
@@ -31,7 +31,7 @@ export function findingOf(problem: Problem): Finding {
   return {
     where: objectText(problem.Object),
     what: Cause,
-    ...remedies(...problem.Advice),
+    ...remedies(...adviceOf(problem)),
     kind: Kind,
     since: Since,
     ...(IsPlanned && { planned: true }),

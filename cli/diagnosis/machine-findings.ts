@@ -81,11 +81,11 @@ function advertisedHost({ ManagerStatus }: ListedNode): string {
 /** Reports a manager whose host lacks its advertised address. This finding explains most other findings, so it comes first. */
 export function ownAddressFindings(
   nodes: readonly ListedNode[],
-  asked: Pick<SwarmInfo, 'NodeID' | 'AddressProblem'> | undefined,
+  asked: Pick<SwarmInfo, 'NodeID' | 'AddressWarning' | 'AddressProblem'> | undefined,
 ): Finding[] {
-  if (!asked?.AddressProblem) return [];
+  if (!asked?.AddressWarning) return [];
   const node = nodes.find(({ ID }) => ID === asked.NodeID);
-  const { Cause: what, Remedies: steps } = asked.AddressProblem;
+  const { Cause: what = asked.AddressWarning, Remedies: steps = [] } = asked.AddressProblem ?? {};
   return [
     { where: node ? nodeName(node) : 'this node', what, ...remedies(...steps.map((Text) => ({ Text }))) },
   ];

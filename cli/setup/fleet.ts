@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
-import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, poll, within } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
@@ -144,11 +144,7 @@ export class Fleet {
     const ask = () =>
       host.api.getWithin<Info>(answerTimeoutMs, '/info', {}).then(
         ({ Swarm }) => Swarm,
-        (error) => {
-          // A daemon that is too old for this client must not be reported as silent.
-          if (isShoalError(error, 'not-supported')) throw error;
-          return undefined;
-        },
+        () => undefined,
       );
     // An earlier run may have begun a join, or restarted a manager.
     const isSettled = (swarm: SwarmInfo | undefined) =>

@@ -9,6 +9,11 @@ export function isOlderStartFailure(Err: string | undefined): boolean {
   return Err?.startsWith('starting container failed') === true;
 }
 
+/** Whether a pending task's error says that a move, restore or import holds `volume`. */
+export function isOlderVolumeWait(Err: string, volume: string): boolean {
+  return Err.includes(`volume ${volume} is being `);
+}
+
 /** The environment, the fields whose values the role `view` must not see, and the fields that can contain a password at all. */
 const olderSecretFields = {
   variables: /\b(Env)\b.*/s,

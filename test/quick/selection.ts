@@ -75,7 +75,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/daemon': ['daemon', 'shutdown-reason', 'socket-activation'],
   'cli/daemon/directory': ['truncated-files'],
   'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
-  'cli/diagnosis': ['advice'],
+  'cli/diagnosis': ['advice', 'older-manager'],
   'cli/image': ['commands', 'push-listener'],
   'cli/setup': ['connection', 'remote-host'],
   'conformance/docker-api': ['operations', 'recorded'],

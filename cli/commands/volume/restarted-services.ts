@@ -1,5 +1,6 @@
 /** After a volume gets new data, waits for its services to start, so that the user's next command finds them running. */
 import { type ListedVolumeUser, userName } from '../../../proto/api/volumes.ts';
+import { isOlderVolumeWait } from '../../../proto/objects/older-sentences.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
@@ -33,7 +34,11 @@ export async function waitForServices(
     const { State, Err, AwaitedVolume } = task.Status;
     if (isTerminal(State) || (problem && firstTasks.get(key) !== task.ID)) return false;
     // The scheduler may not have noticed yet that the operation has ended.
-    return State !== 'pending' || !Err || volumes.some((one) => one === AwaitedVolume);
+    return (
+      State !== 'pending' ||
+      !Err ||
+      volumes.some((one) => one === AwaitedVolume || isOlderVolumeWait(Err, one))
+    );
   }
 
   async function missingSlots(user: ListedVolumeUser) {

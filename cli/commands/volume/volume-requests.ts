@@ -1,6 +1,7 @@
 /** Volume requests that several commands share. */
+import { lacksHandler } from '../../../proto/api/http-errors.ts';
 import type { InspectedVolume, ListedVolume, OtherCopy, RemoveResponse } from '../../../proto/api/volumes.ts';
-import { ignoring } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 
 export function volumePath(name: string): string {
@@ -21,11 +22,24 @@ export function getVolumes(client: ApiClient, query: Record<string, string | und
   return client.get<ListedVolume[]>('/swarm/volumes', query);
 }
 
+/** Returns an empty list for a manager of version 0.3.0, which can't list these copies. */
 export function getOtherCopies(client: ApiClient, { size = false } = {}): Promise<OtherCopy[]> {
-  return client.get<OtherCopy[]>('/swarm/volume-copies', { size: String(size) });
+  return client.get<OtherCopy[]>('/swarm/volume-copies', { size: String(size) }).catch((error: unknown) => {
+    if (lacksHandler(error)) return [];
+    throw error;
+  });
 }
 
 export function removeCopy(client: ApiClient, name: string, node: string, force: boolean) {
-  const path = `${volumePath(name)}/copies/${encodeURIComponent(node)}`;
-  return client.delete<RemoveResponse>(path, { force: String(force) });
+  return client
+    .delete<RemoveResponse>(`${volumePath(name)}/copies/${encodeURIComponent(node)}`, {
+      force: String(force),
+    })
+    .catch((error: unknown) => {
+      if (!lacksHandler(error)) throw error;
+      throw new ShoalError(
+        'not-supported',
+        `this manager can't remove a single copy of a volume: upgrade it to Shoal 0.4.0 or newer (docs/upgrade.md), or run \`docker volume rm ${name}\` on node ${node}`,
+      );
+    });
 }

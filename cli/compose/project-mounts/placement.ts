@@ -87,7 +87,7 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
   const silent = survey.hosts.filter(
     ({ node, report }) =>
       // A node's copy of a removed volume is never used again.
-      (node.Status.State === 'down' && !report.Removed.includes(name)) ||
+      (node.Status.State === 'down' && !report.Removed?.includes(name)) ||
       !hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'),
   );
   if (silent.length > 0)

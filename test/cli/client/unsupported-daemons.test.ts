@@ -4,11 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ApiClient } from '../../../cli/client/api-client.ts';
 import { makeProgram } from '../../../cli/commands/commands.ts';
-import { realClock } from '../../../cli/runtime.ts';
-import { Fleet } from '../../../cli/setup/fleet.ts';
-import type { RemoteHost } from '../../../cli/setup/remote-host.ts';
 import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 
 describe('client: unsupported daemons', () => {
@@ -59,27 +55,18 @@ describe('client: unsupported daemons', () => {
     'swarm init --encrypt',
   ];
 
-  for (const version of ['0.1.0', '0.2.0', '0.3.0']) {
+  for (const version of ['0.1.0', '0.2.0']) {
     it(`says what to do and writes nothing when the daemon is Shoal ${version}`, async () => {
       server = `Shoal/${version} (linux)`;
-      const message = new RegExp(`runs Shoal ${version}, and this client needs 0.4.0 or newer: .*upgrade`);
+      const message = new RegExp(`runs Shoal ${version}, and this client needs 0.3.0 or newer: .*upgrade`);
       for (const line of [...needShoal, 'node ls', 'swarm leave', 'network create app'])
         await assertRefused(line, message);
     });
   }
 
-  it('makes setup name the release of a host that is too old, instead of calling its daemon silent', async () => {
+  it('creates no cluster with --encrypt when the daemon is Shoal 0.3.0, which would not encrypt', async () => {
     server = 'Shoal/0.3.0 (linux)';
-    requests = [];
-    const host = {
-      name: 'h1',
-      address: async () => '10.0.0.1',
-      run: async () => 'package shoal installed 0.3.0',
-      api: new ApiClient({ kind: 'unix', path: String(daemon.address()) }),
-    } as unknown as RemoteHost;
-    const fleet = new Fleet([host], realClock, () => assert.fail('the host must not be examined'));
-    await fleet.survey();
-    assert.throws(() => fleet.refuse([]), /h1: .* runs Shoal 0\.3\.0, and this client needs 0\.4\.0/);
+    await assertRefused('swarm init --encrypt', /needs Shoal 0\.4\.0, and the daemon runs 0\.3\.0: upgrade/);
   });
 
   it('says that node what-if needs a newer manager than 0.4.0', async () => {

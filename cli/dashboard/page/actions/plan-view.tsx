@@ -46,7 +46,16 @@ export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer & Removal
   );
 }
 
-function ServicePlan({ Action, Name, Changes, Started, Replaced, Stopped, Untouched }: PlannedService) {
+function ServicePlan({
+  Action,
+  Name,
+  Differences,
+  Changes,
+  Started,
+  Replaced,
+  Stopped,
+  Untouched,
+}: PlannedService) {
   const counts = { starts: Started.length, restarts: Replaced.length, stops: Stopped, keeps: Untouched };
   const effects = Object.entries(counts).flatMap(([verb, count]) =>
     count > 0 ? `${verb} ${counted(count, 'task')}` : [],
@@ -68,7 +77,7 @@ function ServicePlan({ Action, Name, Changes, Started, Replaced, Stopped, Untouc
         {effects.join(', ')}
         {nodes.length > 0 && ` · on ${nodes.length > 5 ? counted(nodes.length, 'node') : nodes.join(', ')}`}
       </small>
-      {Changes.length > 0 && <pre>{Changes.map(changeText).join('\n')}</pre>}
+      {Differences.length > 0 && <pre>{(Changes?.map(changeText) ?? Differences).join('\n')}</pre>}
       {bound.map(({ Task, Node, Volumes = [] }) => (
         <p key={Task}>
           {Task}
