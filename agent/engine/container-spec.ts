@@ -26,8 +26,6 @@ import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
 
-export { taskIdLabel };
-
 /** Docker's default time between the stop signal and SIGKILL. */
 const defaultStopGraceMs = 10_000;
 

@@ -4,11 +4,11 @@
  */
 import { mkdir, opendir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { oldCopyLabels, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
-import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext } from '../handler-types.ts';
 

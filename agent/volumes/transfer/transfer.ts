@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type ConnectionOptions, openConnection } from '../../../proto/bulk/connection.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { transferProtocol } from '../../../proto/rpc/link-version.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Timer, untilAborted } from '../../../proto/runtime/runtime.ts';
@@ -20,7 +21,6 @@ import type {
   TransferChannel,
   TransferRequests,
 } from '../../../proto/volumes/transfer-requests.ts';
-import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';

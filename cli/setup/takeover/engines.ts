@@ -2,6 +2,7 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode } from '../../../proto/api/docker.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeAvailability } from '../../../proto/objects/objects.ts';
 import { isLive } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -11,14 +12,7 @@ import { type Fleet, together } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { Run } from '../setup.ts';
 import { type Layout, lackingServices, type Workload } from './layout.ts';
-import {
-  type EngineContainer,
-  type EngineHost,
-  type EngineVolume,
-  type Survey,
-  type TakeoverRecord,
-  taskLabel,
-} from './record.ts';
+import type { EngineContainer, EngineHost, EngineVolume, Survey, TakeoverRecord } from './record.ts';
 
 /** Tasks may have long grace periods, and databases long health checks. */
 const stopTimeoutMs = 30 * 60_000;
@@ -133,13 +127,13 @@ export function untilStopped(
     const live = isForAll
       ? []
       : (await api.get<Workload['tasks']>('/tasks')).filter(isLive).map(({ ID }) => ID);
-    const filters = JSON.stringify({ label: [taskLabel] });
+    const filters = JSON.stringify({ label: [taskIdLabel] });
     const lists = hosts.map(({ name }) =>
       fleet.host(name).engine.get<EngineContainer[]>('/containers/json', { filters }),
     );
     const left = (await Promise.all(lists))
       .flat()
-      .filter(({ Labels }) => !live.includes(Labels![taskLabel]!));
+      .filter(({ Labels }) => !live.includes(Labels![taskIdLabel]!));
     return left.length > 0
       ? `${shortList(left.map(({ Names }) => Names[0]!.slice(1)))} still running`
       : undefined;

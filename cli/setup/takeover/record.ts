@@ -1,6 +1,7 @@
 /** What a takeover stores on each host for the way back, and when there is no way back. The record has no secret and no spec. Pure. */
 import type { NetworkResource, SwarmInfo } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Labels, NodeAvailability } from '../../../proto/objects/objects.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
@@ -38,8 +39,6 @@ export interface EngineContainer {
     | null;
   readonly NetworkSettings: { readonly Networks: Readonly<Record<string, unknown>> | null };
 }
-
-export const taskLabel = 'com.docker.swarm.task.id';
 
 /** A host with the facts about its Docker Engine. */
 export interface EngineHost extends HostFacts {
@@ -82,7 +81,7 @@ export function attachedContainers(
   run: string,
 ): string[] {
   return containers
-    .filter(({ Labels }) => !Labels?.[taskLabel])
+    .filter(({ Labels }) => !Labels?.[taskIdLabel])
     .flatMap(({ Names, NetworkSettings }) =>
       networks
         .filter(({ Name, Scope }) => Scope === 'swarm' && NetworkSettings.Networks?.[Name])
