@@ -278,10 +278,7 @@ function checkContainer(task: TaskSpec): void {
   }
 }
 
-/**
- * Returns the error that the engine will report for this mount in every task. Docker accepts such a service, so the API only warns. A stack from Shoal's
- * own client is refused instead, because the user can correct the file right away.
- */
+/** Returns the error that the engine will report for this mount in every task. Docker accepts such a service, so the API only warns. */
 export function mountFault(mount: Mount): string | undefined {
   if (!mount.Target.startsWith('/')) return `mount path must be absolute: ${JSON.stringify(mount.Target)}`;
   if (mount.Type !== 'bind' || mount.Source?.startsWith('/')) return undefined;
