@@ -173,7 +173,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/from-swarm': { seconds: 200 },
-  'lab/setup/from-swarm-full': { seconds: 320, needsQuiet: true, isCampaign: true },
+  'lab/setup/from-swarm-full': { seconds: 450, needsQuiet: true, isCampaign: true },
   'lab/setup/from-swarm-kills': { seconds: 3000, isCampaign: true },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
   'lab/setup/nat': { seconds: 100, isCampaign: true },
