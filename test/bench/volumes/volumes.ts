@@ -11,10 +11,10 @@ import { type Lab, type LabHost, labMissing, waitClosely } from '../../lab/lab.t
 import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { labUp } from '../measured-cluster.ts';
-import { type Metric, ownMetric } from '../report.ts';
+import { type Metric, ownMetric, summaryOf } from '../report.ts';
 import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts';
 
-/** Number of 1 MB files, with 100 per directory. */
+/** Number of 1 MB files, with 100 per directory. The first moves have only 10 per directory, of which the same number change. */
 const largeFiles = sized(2_000, 100);
 /** Number of 1 KB files, with 1,000 per directory. */
 const smallFiles = sized(200_000, 2_000);
@@ -24,7 +24,7 @@ const boundMs = 900_000;
 
 /**
  * The service's script. The longest gap between the timestamps in `beats` is the downtime. When the service is stopped, it
- * rewrites 1 % of the files, so that only the last pass can copy them.
+ * rewrites one file in each directory, so that only the last pass can copy them.
  */
 const service = `
   trap 'for file in /data/*/f00; do head -c 1000000 /dev/urandom > $file; done; exit 0' TERM
@@ -44,6 +44,13 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     await cluster.start();
     const since = String(Math.floor(Date.now() / 1000));
     const growth = watchMemory(lab.hosts);
+    const tenthDowntimes: number[] = [];
+    for (let run = 1; run <= (runs ?? defaultRuns); run += 1) {
+      const { downtime } = await cluster.withDowntime(() => cluster.move('data'));
+      tenthDowntimes.push(downtime);
+      progress(`run ${run}, a tenth of the data: down for ${downtime.toFixed(1)} s`);
+    }
+    await cluster.addUnchangedFiles();
     const samples = { ours: [] as Sample[], peer: [] as Sample[] };
     for (let run = 1; run <= (runs ?? defaultRuns); run += 1) {
       for (const side of withPeer ? (['peer', 'ours'] as const) : (['ours'] as const)) {
@@ -64,9 +71,13 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
       const [ours, peer] = [samples.ours, samples.peer].map((side) => side.map((sample) => sample[field]));
       return { name, unit: 's', ours: ours!, peer: peer!, limit: { kind: 'ratio', atMost } };
     };
+    const growthOfDowntime =
+      summaryOf(samples.ours.map(({ downtime }) => downtime))!.median / summaryOf(tenthDowntimes)!.median;
     return [
       compared('move-time', 'seconds', 1.5),
-      compared('downtime', 'downtime', 0.3333),
+      compared('downtime', 'downtime', 0.25),
+      ownMetric('tenth-of-data-downtime', 's', tenthDowntimes),
+      ownMetric('downtime-growth', 'times', [growthOfDowntime], 1.5),
       ownMetric('memory-growth', 'MB', largeGrowth, 100),
       ownMetric('many-files-move-time', 's', [smallSeconds]),
       ownMetric('many-files-memory-growth', 'MB', growth(), 100),
@@ -116,7 +127,7 @@ class MovingCluster {
     await this.#createVolume(
       'data',
       largeFiles / 100,
-      'head -c 100000000 /dev/urandom | split -d -b 1000000 - f',
+      'head -c 10000000 /dev/urandom | split -d -b 1000000 - f',
     );
     await create(
       this.#manager,
@@ -131,6 +142,16 @@ class MovingCluster {
     await waitForRunning(this.#manager, 'db', 1);
   }
 
+  addUnchangedFiles(): Promise<void> {
+    return this.#fill('data', largeFiles / 100, 'head -c 90000000 /dev/urandom | split -d -b 1000000 - g');
+  }
+
+  async #fill(name: string, directories: number, fill: string): Promise<void> {
+    const [owner] = this.#workers;
+    const script = `cd ${directoryOf(owner, name)}; for at in $(seq ${directories}); do mkdir -p $at; (cd $at; ${fill}); done; sync -f .`;
+    await owner.exec('sh', '-ec', script);
+  }
+
   createSmallFiles(): Promise<void> {
     return this.#createVolume(
       'small',
@@ -142,8 +163,7 @@ class MovingCluster {
   async #createVolume(name: string, directories: number, fill: string): Promise<void> {
     const [owner] = this.#workers;
     await owner.engine('volume', 'create', name);
-    const script = `cd ${directoryOf(owner, name)}; for at in $(seq ${directories}); do mkdir $at; (cd $at; ${fill}); done; sync -f .`;
-    await owner.exec('sh', '-ec', script);
+    await this.#fill(name, directories, fill);
     await waitClosely(`${name} to be recorded`, 30_000, () =>
       this.#manager.shoal('volume', 'assign', name, owner.name),
     );
