@@ -266,8 +266,11 @@ describe('manager/certificates: ordering by DNS-01', function () {
 
   it('uses DNS-01 for a public name only when HTTP-01 fails, and begins its renewal with DNS-01 then', async () => {
     const name = 'public.shoal.test';
-    const renewed = () => {
+    const renewed = async () => {
+      await cluster.until(isClean);
+      cluster.forgetAccount();
       cluster.apply(...renewalChanges(cluster.store, [name]));
+      lead();
       return cluster.issued(name, cluster.record(name).Issued);
     };
     begin([name]);

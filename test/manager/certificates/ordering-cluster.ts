@@ -149,6 +149,12 @@ export class OrderingCluster {
     this.#stop();
   }
 
+  /** Stops the leader. Even with PEBBLE_AUTHZREUSE=0, pebble skips one in 100 validations of a name that the account has proved before. */
+  forgetAccount(): void {
+    this.stop();
+    this.apply({ op: 'remove', kind: 'acmeAccount', id: this.store.list('acmeAccount')[0]!.ID });
+  }
+
   count(call: string): number {
     return this.calls.filter((one) => one === call).length;
   }

@@ -137,6 +137,7 @@ describe('manager/certificates: ordering from the ACME server pebble', function 
     const { Key } = cluster.record(host).Private;
     const { answer } = pebble;
     pebble.answer = () => undefined;
+    cluster.forgetAccount();
     renewalIsDue();
     cluster.lead();
     const { Message, Remedy, WaitMs } = await cluster.failure(host);
