@@ -63,7 +63,9 @@ function serviceReadiness(
   const { service, progress } = state;
   if (service.IsStopped) return { kind: 'ready', text: 'stopped' };
   if (optionLabel('cron') in service.Spec.Labels) return { kind: 'ready', text: 'runs on its schedule' };
-  const isNew = (task: ListedTask) => !before?.tasks.some(({ ID }) => ID === task.ID);
+  // A service that keeps failing gets more tasks of its old definition until the deploy arrives.
+  const isNew = (task: ListedTask) =>
+    state.upToDate.includes(task) && !before?.tasks.some(({ ID }) => ID === task.ID);
   const failure =
     (goal === 'healthy' ? unhealthyOf(state) : undefined) ??
     failureOf(state, before, goal) ??

@@ -18,6 +18,8 @@ export interface ServiceState {
   readonly name: string;
   readonly service: Service;
   readonly tasks: readonly ListedTask[];
+  /** The tasks that have the service's current definition. */
+  readonly upToDate: readonly ListedTask[];
   readonly progress: ServiceProgress;
   readonly nodes: readonly ClusterNode[];
   /** The names of the services that it depends on, as deployed or in the files. A deploy with --no-deps may have left some out. */
@@ -56,6 +58,7 @@ export async function fetchStack(context: Context, name: string, project?: Proje
       ],
       service,
       tasks,
+      upToDate: current,
       nodes,
       progress: serviceProgress(service, current, tasks, nodes),
     };

@@ -1,5 +1,6 @@
 /** Tests how a service's progress is computed from its tasks and nodes, and how it is shown on a terminal. */
 import assert from 'node:assert/strict';
+import { readinessOf } from '../../../cli/commands/compose/readiness.ts';
 import { type ServiceProgress, serviceProgress } from '../../../cli/output/convergence.ts';
 import { formatProgress } from '../../../cli/output/convergence-progress.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
@@ -44,7 +45,8 @@ function service(
   const Placement = { Constraints: more.constraints ?? [] };
   const RestartPolicy = more.restart ?? {};
   return {
-    Spec: { Mode, TaskTemplate: { ContainerSpec: { Image: 'a' }, RestartPolicy, Placement } },
+    Spec: { Mode, Labels: {}, TaskTemplate: { ContainerSpec: { Image: 'a' }, RestartPolicy, Placement } },
+    Endpoint: {},
     ...(more.status ? { UpdateStatus: more.status } : {}),
   } as unknown as Service;
 }
@@ -197,6 +199,31 @@ describe('cli: convergence', () => {
     assert.deepEqual(serviceProgress(rolled, [], [], []).rollback, { isOver: true, message: 'done' });
     const rolling = service(replicated(1), { status: { State: 'rollback_started', Message: 'x' } });
     assert.equal(serviceProgress(rolling, [], [], []).isRolling, true);
+  });
+
+  it('`compose up` ignores what the old definition’s tasks did during the deploy', () => {
+    const web = service(replicated(1));
+    const stackOf = (tasks: ListedTask[], upToDate: ListedTask[]) => {
+      const progress = serviceProgress(web, upToDate, tasks, []);
+      const state = { name: 'web', service: web, tasks, upToDate, progress, nodes: [], needs: [] };
+      return { name: 'shop', services: [state], nodes: [] };
+    };
+    const ended = (state: string, more = {}) => {
+      const one = task(1, state, { desired: 'shutdown', error: 'no' });
+      return { ...one, Status: { ...one.Status, ...more } };
+    };
+    const unstarted = () => ended('failed', { IsStartFailure: true });
+    for (const [earlier, ifUpToDate] of [
+      [[ended('failed')], 'ready'],
+      [[ended('rejected')], 'failed'],
+      [[unstarted(), unstarted()], 'failed'],
+    ] as const) {
+      const next = task(1, 'preparing');
+      const all = [...earlier, next];
+      const kind = (upToDate: ListedTask[]) =>
+        readinessOf(stackOf(all, upToDate), stackOf([], []), ['web'], 'started')[0]!.kind;
+      assert.deepEqual([kind([next]), kind(all)], ['waiting', ifUpToDate]);
+    }
   });
 
   it('each slot shows a progress bar or its problem, and only a count is shown when there are many slots', () => {

@@ -28,6 +28,6 @@ describe('lab: random sequences of Compose commands', function () {
     await playAll(comparison, trials(performance.now() + startsWithinMs), (result) => {
       if (result.failure) failures.push(failureText(result, result.failure));
     });
-    assert.equal(failures.join('\n'), '');
+    assert.ok(failures.length === 0, failures.join('\n'));
   });
 });

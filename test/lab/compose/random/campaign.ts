@@ -47,12 +47,12 @@ export async function shrunk(comparison: Comparison, first: Failure, version: Ve
 export function failureText({ seed, version }: Trial, { sequence, differences, output }: Failure): string {
   return [
     `Shoal differs from Compose ${version}. To repeat: npm run compare-compose -- --seed ${seed} --compose ${version}`,
-    ...sequence.services.map((service) => `  ${serviceText(service)}`),
-    ...sequence.steps.map((step) => `    ${stepText(step)}`),
     ...differences.flatMap(({ aspect, compose, shoal }) => [
       ...compose.map((entry) => `  ${aspect}, only Compose: ${entry}`),
       ...shoal.map((entry) => `  ${aspect}, only Shoal:   ${entry}`),
     ]),
+    ...sequence.services.map((service) => `  ${serviceText(service)}`),
+    ...sequence.steps.map((step) => `    ${stepText(step)}`),
     output,
   ].join('\n');
 }
