@@ -5,6 +5,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writ
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { read, root } from '../docs/repository.ts';
+import { hasCampaign } from '../workers/selection.ts';
 import { testFiles } from '../workers/test-files.ts';
 
 const ci = 'run';
@@ -144,7 +145,7 @@ describe('deploy/release.sh', () => {
 
   it('has a step for each campaign file and for the benchmarks of this repository', () => {
     const listed = execFileSync(join(root, 'deploy/release.sh'), ['--list'], { encoding: 'utf8' });
-    const campaigns = Object.keys(testFiles).filter((name) => testFiles[name]!.isCampaign);
+    const campaigns = Object.keys(testFiles).filter((name) => hasCampaign(testFiles[name]));
     assert.deepEqual(listed.match(/^lab\/\S+/gm), campaigns.sort());
     assert.match(listed, /^bench\/startup /m);
   });

@@ -91,6 +91,22 @@ describe('a pool of workers', function () {
     assert.match(said.join('\n'), /one is not two/);
   });
 
+  it('leaves out the named tests with their hooks, and fails if a name matches none', async () => {
+    const body = `describe('all', () => {
+      it('short', () => {});
+      describe('long', () => { before(() => assert.fail()); it('one', () => assert.fail()); });
+    });`;
+    const jobs = ['all long', 'gone'].map((part, at) => {
+      const path = file(`part${at}`, body);
+      return { path, name: path, timeoutMs: 60_000, leftOut: [part] };
+    });
+    const { failures, passed, skipped } = merge([...(await poolOf(1).run(jobs)).values()]);
+    assert.deepEqual(
+      [passed, skipped, failures.map(({ message }) => message)],
+      [1, [], ['Error: no test has "gone": correct test-files.ts']],
+    );
+  });
+
   it('counts a dead worker process as a failure of the file that it ran, and continues', async () => {
     const paths = [
       file('dies', `describe('d', () => it('dies', () => process.kill(process.pid, 'SIGKILL')));`),

@@ -52,13 +52,14 @@ class Worker {
     timeoutMs,
     environment,
     isQuick = false,
+    leftOut = [],
   }: Job): Promise<Answer & { printed: string }> {
     const { limitMs, hasColor } = this.#options;
     // A client from an earlier file may still reconnect. The guard would then fail the quick file for opening a socket.
     if (environment || (isQuick && !this.#wasQuick)) await this.end();
     this.#wasQuick = isQuick;
     const running = this.#process ?? this.#start(environment);
-    const order: Order = { path, timeoutMs, hasColor, isQuick };
+    const order: Order = { path, timeoutMs, hasColor, isQuick, leftOut };
     let death = '';
     const answer = await new Promise<Answer>((resolve) => {
       let why = '';

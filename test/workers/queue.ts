@@ -12,6 +12,8 @@ export interface Job {
   readonly needsQuiet?: boolean;
   /** Whether the file must fail if it starts a process or opens a socket. */
   readonly isQuick?: boolean;
+  /** Parts of the titles of the tests that don't run. */
+  readonly leftOut?: readonly string[];
   /** The job gets a new process with these additional variables. */
   readonly environment?: NodeJS.ProcessEnv;
 }

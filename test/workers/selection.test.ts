@@ -5,7 +5,7 @@ import { testFiles } from './test-files.ts';
 
 const names = [
   'lab/new',
-  'lab/nodes/failover',
+  'lab/networks/data-plane',
   'lab/services/rollout-load',
   'manager/manager',
   'cli/clusters/clocks',
@@ -20,27 +20,33 @@ const chosen = (selection: Partial<Selection>) =>
 
 describe('the selection of test files for a run', () => {
   it('without arguments, includes the short unit tests and the lab files for the main features', () => {
-    assert.deepEqual(chosen({}), ['manager/manager', 'lab/nodes/failover']);
+    assert.deepEqual(chosen({}), ['manager/manager', 'lab/networks/data-plane']);
   });
 
   it('includes all files with --all, with unit tests first and long files before short files', () => {
     const all = chosen({ all: true });
     assert.deepEqual(all.slice(0, 2), ['cli/clusters/clocks', 'manager/manager']);
     assert.equal(all.at(-1), 'lab/new');
-    assert.deepEqual(all.sort(), [...names, 'lab/nodes/failover (installed-engine)'].sort());
+    assert.deepEqual(all.sort(), [...names, 'lab/networks/data-plane (installed-engine)'].sort());
   });
 
   it('includes all files of a named stage, or the files that --only matches', () => {
     assert.deepEqual(chosen({ stages: ['unit'] }), ['cli/clusters/clocks', 'manager/manager']);
-    assert.deepEqual(chosen({ stages: ['lab'], only: ['failover', 'new'] }), [
-      'lab/nodes/failover',
+    assert.deepEqual(chosen({ stages: ['lab'], only: ['data-plane', 'new'] }), [
+      'lab/networks/data-plane',
       'lab/new',
     ]);
   });
 
   it('includes a campaign only with --campaigns, or when --only names it', () => {
-    assert.deepEqual(chosen({ campaigns: true }), ['lab/power/power-cuts']);
+    assert.deepEqual(chosen({ campaigns: true }), ['lab/power/power-cuts', 'lab/services/rollout-load']);
     assert.deepEqual(chosen({ only: ['power'] }), ['lab/power/power-cuts']);
+  });
+
+  it('leaves out the long tests of a file, unless it runs as a campaign or --only names it', () => {
+    const leftOut = (selection: Partial<Selection>) =>
+      jobsFor(selection).flatMap((job) => job.leftOut ?? []).length;
+    assert.deepEqual([{ all: true }, { campaigns: true }, { only: ['rollout'] }].map(leftOut), [1, 0, 0]);
   });
 
   it('runs a file alone only if it needs a quiet machine', () => {

@@ -30,6 +30,10 @@ const isSimulation = (path: string) => shortName(path).startsWith('simulation/')
 const expectedSeconds = (path: string) =>
   listed(path)?.seconds ?? (isLab(path) ? 30 : isQuick(shortName(path)) ? 1 : 2);
 
+export function hasCampaign(file: TestFile | undefined): boolean {
+  return Boolean(file?.isCampaign ?? file?.campaignTests);
+}
+
 interface Stage extends Pick<Job, 'timeoutMs' | 'environment'> {
   readonly includes: (path: string) => boolean;
   readonly isInShortRun: (file: TestFile | undefined) => boolean;
@@ -59,11 +63,11 @@ export const fileStages: readonly string[] = Object.keys(stages);
  */
 export function selectJobs(paths: readonly string[], selection: Selection): Job[] {
   const { only, campaigns } = selection;
-  const asked = paths.filter((path) =>
-    only.length === 0
-      ? Boolean(listed(path)?.isCampaign) === campaigns
-      : only.some((part) => path.includes(part)),
-  );
+  const asked = paths.filter((path) => {
+    if (only.length > 0) return only.some((part) => path.includes(part));
+    return campaigns ? hasCampaign(listed(path)) : !listed(path)?.isCampaign;
+  });
+  const isWhole = campaigns || only.length > 0;
   return Object.entries(stages)
     .filter(([name]) => selection.stages.length === 0 || selection.stages.includes(name))
     .flatMap(([stage, { includes, isInShortRun, ...settings }]) =>
@@ -72,7 +76,8 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
         .map((path): Job => {
           const name = settings.environment ? `${sourcePath(path)} (${stage})` : sourcePath(path);
           const needsQuiet = listed(path)?.needsQuiet ?? false;
-          return { path, name, needsQuiet, isQuick: isQuick(shortName(path)), ...settings };
+          const leftOut = (!isWhole && listed(path)?.campaignTests) || [];
+          return { path, name, needsQuiet, leftOut, isQuick: isQuick(shortName(path)), ...settings };
         }),
     )
     .sort(

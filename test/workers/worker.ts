@@ -17,6 +17,7 @@ export interface Order {
   readonly timeoutMs: number;
   readonly hasColor: boolean;
   readonly isQuick: boolean;
+  readonly leftOut: readonly string[];
 }
 
 export interface Answer {
@@ -24,7 +25,14 @@ export interface Answer {
   readonly cpuMs: number;
 }
 
-async function runFile({ path, timeoutMs, hasColor, isQuick }: Order): Promise<Report> {
+/** Removes the tests whose full title contains `part`, and returns their number. */
+function leaveOut(suite: Mocha.Suite, part: string): number {
+  const before = suite.tests.length;
+  suite.tests = suite.tests.filter((test) => !test.fullTitle().includes(part));
+  return suite.suites.reduce((sum, inner) => sum + leaveOut(inner, part), before - suite.tests.length);
+}
+
+async function runFile({ path, timeoutMs, hasColor, isQuick, leftOut }: Order): Promise<Report> {
   const reports: Report[] = [];
   const reporterOptions: ReporterOptions = { done: (report) => reports.push(report) };
   const mocha = new Mocha({ timeout: timeoutMs, color: hasColor, reporter: FileReporter, reporterOptions });
@@ -34,6 +42,8 @@ async function runFile({ path, timeoutMs, hasColor, isQuick }: Order): Promise<R
     mocha.suite.emit('pre-require', globalThis, file, mocha);
     await import(pathToFileURL(file).href);
     mocha.suite.emit('post-require', globalThis, file, mocha);
+    for (const part of leftOut)
+      if (leaveOut(mocha.suite, part) === 0) throw new Error(`no test has "${part}": correct test-files.ts`);
   } catch (error) {
     console.error(error);
     return reportOf(sourcePath(path), 'is loaded', String(error));

@@ -1,16 +1,14 @@
-/** Three minutes of the random comparison with Compose. `npm run compare-compose` plays more sequences, and shrinks those that fail. */
+/** Three sequences of the random comparison with Compose. `npm run compare-compose` plays more sequences, and shrinks those that fail. */
 import assert from 'node:assert/strict';
 import { failureText, playAll, type Trial } from './random/campaign.ts';
 import { Comparison, comparisonMissing } from './random/comparison.ts';
 
-/** The sequences that have begun by then are finished. */
-const startsWithinMs = 150_000;
-
 /** The seeds are fixed, so that a failure belongs to the change that is tested. */
-function* trials(endMs: number): Generator<Trial> {
-  for (let seed = 1; seed <= 16 && performance.now() < endMs; seed += 1)
-    yield { seed, version: seed % 2 === 0 ? 2 : 5 };
-}
+const trials: Trial[] = [
+  { seed: 1, version: 5 },
+  { seed: 2, version: 2 },
+  { seed: 3, version: 5 },
+];
 
 describe('lab: random sequences of Compose commands', function () {
   this.timeout(900_000);
@@ -25,7 +23,7 @@ describe('lab: random sequences of Compose commands', function () {
 
   it('end as they do under Compose 2 and 5', async () => {
     const failures: string[] = [];
-    await playAll(comparison, trials(performance.now() + startsWithinMs), (result) => {
+    await playAll(comparison, trials.values(), (result) => {
       if (result.failure) failures.push(failureText(result, result.failure));
     });
     assert.ok(failures.length === 0, failures.join('\n'));
