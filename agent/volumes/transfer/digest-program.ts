@@ -2,7 +2,7 @@
  * A program that computes the digests of directories. In: a DigestCommand on each line. Out: a line of JSON for each command. It runs
  * as a separate process, so that it can use blocking calls and be killed at any time. It exits after an error.
  */
-import { createHash, type Hash } from 'node:crypto';
+import { createCipheriv, createHash } from 'node:crypto';
 import {
   type BigIntStats,
   closeSync,
@@ -72,7 +72,10 @@ function digestOf(directory: string, isPerFile: boolean): DirectoryDigest {
     if (!stats.isFile())
       content.update(`${stats.isSymbolicLink() ? readlinkSync(path, encoding) : stats.rdev}\0`, encoding);
     else if (isPerFile) content.update(kept.get(versionOf(stats)) ?? hashOf(path, constants.O_NOFOLLOW));
-    else addFile(path, constants.O_NOFOLLOW, content.update(`${stats.size}\0`));
+    else {
+      content.update(`${stats.size}\0`);
+      readContent(path, constants.O_NOFOLLOW, (bytes) => content.update(bytes));
+    }
   };
   process.chdir(directory);
   add('.');
@@ -81,20 +84,26 @@ function digestOf(directory: string, isPerFile: boolean): DirectoryDigest {
   return { content: content.digest('hex'), links: links.digest('hex') };
 }
 
-/** SHA-512/256 is 1.7 times as fast as SHA-256 on processors without SHA instructions. */
+/**
+ * GMAC is many times as fast as SHA-2. With a known key, it finds accidental differences, but two files can be made to collide. That would only let a
+ * task hide a fault of rsync in its own data.
+ */
 function hashOf(path: Buffer | string, flags = 0): string {
-  return addFile(path, flags, createHash('sha512-256')).digest('base64');
+  const gmac = createCipheriv('aes-128-gcm', zeros.subarray(0, 16), zeros.subarray(0, 12));
+  readContent(path, flags, (bytes) => gmac.setAAD(bytes));
+  gmac.final();
+  return gmac.getAuthTag().toString('base64');
 }
 
-function addFile(path: Buffer | string, flags: number, hash: Hash): Hash {
+function readContent(path: Buffer | string, flags: number, add: (bytes: Buffer) => void): void {
   const file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK | flags);
   try {
     for (let length = fill(file); length > 0; length = length < block.length ? 0 : fill(file)) {
       // Comparing a block with zeros is much faster than hashing it, and sparse files can have terabytes of holes.
-      if (length === block.length && block.equals(zeros)) hash.update('0');
-      else hash.update('1').update(block.subarray(0, length));
+      const isZero = length === block.length && block.equals(zeros);
+      add(Buffer.from(isZero ? '0' : '1'));
+      if (!isZero) add(block.subarray(0, length));
     }
-    return hash;
   } finally {
     closeSync(file);
   }
