@@ -9,6 +9,7 @@ export const bundleFolder = 'dist/cli/bundle';
 /** The shell and Perl programs that modules read from their own folder in `dist`. */
 export const shellPrograms = [
   'agent/volumes/mirrors/drbd.sh',
+  'cli/daemon/audit/local-client.pl',
   ...[
     'detached.sh',
     'facts.sh',

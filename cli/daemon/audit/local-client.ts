@@ -5,23 +5,12 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
+import { fileURLToPath } from 'node:url';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
 /** Perl has no function for recvmsg(2). These are its syscall numbers on architectures that don't use Linux's usual 212. */
 const recvmsgNumbers: Record<string, number> = { x64: 47, arm: 297, ia32: 372, ppc64: 342, s390x: 372 };
-const script = String.raw`
-  open CHANNEL, ">&=0";
-  for (;;) {
-    my ($text, $control) = ("\0" x 256, "\0" x 32);
-    my $vector = pack "P L!", $text, length $text;
-    my $header = pack "P L! P L! P L! L!", undef, 0, $vector, 1, $control, length $control, 0;
-    syscall(${recvmsgNumbers[process.arch] ?? 212}, 0, $header, 0) > 0 or exit;
-    my ($question) = $text =~ /"msg":(\d+)/ or exit;
-    my $fd = (unpack "L! i i i", $control)[3] or exit;
-    open my $client, "<&=", $fd or exit;
-    my $uid = (unpack "iII", getsockopt $client, SOL_SOCKET, SO_PEERCRED)[1];
-    syswrite CHANNEL, "[$question,$uid]\n";
-  }`;
+const program = fileURLToPath(new URL('./local-client.pl', import.meta.url));
 const timeoutMs = 5_000;
 
 /** Returns a function that names a client `uid 1000`, or `uid unknown` on a host without perl. */
@@ -31,7 +20,7 @@ export function localClientNames(clock: Clock): (connection: Socket) => Promise<
   let perl: ChildProcess | undefined;
   const start = (): ChildProcess => {
     // The child is detached, so that Ctrl-C in a terminal doesn't stop it before the daemon.
-    const child = spawn('perl', ['-MSocket', '-e', script], {
+    const child = spawn('perl', [program, String(recvmsgNumbers[process.arch] ?? 212)], {
       stdio: ['ipc', 'ignore', 'ignore'],
       detached: true,
     });
