@@ -1,10 +1,11 @@
 /**
  * Follows the last step of docs/getting-started.md on hosts with DRBD. The requests use HTTP, because the lab has no public name.
- * With SHOAL_SCREENSHOTS=docs/images, it takes the README's picture.
+ * With SHOAL_SCREENSHOTS=docs/images, it takes the pictures of what-if and of a replicated volume.
  */
 import assert from 'node:assert/strict';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Locator, Page } from 'playwright-core';
 import { composeFolder, dockerFolder } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { checkView, launchBrowser, newPage, show, startDashboard } from '../../cli/dashboard/browser.ts';
@@ -92,7 +93,12 @@ describe('lab: the tutorial’s last step', function () {
       );
   });
 
-  it('the dashboard gives the same advice', async () => {
+  /** Waits until a view of the dashboard has `expected`, and checks that view. */
+  async function checkDashboard(
+    view: string,
+    name: string,
+    expected: (page: Page) => Locator,
+  ): Promise<void> {
     const [browser, dashboard] = await Promise.all([
       launchBrowser(),
       startDashboard(`unix://${shop.manager.shoalSocket}`),
@@ -100,14 +106,19 @@ describe('lab: the tutorial’s last step', function () {
     try {
       const page = await newPage(browser, { viewport: { width: 1280, height: 640 } });
       await page.goto(dashboard.link);
-      await show(page, `nodes/${(await shop.volume()).NodeID}`);
-      await page.getByLabel('If this node is lost').getByText(following[0]!).waitFor();
-      await checkView(page, 'what-if');
+      await show(page, view);
+      await expected(page).waitFor();
+      await checkView(page, name);
     } finally {
       dashboard.stop();
       await browser.close();
     }
-  });
+  }
+
+  it('the dashboard gives the same advice', async () =>
+    checkDashboard(`nodes/${(await shop.volume()).NodeID}`, 'what-if', (page) =>
+      page.getByLabel('If this node is lost').getByText(following[0]!),
+    ));
 
   it('after that advice, the next visit is counted although the database’s host has no power', async () => {
     for (const line of following) await run(line);
@@ -115,8 +126,11 @@ describe('lab: the tutorial’s last step', function () {
     for (const line of afterLoss) await run(line);
   });
 
-  it('what-if finds nothing once the host is back', async () => {
+  it('what-if finds nothing once the host is back, and the dashboard shows its copy', async () => {
     await shop.powerOn(database);
     await waitFor('what-if to find nothing', patienceMs, () => run(following.at(-1)!).then(() => true));
+    await checkDashboard('volumes/shop_db', 'replicated', (page) =>
+      page.getByRole('main').getByText(database.name).first(),
+    );
   });
 });
