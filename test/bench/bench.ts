@@ -10,10 +10,11 @@
  */
 import { spawnSync } from 'node:child_process';
 import { commandLine, countAbove0 } from '../command-line.ts';
+import { baselineVersion, measureBaseline } from './baseline.ts';
 import { isTiny, sized } from './bench-options.ts';
 import { benches } from './benches.ts';
 import { memberCommand, runMember } from './raft/raft-member.ts';
-import { exitCodeOf, lineOf, reportOf } from './report.ts';
+import { exitCodeOf, lineOf, reportOf, withBaseline } from './report.ts';
 import { agents } from './scale/agents.ts';
 
 function help(): string {
@@ -82,7 +83,13 @@ async function main(): Promise<number> {
     return 2;
   }
   const progress = (words: string) => console.error(`${bench.name}: ${words}`);
-  const metrics = await bench.run({ runs, nodes, managers, withPeer: !values['no-peer'], progress });
+  const options = { runs, nodes, managers, withPeer: !values['no-peer'], progress };
+  let metrics = await bench.run(options);
+  if (bench.baseline && options.withPeer && !isTiny) {
+    progress(`the peer: Shoal ${baselineVersion}`);
+    const flags = [...(runs ? ['--runs', String(runs)] : []), ...bench.baseline(options)];
+    metrics = withBaseline(metrics, await measureBaseline([bench.name, ...flags]));
+  }
   const lines = metrics.map((metric) => lineOf(bench.name, metric));
   if (!values.json) console.error(`\n${reportOf(lines)}\n`);
   for (const line of lines) console.log(JSON.stringify(line));

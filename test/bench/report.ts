@@ -24,7 +24,9 @@ export type Limit =
   /** Shoal's median divided by the peer's may not exceed `atMost`. */
   | { readonly kind: 'ratio'; readonly atMost: number }
   /** Shoal's median divided by the peer's must reach `atLeast`. This is for metrics where more is better. */
-  | { readonly kind: 'ratio-least'; readonly atLeast: number };
+  | { readonly kind: 'ratio-least'; readonly atLeast: number }
+  /** The same for the highest samples, where garbage collection slows down some runs at random. */
+  | { readonly kind: 'ratio-of-best'; readonly atLeast: number };
 
 export interface Summary {
   readonly min: number;
@@ -61,6 +63,16 @@ export function ownMetric(name: string, unit: string, ours: readonly number[], m
   if (maximum === undefined) return metric;
   if (typeof maximum === 'number') return { ...metric, limit: worst(maximum) };
   return { ...metric, limit: worst(maximum.limit), target: worst(maximum.target) };
+}
+
+/** Makes an earlier release's figures the peer. Throws if that release lacks a figure that a limit needs. */
+export function withBaseline(metrics: readonly Metric[], baseline: readonly Line[]): Metric[] {
+  return metrics.map((metric) => {
+    const figure = baseline.find((line) => line.metric === metric.name)?.ours;
+    if (!figure && metric.limit?.kind.startsWith('ratio'))
+      throw new Error(`the earlier release has not measured ${metric.name}`);
+    return figure ? { ...metric, peer: [figure.min, figure.median, figure.max] } : metric;
+  });
 }
 
 /** Runs `measure` several times, and merges Shoal's samples from all runs. */
@@ -102,9 +114,9 @@ export function lineOf(bench: string, metric: Metric): Line {
     peer,
     ratio,
     limit: limit === undefined ? null : wordsOf(limit, metric),
-    holds: ours !== null && (limit === undefined || verdictOn(limit, ours, ratio, metric.ours)),
+    holds: ours !== null && (limit === undefined || verdictOn(limit, ours, ratio, metric)),
     target: target === undefined ? null : wordsOf(target, metric),
-    reached: target === undefined ? null : ours !== null && verdictOn(target, ours, ratio, metric.ours),
+    reached: target === undefined ? null : ours !== null && verdictOn(target, ours, ratio, metric),
   };
 }
 
@@ -156,16 +168,18 @@ function tableOf(lines: readonly Line[]): string {
     .join('\n');
 }
 
-function verdictOn(limit: Limit, ours: Summary, ratio: number | null, samples: readonly number[]): Verdict {
+function verdictOn(limit: Limit, ours: Summary, ratio: number | null, metric: Metric): Verdict {
   switch (limit.kind) {
     case 'worst':
       return ours.max <= limit.atMost;
     case 'percentile':
-      return percentileOf(samples, limit.percent) <= limit.atMost;
+      return percentileOf(metric.ours, limit.percent) <= limit.atMost;
     case 'ratio':
       return ratio === null ? 'not measured' : ratio <= limit.atMost;
     case 'ratio-least':
       return ratio === null ? 'not measured' : ratio >= limit.atLeast;
+    case 'ratio-of-best':
+      return ratio === null ? 'not measured' : ours.max >= limit.atLeast * Math.max(...metric.peer);
     default:
       return assertNever(limit);
   }
@@ -181,6 +195,8 @@ function wordsOf(limit: Limit, { unit, ours }: Metric): string {
       return `ratio <= ${limit.atMost}`;
     case 'ratio-least':
       return `ratio >= ${limit.atLeast}`;
+    case 'ratio-of-best':
+      return `ratio of the maxima >= ${limit.atLeast}`;
     default:
       return assertNever(limit);
   }

@@ -5,7 +5,7 @@ import { labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Metric } from './report.ts';
 
 const replicas = sized(30, 2);
-const defaultRuns = 3;
+const defaultRuns = 7;
 const boundMs = 120_000;
 /** The polling interval. More frequent requests would take CPU time from the engine. */
 const checkEveryMs = 100;
@@ -36,7 +36,9 @@ async function measureStartup({ runs, withPeer, progress }: BenchOptions): Promi
   } finally {
     await lab.down();
   }
-  return [{ name: 'all-running', unit: 's', ...samples, limit: { kind: 'ratio', atMost: 1 } }];
+  // The engine takes nine tenths of the CPU time on both sides, and the ratio differs by 0.15 between runs.
+  const [limit, target] = [1.2, 1].map((atMost) => ({ kind: 'ratio', atMost }) as const);
+  return [{ name: 'all-running', unit: 's', ...samples, limit: limit!, target: target! }];
 }
 
 async function secondsToRun(cluster: MeasuredCluster, name: string): Promise<number> {

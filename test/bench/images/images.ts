@@ -60,6 +60,11 @@ export const images: Bench = {
   run: measure,
 };
 
+/** Shoal's push starts Node and logs in with ssh, which takes a second longer than `docker push` on a slow machine. */
+function timeBounds(atMost: number): Required<Pick<Metric, 'limit' | 'target'>> {
+  return { limit: { kind: 'ratio', atMost }, target: { kind: 'ratio', atMost: 1.2 } };
+}
+
 async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
   const lab = await labUp(nodeCount + 1);
   try {
@@ -94,13 +99,13 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     });
     const first = (side: Side) => samples[side].slice(0, 1).map(({ seconds }) => seconds);
     return [
-      { ...changes('change-time', 's', ({ seconds }) => seconds), target: { kind: 'ratio', atMost: 1.2 } },
+      { ...changes('change-time', 's', ({ seconds }) => seconds), ...timeBounds(2) },
       changes('change-push-time', 's', ({ pushSeconds }) => pushSeconds),
       {
         ...changes('change-received', 'MB', ({ received }) => received),
         limit: { kind: 'worst', atMost: 2 },
       },
-      { name: 'project-time', unit: 's', ...projectSeconds, target: { kind: 'ratio', atMost: 1.2 } },
+      { name: 'project-time', unit: 's', ...projectSeconds, ...timeBounds(1.5) },
       { name: 'first-time', unit: 's', ours: first('ours'), peer: first('peer') },
       ownMetric('large-time', 's', [large.seconds]),
       ownMetric('large-daemon-growth', 'MB', large.daemons, 100),

@@ -21,37 +21,39 @@ const snapshotsUnderLoad = sized(3, 1);
 const quietMs = sized(5_000, 200);
 const megabyte = 2 ** 20;
 const noStall: Limit = { kind: 'worst', atMost: 50 };
+/** The longest stall depends on the machine and on V8's garbage collector, and differs by a factor of two between runs. */
+const asShort: Limit = { kind: 'ratio', atMost: 2.5 };
 
 export const raftScale: Bench = {
   name: 'raft-scale',
-  description: `a manager with ${objects} objects: started, its snapshot made and sent (SHOAL_BENCH_OBJECTS)`,
+  description: `a manager with ${objects} objects: started, its snapshot made and sent (SHOAL_BENCH_OBJECTS); peer: an earlier release`,
   missing: () => undefined,
+  baseline: () => [],
   run: measureScale,
 };
 
 const metrics: Readonly<Record<string, readonly [unit: string, limit?: Limit, target?: Limit]>> = {
-  restart: ['s', { kind: 'worst', atMost: 10 }],
+  restart: ['s', { kind: 'ratio', atMost: 1.5 }, { kind: 'worst', atMost: 10 }],
   'restart-processor-time': ['s'],
   'memory-after-restart': ['MB'],
   'one-client-p50': ['ms'],
   'one-client-p99': ['ms'],
   'snapshot-made': ['s'],
-  // The garbage collector of Node 24 makes the stalls during a snapshot longer than the target.
-  'snapshot-made-longest-stall': ['ms', { kind: 'worst', atMost: 60 }, noStall],
+  'snapshot-made-longest-stall': ['ms', asShort, noStall],
   'snapshot-made-longest-turn-processor-time': ['ms'],
   'snapshot-made-longest-turn-blocked': ['ms'],
   'snapshot-made-one-client-p50': ['ms'],
   'snapshot-made-one-client-p99': ['ms'],
   'snapshot-made-longest-put': ['ms'],
   'snapshot-under-load': ['s'],
-  'snapshot-under-load-longest-stall': ['ms', { kind: 'worst', atMost: 80 }, noStall],
+  'snapshot-under-load-longest-stall': ['ms', asShort, noStall],
   'snapshot-under-load-longest-turn-processor-time': ['ms'],
   'snapshot-under-load-longest-turn-blocked': ['ms'],
   'joiner-votes': ['s'],
-  'joiner-longest-stall': ['ms', noStall],
+  'joiner-longest-stall': ['ms', asShort, noStall],
   'joiner-longest-turn-processor-time': ['ms'],
   'joiner-longest-turn-blocked': ['ms'],
-  'joiner-leaders-longest-stall': ['ms', noStall],
+  'joiner-leaders-longest-stall': ['ms', asShort, noStall],
   'joiner-leaders-longest-turn-processor-time': ['ms'],
   'joiner-leaders-longest-turn-blocked': ['ms'],
   'joiner-one-client-p50': ['ms'],

@@ -20,8 +20,9 @@ const defaultRuns = 1;
 
 export const recovery: Bench = {
   name: 'recovery',
-  description: `a snapshot of ${objects} objects restored and made (SHOAL_BENCH_OBJECTS: how many)`,
+  description: `a snapshot of ${objects} objects restored and made (SHOAL_BENCH_OBJECTS: how many); peer: an earlier release`,
   missing: () => undefined,
+  baseline: () => [],
   run: measure,
 };
 
@@ -58,7 +59,7 @@ async function measure({ runs, progress }: BenchOptions): Promise<Metric[]> {
     ),
   ];
   return [
-    ours('state-taken-in', 's', seconds(restored, 'ms'), 10),
+    { ...ours('state-taken-in', 's', seconds(restored, 'ms')), limit: { kind: 'ratio', atMost: 1.5 } },
     ours('state-taken-in-processor-time', 's', seconds(restored, 'processorMs')),
     ours('state-made', 's', seconds(made, 'ms')),
     ours('state-made-processor-time', 's', seconds(made, 'processorMs')),

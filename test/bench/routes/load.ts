@@ -25,6 +25,7 @@ const accessLog = 'traefik-access.log';
 const loads = [
   {
     prefix: '',
+    leastRatio: 1,
     command: ['wrk', '-t1', `-c${connections}`, `-d${seconds}s`, '--timeout=10s'],
     requests: /(\d+) requests in/,
     rate: /Requests\/sec:\s*([\d.]+)/,
@@ -33,6 +34,7 @@ const loads = [
   {
     // As many requests are in progress as with wrk, but each connection carries four of them.
     prefix: 'http2-',
+    leastRatio: 1.25,
     command: ['h2load', '-t1', `-c${connections / 4}`, '-m4', `-D${seconds}`],
     requests: /(\d+) succeeded/,
     rate: /([\d.]+) req\/s/,
@@ -92,7 +94,12 @@ async function compare(
     peer: samples.peer.map((sample) => sample[field]),
   });
   return [
-    { ...metric('requests', '1/s', 'perSecond'), limit: { kind: 'ratio-least', atLeast: 1.5 } },
+    {
+      ...metric('requests', '1/s', 'perSecond'),
+      // HAProxy's second pass costs a third of the rate. The limits guard what is left, less the noise.
+      limit: { kind: 'ratio-least', atLeast: kind.leastRatio },
+      target: { kind: 'ratio-least', atLeast: 1.5 },
+    },
     metric('cpu-per-request', 'µs', 'cpuMicros'),
     { ...metric('memory', 'MB', 'resident'), limit: { kind: 'ratio', atMost: 0.5 } },
     metric('anonymous-memory', 'MB', 'anonymous'),

@@ -14,7 +14,7 @@ import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { ask, endProcess } from '../child-process.ts';
 import { forkAgents } from '../overload/overload-cluster.ts';
 import type { AgentsOrder } from '../overload/simulated-agents.ts';
-import { type Maximum, type Metric, ownMetric, percentileOf, repeated } from '../report.ts';
+import { type Limit, type Metric, ownMetric, percentileOf, repeated } from '../report.ts';
 import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
 
 const defaultSizes = sized([100, 1_000, 3_000, 10_000], [10]);
@@ -30,25 +30,37 @@ const settleMs = sized(25_000, 0);
 const restMs = sized(60_000, 500);
 const boundMs = 600_000;
 
-/** Limits and targets by the number of nodes and the metric's name. SwarmKit needs 7 to 17 s for 1,000 nodes to join. */
-const maximums: Readonly<Record<number, Readonly<Record<string, Maximum>>>> = {
+const ratio = (atMost: number): Limit => ({ kind: 'ratio', atMost });
+const worst = (atMost: number): Limit => ({ kind: 'worst', atMost });
+
+/** Limits and targets by the number of nodes and the metric's name. What depends on the processor's speed is relative to the earlier release. */
+const bounds: Readonly<Record<number, Readonly<Record<string, Pick<Metric, 'limit' | 'target'>>>>> = {
   1000: {
-    joined: { limit: 20, target: 17 },
-    'tasks-running': 6,
-    'leader-at-rest': { limit: 8.5, target: 5 },
-    'leader-killed-write': 1.5,
-    'leader-killed-reconnected': 10,
-    'lost-nodes-detected': 4,
-    'service-ls-processor': 10,
+    // SwarmKit needs 7 to 17 s.
+    joined: { limit: ratio(1.5), target: worst(17) },
+    'tasks-running': { limit: ratio(1.5) },
+    'leader-at-rest': { limit: ratio(1.5), target: worst(5) },
+    'leader-killed-write': { limit: worst(1.5) },
+    // Agents whose first attempt times out wait and try again, which can double the time.
+    'leader-killed-reconnected': { limit: ratio(2), target: worst(10) },
+    'lost-nodes-detected': { limit: worst(4) },
+    // This doubles when V8 happens to be marking the heap.
+    'service-ls-processor': { limit: ratio(2.5) },
   },
-  3000: { 'tasks-running': 25 },
-  10000: { 'lost-nodes-detected': { limit: 10, target: 8 } },
+  3000: { 'tasks-running': { limit: ratio(1.5) } },
+  10000: { 'lost-nodes-detected': { limit: worst(10), target: worst(8) } },
 };
 
 export const agents: Bench = {
   name: 'agents',
-  description: `clusters of ${defaultSizes.join(', ')} nodes: joining, ${tasksPerNode} tasks a node, rest, failures`,
+  description: `clusters of ${defaultSizes.join(', ')} nodes: joining, ${tasksPerNode} tasks a node, rest, failures; peer: an earlier release`,
   missing: () => undefined,
+  baseline: ({ nodes = [1_000, 3_000], managers = 3 }) => [
+    '--nodes',
+    nodes.join(),
+    '--managers',
+    String(managers),
+  ],
   async run({ runs = 1, nodes: sizes = defaultSizes, managers = 3, progress }) {
     const metrics: Metric[] = [];
     for (const nodes of sizes) {
@@ -91,7 +103,7 @@ class Run {
       this.#record('leader-peak-memory', 'MB', this.#leader.memory().peak);
       await this.#listServices('small');
       const healthy = [...this.#markedDown()].filter((nodeId) => !this.#killed.has(nodeId));
-      this.#record('healthy-marked-down', 'nodes', healthy.length, 0);
+      this.#record('healthy-marked-down', 'nodes', healthy.length, { limit: worst(0) });
       return this.#metrics;
     } finally {
       await Promise.all(this.#processes.map(endProcess));
@@ -228,9 +240,9 @@ class Run {
     this.#record(`${name}-leader-processor`, 's', (this.#leader.processorMs() - beforeMs) / 1000);
   }
 
-  #record(name: string, unit: string, value: number, maximum = maximums[this.#nodes]?.[name]): void {
+  #record(name: string, unit: string, value: number, bound = bounds[this.#nodes]?.[name]): void {
     this.#progress(`${this.#nodes} nodes: ${name} ${Number(value.toFixed(2))} ${unit}`);
-    this.#metrics.push(ownMetric(`${this.#nodes}-${name}`, unit, [value], maximum));
+    this.#metrics.push({ ...ownMetric(`${this.#nodes}-${name}`, unit, [value]), ...bound });
   }
 }
 

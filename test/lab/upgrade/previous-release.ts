@@ -27,13 +27,14 @@ export const previousVersion = '0.4.0';
  * Returns the path of an earlier release, which is built once and then cached in node_modules/.cache. Rejects with instructions
  * when the git history lacks the release.
  */
-export async function buildRelease(version: keyof typeof commits): Promise<string> {
-  const kept = join(repositoryRoot, 'node_modules', '.cache', `shoal-${commits[version]}`);
+export async function buildRelease(version: keyof typeof commits, withTests = false): Promise<string> {
+  const name = `shoal-${commits[version]}${withTests ? '-tests' : ''}`;
+  const kept = join(repositoryRoot, 'node_modules', '.cache', name);
   if (existsSync(kept)) return kept;
   mkdirSync(dirname(kept), { recursive: true });
   const folder = mkdtempSync(`${kept}-`);
   try {
-    await buildIn(folder, commits[version]);
+    await buildIn(folder, commits[version], withTests);
     // Another test may have built it meanwhile.
     if (!existsSync(kept)) renameSync(folder, kept);
     return kept;
@@ -42,11 +43,11 @@ export async function buildRelease(version: keyof typeof commits): Promise<strin
   }
 }
 
-async function buildIn(folder: string, commit: string): Promise<void> {
+async function buildIn(folder: string, commit: string, withTests: boolean): Promise<void> {
   await haveCommit(commit);
   const archive = join(folder, 'source.tar');
   await git('archive', '--output', archive, commit);
-  await run('tar', ['-xf', archive, '-C', folder, '--anchored', '--exclude=test']);
+  await run('tar', ['-xf', archive, '-C', folder, ...(withTests ? [] : ['--anchored', '--exclude=test'])]);
   if (hasPackagesOf(folder)) {
     symlinkSync(realpathSync(join(repositoryRoot, 'node_modules')), join(folder, 'node_modules'));
   } else {
