@@ -103,6 +103,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/random': { seconds: 110 },
   'lab/compose/random-parts': { seconds: 1 },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },
+  'lab/compose/tutorial': { seconds: 100 },
   'lab/dashboard/dashboard': { seconds: 70 },
   'lab/debian/debian-13': { seconds: 330, needsQuiet: true, isCampaign: true },
   'lab/debian/doctor-firewalls': { seconds: 176, isCampaign: true },
@@ -180,8 +181,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/power/power-cuts': { seconds: 200, isCampaign: true, needsKernel: true },
   'lab/power/replicated-operations': { seconds: 850, isCampaign: true, needsKernel: true },
   'lab/power/replicated-restore': { seconds: 200, isCampaign: true, needsKernel: true },
-  'lab/power/replication': { seconds: 340, isCampaign: true, needsKernel: true },
-  'lab/power/tutorial': { seconds: 400, needsKernel: true, campaignTests: ['once the host is back'] },
+  'lab/power/replication': { seconds: 260, needsKernel: true, campaignTests: ['isolated', 'failed disk'] },
+  'lab/power/tutorial': { seconds: 250, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': {
