@@ -25,8 +25,8 @@ const changesAtATime = 2_000;
 const divisor = sized(1, 10);
 const waveTasks = 1_000 / divisor;
 const growthRuns = sized(3, 1);
-/** The rates depend on the machine, and the best of five runs differ by up to a fifth. */
-const asFast: Limit = { kind: 'ratio-of-best', atLeast: 0.7 };
+/** The rates depend on the machine, and the best of five runs differ by up to a third. */
+const asFast: Limit = { kind: 'ratio-of-best', atLeast: 0.6 };
 
 export const scheduler: Bench = {
   name: 'scheduler',

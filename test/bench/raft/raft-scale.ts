@@ -23,6 +23,8 @@ const megabyte = 2 ** 20;
 const noStall: Limit = { kind: 'worst', atMost: 50 };
 /** The longest stall depends on the machine and on V8's garbage collector, and differs by a factor of two between runs. */
 const asShort: Limit = { kind: 'ratio', atMost: 2.5 };
+/** A join gives only one sample, which differs by a factor of four between runs. This is a quarter of the election timeout. */
+const noElection: Limit = { kind: 'worst', atMost: 250 };
 
 export const raftScale: Bench = {
   name: 'raft-scale',
@@ -50,10 +52,10 @@ const metrics: Readonly<Record<string, readonly [unit: string, limit?: Limit, ta
   'snapshot-under-load-longest-turn-processor-time': ['ms'],
   'snapshot-under-load-longest-turn-blocked': ['ms'],
   'joiner-votes': ['s'],
-  'joiner-longest-stall': ['ms', asShort, noStall],
+  'joiner-longest-stall': ['ms', noElection, noStall],
   'joiner-longest-turn-processor-time': ['ms'],
   'joiner-longest-turn-blocked': ['ms'],
-  'joiner-leaders-longest-stall': ['ms', asShort, noStall],
+  'joiner-leaders-longest-stall': ['ms', noElection, noStall],
   'joiner-leaders-longest-turn-processor-time': ['ms'],
   'joiner-leaders-longest-turn-blocked': ['ms'],
   'joiner-one-client-p50': ['ms'],
