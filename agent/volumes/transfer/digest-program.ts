@@ -86,7 +86,7 @@ function digestOf(directory: string, isPerFile: boolean): DirectoryDigest {
 
 /**
  * GMAC is many times as fast as SHA-2. With a known key, it finds accidental differences, but two files can be made to collide. That would only let a
- * task hide a fault of rsync in its own data.
+ * task hide a difference in a volume that it can write to anyway.
  */
 function hashOf(path: Buffer | string, flags = 0): string {
   const gmac = createCipheriv('aes-128-gcm', zeros.subarray(0, 16), zeros.subarray(0, 12));

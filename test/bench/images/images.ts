@@ -60,7 +60,7 @@ export const images: Bench = {
   run: measure,
 };
 
-/** Shoal's push starts Node and logs in with ssh, which takes a second longer than `docker push` on a slow machine. */
+/** On a slow machine, Shoal's push over ssh takes about 1.4 s longer than `docker push`, so the limits are above the target. */
 function timeBounds(atMost: number): Required<Pick<Metric, 'limit' | 'target'>> {
   return { limit: { kind: 'ratio', atMost }, target: { kind: 'ratio', atMost: 1.2 } };
 }

@@ -80,7 +80,7 @@ async function measureRaft({ runs, withPeer, progress }: BenchOptions): Promise<
   });
   return [
     {
-      // This ratio depends on the processor: it is 0.7 on slow ones, where it was the same in 0.3.0.
+      // This ratio depends on the processor: it is 0.7 to 0.8 on slow ones.
       ...metric('one-client-p50', 'ms', 'latencyMsP50', { kind: 'ratio', atMost: 0.85 }),
       target: { kind: 'ratio', atMost: 0.5 },
     },
