@@ -130,7 +130,7 @@ describe('lab: the tutorial’s last step', function () {
     await shop.powerOn(database);
     await waitFor('what-if to find nothing', patienceMs, () => run(following.at(-1)!).then(() => true));
     await checkDashboard('volumes/shop_db', 'replicated', (page) =>
-      page.getByRole('main').getByText(database.name).first(),
+      page.getByRole('main').getByText(new RegExp(`^h\\d, ${database.name}$`)),
     );
   });
 });
