@@ -15,7 +15,7 @@ export interface Bench {
   readonly name: string;
   readonly description: string;
   /** Returns why the bench can't run on this machine; undefined when it can. */
-  readonly missing: () => string | undefined;
+  readonly missing: (withPeer: boolean) => string | undefined;
   /** Makes the same bench of an earlier release the peer, and returns its flags (baseline.ts). */
   readonly baseline?: (options: BenchOptions) => string[];
   readonly run: (options: BenchOptions) => Promise<Metric[]>;

@@ -77,15 +77,16 @@ async function main(): Promise<number> {
     console.error(help());
     return 2;
   }
-  const missing = bench.missing();
+  const withPeer = !values['no-peer'];
+  const missing = bench.missing(withPeer);
   if (missing !== undefined) {
     console.error(`bench ${bench.name}: ${missing}`);
     return 2;
   }
   const progress = (words: string) => console.error(`${bench.name}: ${words}`);
-  const options = { runs, nodes, managers, withPeer: !values['no-peer'], progress };
+  const options = { runs, nodes, managers, withPeer, progress };
   let metrics = await bench.run(options);
-  if (bench.baseline && options.withPeer && !isTiny) {
+  if (bench.baseline && withPeer && !isTiny) {
     progress(`the peer: Shoal ${baselineVersion}`);
     const flags = [...(runs ? ['--runs', String(runs)] : []), ...bench.baseline(options)];
     metrics = withBaseline(metrics, await measureBaseline([bench.name, ...flags]));

@@ -35,7 +35,7 @@ describe('the report of a bench', () => {
   });
 
   const memory = (megabytes: number) =>
-    lineOf('some', ownMetric('memory', 'MB', [megabytes], { limit: 120, target: 80 }));
+    lineOf('some', { ...ownMetric('memory', 'MB', [megabytes], 120), target: { kind: 'worst', atMost: 80 } });
 
   it('prints a missed target beside its limit and exits with 0 while the limit holds', () => {
     const lines = [memory(111), lineOf('some', ownMetric('time', 's', [1], 2))];

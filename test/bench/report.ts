@@ -53,16 +53,10 @@ export interface Line {
 /** Whether a limit holds or a target is reached. Without a peer, a ratio is not measured. */
 export type Verdict = boolean | 'not measured';
 
-/** The upper bound for samples: a limit, optionally with a target that is not reached yet. */
-export type Maximum = number | { readonly limit: number; readonly target: number };
-
-/** A metric without a peer, whose samples must not exceed `maximum`. */
-export function ownMetric(name: string, unit: string, ours: readonly number[], maximum?: Maximum): Metric {
+/** A metric without a peer, whose samples must not exceed `atMost`. */
+export function ownMetric(name: string, unit: string, ours: readonly number[], atMost?: number): Metric {
   const metric = { name, unit, ours, peer: [] };
-  const worst = (atMost: number): Limit => ({ kind: 'worst', atMost });
-  if (maximum === undefined) return metric;
-  if (typeof maximum === 'number') return { ...metric, limit: worst(maximum) };
-  return { ...metric, limit: worst(maximum.limit), target: worst(maximum.target) };
+  return atMost === undefined ? metric : { ...metric, limit: { kind: 'worst', atMost } };
 }
 
 /** Makes an earlier release's figures the peer. Throws if that release lacks a figure that a limit needs. */

@@ -27,7 +27,10 @@ const attemptEveryMs = 20;
 export const raft: Bench = {
   name: 'raft',
   description: `puts of ${valueBytes} bytes, three members: latency and throughput; peer: etcd`,
-  missing: () => (hasEtcd() || isTiny ? undefined : 'it needs etcd: apt-get install etcd-server'),
+  missing: (withPeer) =>
+    !withPeer || hasEtcd() || isTiny
+      ? undefined
+      : 'its peer needs etcd: run apt-get install etcd-server, or pass --no-peer',
   run: measureRaft,
 };
 
