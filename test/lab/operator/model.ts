@@ -164,12 +164,12 @@ export function removedWithVolumes({ stores }: Model): Store[] {
   return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
 }
 
+/** Outdated copies can outlive their volume: `volume rm` leaves them, and so does `down -v` on a host that is off. */
 export function removed(model: Model, stores: readonly Store[], { toMs }: Interval): Model {
   return withStores(model, stores, () => ({
     data: 'absent',
     host: undefined,
     contents: from(toMs),
-    outdatedOn: [],
     hasStartedAgain: true,
   }));
 }
