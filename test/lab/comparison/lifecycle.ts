@@ -198,15 +198,14 @@ const endings: Record<string, string[]> = {
   'exit code 0': ['busybox:lab', 'true'],
   'exit code 7': ['busybox:lab', 'sh', '-c', 'exit 7'],
   'killed by a signal': ['--init', 'busybox:lab', 'sh', '-c', 'kill -SEGV $$'],
+  // containerd can miss that a container ran out of memory right after its start (containerd/containerd#8180).
   'out of memory': [
     '--limit-memory',
     '8M',
     'busybox:lab',
-    'dd',
-    'if=/dev/zero',
-    'of=/dev/null',
-    'bs=1000M',
-    'count=1',
+    'sh',
+    '-c',
+    'sleep 3; exec dd if=/dev/zero of=/dev/null bs=1000M count=1',
   ],
   'child out of memory': [
     '--limit-memory',
