@@ -93,7 +93,8 @@ export class TwoStacks {
   /** Creates a user, and registers the user's connections in the same way as the TLS listener. */
   user(rights: Partial<Caller>): Promise<TestApi> {
     const { Name = 'ci', Role = 'deploy', Stacks = [], Grants = [] } = rights;
-    this.host.apply([changeOfUser(this.host.store, Name, { ...testUser(Name), Role, Stacks, Grants })]);
+    const user = { ...testUser(Name, this.host.clock.now()), Role, Stacks, Grants };
+    this.host.apply([changeOfUser(this.host.store, Name, user)]);
     return this.#client({
       ...this.#api,
       hijack: (connection, first) => {
