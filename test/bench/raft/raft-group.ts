@@ -1,5 +1,5 @@
 /** Starts three-member groups of Shoal and of etcd on this machine. The members accept puts, and are stopped with SIGKILL. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -132,13 +132,9 @@ export async function ourGroup(folder: string, settings: LogSettings = {}): Prom
   }
 }
 
-export function hasEtcd(): boolean {
-  try {
-    execFileSync('etcd', ['--version'], { stdio: 'ignore' });
-    return true;
-  } catch {
-    return false;
-  }
+export function missingEtcd(withPeer: boolean): string | undefined {
+  if (!withPeer || spawnSync('etcd', ['--version']).status === 0) return undefined;
+  return 'its peer needs etcd: run apt-get install etcd-server, or pass --no-peer';
 }
 
 class EtcdMemberHandle implements MemberHandle {

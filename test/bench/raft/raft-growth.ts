@@ -11,7 +11,7 @@ import { waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
-import { etcdGroup, type Group, hasEtcd, type MemberHandle, ourGroup } from './raft-group.ts';
+import { etcdGroup, type Group, type MemberHandle, missingEtcd, ourGroup } from './raft-group.ts';
 
 const entriesAway = Number(process.env.SHOAL_BENCH_AWAY ?? sized(100_000, 500));
 const soakPuts = Number(process.env.SHOAL_BENCH_PUTS ?? sized(1_000_000, 2_000));
@@ -28,7 +28,7 @@ const etcdFlags = ['--auto-compaction-mode', 'revision', '--auto-compaction-rete
 export const raftGrowth: Bench = {
   name: 'raft-growth',
   description: `three members: one down for ${entriesAway} entries, ${soakPuts} puts in a row; peer: etcd`,
-  missing: () => undefined,
+  missing: missingEtcd,
   run: measureGrowth,
 };
 
@@ -57,10 +57,8 @@ const limits: Readonly<Record<string, readonly [unit: string, limit?: Limit]>> =
 
 async function measureGrowth({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
   const samples: { ours: Samples; peer: Samples } = { ours: new Map(), peer: new Map() };
-  const hasPeer = withPeer && hasEtcd();
-  if (withPeer && !hasPeer) progress('the peer is skipped: no etcd here (apt-get install etcd-server)');
   for (let run = 1; run <= (runs ?? 1); run += 1) {
-    for (const side of hasPeer ? (['ours', 'peer'] as const) : (['ours'] as const)) {
+    for (const side of withPeer ? (['ours', 'peer'] as const) : (['ours'] as const)) {
       const note = (name: string, value: number): void => {
         samples[side].set(name, [...(samples[side].get(name) ?? []), value]);
         progress(`run ${run}, ${side}: ${name} ${Number(value.toPrecision(4))} ${limits[name]![0]}`);

@@ -8,10 +8,10 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Bench, type BenchOptions, isTiny, sized } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
-import { etcdGroup, type Group, hasEtcd, ourGroup } from './raft-group.ts';
+import { etcdGroup, type Group, missingEtcd, ourGroup } from './raft-group.ts';
 
 const valueBytes = 256;
 const keyCount = 1_000;
@@ -27,10 +27,7 @@ const attemptEveryMs = 20;
 export const raft: Bench = {
   name: 'raft',
   description: `puts of ${valueBytes} bytes, three members: latency and throughput; peer: etcd`,
-  missing: (withPeer) =>
-    !withPeer || hasEtcd() || isTiny
-      ? undefined
-      : 'its peer needs etcd: run apt-get install etcd-server, or pass --no-peer',
+  missing: missingEtcd,
   run: measureRaft,
 };
 
@@ -54,7 +51,6 @@ interface Side {
 
 async function measureRaft({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
   const samples: { ours: Sample[]; peer: Sample[] } = { ours: [], peer: [] };
-  const hasPeer = withPeer && hasEtcd();
   for (let run = 1; run <= (runs ?? defaultRuns); run += 1) {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-bench-raft-'));
     const sides: Side[] = [];
@@ -63,7 +59,7 @@ async function measureRaft({ runs, withPeer, progress }: BenchOptions): Promise<
     };
     try {
       add('ours', await ourGroup(join(folder, 'ours')));
-      if (hasPeer) add('peer', await etcdGroup(join(folder, 'peer')));
+      if (withPeer) add('peer', await etcdGroup(join(folder, 'peer')));
       for (const [name, sample] of await samplesOf(sides)) {
         samples[name].push(sample);
         progress(`run ${run}, ${name}: ${JSON.stringify(sample)}`);
