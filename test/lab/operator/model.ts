@@ -164,7 +164,14 @@ export function removedWithVolumes({ stores }: Model): Store[] {
   return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
 }
 
-/** Outdated copies can outlive their volume: `volume rm` leaves them, and so does `down -v` on a host that is off. */
+/** `down -v` also removes outdated copies, except on a host that is off. */
+export function downWithVolumes(model: Model, stores: readonly Store[], interval: Interval): Model {
+  return withStores(removed(stopped(model), stores, interval), stores, ({ outdatedOn = [] }) => ({
+    outdatedOn: outdatedOn.filter((host) => host === model.off),
+  }));
+}
+
+/** `volume rm` leaves the outdated copies of a volume. */
 export function removed(model: Model, stores: readonly Store[], { toMs }: Interval): Model {
   return withStores(model, stores, () => ({
     data: 'absent',

@@ -8,13 +8,13 @@ import { checkState, waitForNodes } from './checks.ts';
 import {
   backedUp,
   copied,
+  downWithVolumes,
   drained,
   images,
   isHostDirectory,
   isReachable,
   liveHosts,
   type Model,
-  removed,
   removedWithVolumes,
   replaced,
   runs,
@@ -197,7 +197,7 @@ const table = {
       const stores = removedWithVolumes(operator.model);
       const mayBeRefused = stores.some((store) => !isReachable(operator.model, store));
       return operator.attempt('shoal compose down -v --yes', mayBeRefused, (model, interval) =>
-        removed(stopped(model), stores, interval),
+        downWithVolumes(model, stores, interval),
       );
     },
   },
