@@ -1,5 +1,5 @@
 /** wrk (HTTP/1.1) and h2load (HTTP/2) send HTTPS requests to HAProxy and to Traefik in turn. Both log, and have the same host, certificate and tasks. */
-import { existsSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -11,7 +11,7 @@ import type { Side } from '../measured-cluster.ts';
 import type { Metric } from '../report.ts';
 import type { RoutedCluster } from './routed-cluster.ts';
 
-const traefik = join(condaPrograms, 'traefik');
+export const traefik = join(condaPrograms, 'traefik');
 const proxies = {
   ours: { program: 'haproxy', port: 443 },
   peer: { program: 'traefik', port: 8443 },
@@ -56,12 +56,10 @@ export async function measureLoad(
   host: string,
   options: BenchOptions,
 ): Promise<Metric[]> {
-  const { withPeer, progress } = options;
-  const hasPeer = withPeer && existsSync(traefik);
-  if (withPeer && !hasPeer) progress('the peer is skipped: no Traefik here (deploy/conda-programs.sh)');
+  const { withPeer } = options;
   await cluster.lab.setName(host, cluster.first.address);
-  const traefikPid = hasPeer ? await startTraefik(cluster, host) : undefined;
-  const sides: Side[] = hasPeer ? ['ours', 'peer'] : ['ours'];
+  const traefikPid = withPeer ? await startTraefik(cluster, host) : undefined;
+  const sides: Side[] = withPeer ? ['ours', 'peer'] : ['ours'];
   const metrics: Metric[] = [];
   for (const kind of loads) metrics.push(...(await compare(cluster, host, kind, sides, options)));
   if (traefikPid) await cluster.first.exec('kill', traefikPid);

@@ -12,7 +12,7 @@ import { usageOf } from '../host-usage.ts';
 import { labUp } from '../measured-cluster.ts';
 import { type Metric, ownMetric } from '../report.ts';
 import { changeRoute, changeTask } from './changes.ts';
-import { measureLoad } from './load.ts';
+import { measureLoad, traefik } from './load.ts';
 import { boundMs, hostName, RoutedCluster } from './routed-cluster.ts';
 
 const nodeCount = sized(3, 1);
@@ -30,7 +30,9 @@ const someUrls = Array.from({ length: serviceCount }, (_, service) => urlOf(host
 export const routes: Bench = {
   name: 'routes',
   description: `HTTPS requests through a route, and changes with ${allHosts.length} routes; peer: Traefik`,
-  missing() {
+  missing(withPeer) {
+    if (withPeer && !existsSync(traefik))
+      return 'its peer needs Traefik: run deploy/conda-programs.sh, or pass --no-peer';
     const lacking = ['/usr/sbin/haproxy', '/usr/bin/wrk', '/usr/bin/h2load', '/usr/bin/openssl'].filter(
       (path) => !existsSync(path),
     );
