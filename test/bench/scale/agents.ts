@@ -48,14 +48,15 @@ const bounds: Readonly<Record<number, Readonly<Record<string, Pick<Metric, 'limi
     'service-ls-processor': { limit: ratio(2.5) },
   },
   3000: { 'tasks-running': { limit: ratio(1.5) } },
-  10000: { 'lost-nodes-detected': { limit: worst(10), target: worst(8) } },
+  // The leader is busy at this size, and such time counts only in part as a node's silence.
+  10000: { 'lost-nodes-detected': { limit: ratio(1.5), target: worst(8) } },
 };
 
 export const agents: Bench = {
   name: 'agents',
   description: `clusters of ${defaultSizes.join(', ')} nodes: joining, ${tasksPerNode} tasks a node, rest, failures; peer: an earlier release`,
   missing: () => undefined,
-  baseline: ({ nodes = [1_000, 3_000], managers = 3 }) => [
+  baseline: ({ nodes = Object.keys(bounds).map(Number), managers = 3 }) => [
     '--nodes',
     nodes.join(),
     '--managers',
