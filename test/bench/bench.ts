@@ -14,7 +14,7 @@ import { baselineVersion, measureBaseline } from './baseline.ts';
 import { isTiny, sized } from './bench-options.ts';
 import { benches } from './benches.ts';
 import { memberCommand, runMember } from './raft/raft-member.ts';
-import { exitCodeOf, lineOf, reportOf, withBaseline } from './report.ts';
+import { exitCodeOf, lineOf, reportOf, requirePeer, withBaseline } from './report.ts';
 import { agents } from './scale/agents.ts';
 
 function help(): string {
@@ -94,8 +94,9 @@ async function main(): Promise<number> {
   const lines = metrics.map((metric) => lineOf(bench.name, metric));
   if (!values.json) console.error(`\n${reportOf(lines)}\n`);
   for (const line of lines) console.log(JSON.stringify(line));
-  if (!isTiny) return exitCodeOf(lines);
-  return lines.every((line) => Number.isFinite(line.ours?.median)) ? 0 : 1;
+  if (isTiny) return lines.every((line) => Number.isFinite(line.ours?.median)) ? 0 : 1;
+  if (withPeer) requirePeer(lines);
+  return exitCodeOf(lines);
 }
 
 if (process.argv[2] === memberCommand) {

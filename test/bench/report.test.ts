@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { exitCodeOf, lineOf, type Metric, ownMetric, reportOf, withBaseline } from './report.ts';
+import { exitCodeOf, lineOf, type Metric, ownMetric, reportOf, requirePeer, withBaseline } from './report.ts';
 
 const metric = { name: 'time', unit: 's', ours: [2, 3, 4], peer: [3, 4, 5] };
 const verdict = (over: Partial<Metric>) => lineOf('some', { ...metric, ...over }).holds;
@@ -14,12 +14,18 @@ describe('the report of a bench', () => {
     assert.equal(verdict({ limit: { kind: 'ratio-of-best', atLeast: 0.9 } }), false);
   });
 
-  it('takes an earlier release as the peer, and requires each figure that a limit needs', () => {
+  it('takes an earlier release as the peer', () => {
     const limited: Metric = { ...metric, peer: [], limit: { kind: 'ratio', atMost: 1 } };
     const earlier = [lineOf('some', ownMetric('time', 's', [1, 2, 2, 2, 9]))];
     const [time, other] = withBaseline([limited, ownMetric('other', 's', [1], 2)], earlier);
     assert.deepEqual([lineOf('some', time!).ratio, other!.peer], [1.5, []]);
-    assert.throws(() => withBaseline([limited], []), /has not measured time/);
+  });
+
+  it('requires the peer’s figure for a limit, but not for a target', () => {
+    const bound = { kind: 'ratio', atMost: 1 } as const;
+    const alone = (more: Partial<Metric>) => [lineOf('some', { ...metric, peer: [], ...more })];
+    assert.throws(() => requirePeer(alone({ limit: bound })), /the peer has no figure for time/);
+    requirePeer(alone({ target: bound }));
   });
 
   it('a ratio limit counts as not measured when there is no peer', () => {

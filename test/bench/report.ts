@@ -59,12 +59,10 @@ export function ownMetric(name: string, unit: string, ours: readonly number[], a
   return atMost === undefined ? metric : { ...metric, limit: { kind: 'worst', atMost } };
 }
 
-/** Makes an earlier release's figures the peer. Throws if that release lacks a figure that a limit needs. */
+/** Makes an earlier release's figures the peer. */
 export function withBaseline(metrics: readonly Metric[], baseline: readonly Line[]): Metric[] {
   return metrics.map((metric) => {
     const figure = baseline.find((line) => line.metric === metric.name)?.ours;
-    if (!figure && metric.limit?.kind.startsWith('ratio'))
-      throw new Error(`the earlier release has not measured ${metric.name}`);
     return figure ? { ...metric, peer: [figure.min, figure.median, figure.max] } : metric;
   });
 }
@@ -117,6 +115,13 @@ export function lineOf(bench: string, metric: Metric): Line {
 /** Returns 1 when a limit is broken. A missed target doesn't change the exit code. */
 export function exitCodeOf(lines: readonly Line[]): 0 | 1 {
   return lines.some((line) => line.holds === false) ? 1 : 0;
+}
+
+/** Throws if a limit was not judged, so that a bench whose peer is missing doesn't pass. */
+export function requirePeer(lines: readonly Line[]): void {
+  const names = lines.filter((line) => line.holds === 'not measured').map((line) => line.metric);
+  if (names.length > 0)
+    throw new Error(`the peer has no figure for ${names.join(', ')}: see above, or pass --no-peer`);
 }
 
 /** Returns a table of all metrics, followed by the names of the metrics with a broken limit or a missed target. */
