@@ -23,6 +23,9 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
       return { sizes };
     },
     async mark({ name, marker }) {
+      // A volume that has lost this marker was recreated. The leader can't know that if it has never seen the marker.
+      const used = volumes.usedMarkers.get(name);
+      if (used?.ID === marker.ID && used.Generation === marker.Generation) return { isMarked: false };
       // The volume may have changed since the inventory on which the leader based its decision.
       const isAllowed = (stored: VolumeMarker | undefined) =>
         !stored ||

@@ -27,6 +27,8 @@ export class LocalVolumes {
   readonly directories: HostDirectories | undefined;
   /** Absent when the node can't have mirrors. They hide the engine's volumes in the same way. */
   readonly mirrors: Mirrors | undefined;
+  /** Volume name → the volume's marker when this process started a task on it. The managers learn of the start only later. */
+  readonly usedMarkers = new Map<string, VolumeMarker>();
   readonly #engine: Pick<Engine, 'volumes' | 'remove'>;
   readonly #markerWrites = pLimit(1);
   readonly #shown: ShownMarkers = new Map();

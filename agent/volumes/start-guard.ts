@@ -61,8 +61,6 @@ export class StartGuard {
   readonly #starting = new Set<string>();
   /** One set for each running search for a volume's writers. The set holds the containers that were starting at any time during the search. */
   readonly #searches = new Set<Set<string>>();
-  /** Volume name → the volume's marker when this process started a task on it. The managers learn of the start only later. */
-  readonly #used = new Map<string, VolumeMarker>();
 
   constructor(options: StartGuardOptions) {
     this.#options = options;
@@ -129,7 +127,7 @@ export class StartGuard {
   async #check(task: WireTask) {
     const { volumes, node } = this.#options;
     const records = recordedVolumes(task).map((record) =>
-      withEarlierUse(record, this.#used.get(record.name)),
+      withEarlierUse(record, volumes.usedMarkers.get(record.name)),
     );
     const found = await Promise.all(records.map(({ name }) => volumes.inspect(name)));
     const refusal = records
@@ -252,7 +250,7 @@ export class StartGuard {
     for (const { name } of records) {
       // The container is already running, so a failure here must not fail its task.
       const marker = await this.#options.volumes.readMarker(name).catch(() => undefined);
-      if (marker) this.#used.set(name, marker);
+      if (marker) this.#options.volumes.usedMarkers.set(name, marker);
     }
     return undefined;
   }

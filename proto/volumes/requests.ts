@@ -27,7 +27,7 @@ export interface HostRequests {
   };
   /**
    * Writes a marker for a volume that may hold data. `isMarked` is false if the volume is missing, was never used, or has a later generation of the same
-   * record. It is also false if the agent can't write to the engine's directories.
+   * record. It is also false if a task has already started with this marker, or if the agent can't write to the engine's directories.
    */
   mark: {
     request: { readonly name: string; readonly marker: VolumeMarker };

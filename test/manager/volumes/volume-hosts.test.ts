@@ -302,6 +302,15 @@ describe('volumes of nodes: markers of adopted volumes', () => {
     });
   }
 
+  it('does not mark a volume that was recreated before the managers learnt of its first use', async () => {
+    const { clock, volumes, record, reported, orders } = await linked();
+    volumes.usedMarkers.set('data', { ID, Generation: 2 });
+    record();
+    await volumes.create('data', {});
+    await clock.run(1_000);
+    assert.deepEqual([reported(), orders.length], [[{ Name: 'data' }], 1]);
+  });
+
   it('does not ask a node again when the node can’t write markers', async () => {
     const { clock, engine, record, orders } = await linked();
     engine.volumes.areVisible = false;

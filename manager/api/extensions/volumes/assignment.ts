@@ -61,8 +61,9 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
       { op: 'create', kind: 'volume', object: { ...object, ...(Mirror && { AssignedGeneration: 1 }) } },
     ];
   }
-  // If no report has ever listed the volume, the managers can't tell whether the volume was lost. Only its node knows.
-  const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
+  // If no report has ever shown the marker, the managers can't tell whether the volume was lost or recreated. Only its node knows.
+  const mayBeLost =
+    damageOf(view, volume) || (volume.Seen !== 'marker' && !isSlotPin(name) && reportsVolumes(node));
   const isWaiting = Mirror?.Pair !== undefined && Mirror.Role !== 'serving';
   if (volume.NodeID === node.ID && !mayBeLost && !isWaiting) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');

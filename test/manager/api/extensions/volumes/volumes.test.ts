@@ -310,6 +310,13 @@ describe('API: volumes', () => {
       assert.equal(owner(), 'h1 2');
     });
 
+    it('can assign a volume to its current owner when only that node knows that the volume was recreated', async () => {
+      cluster.report('h1', 'data');
+      cluster.changeVolume('data', { Seen: 'volume' });
+      await succeeds(assign('data', 'h1'));
+      assert.equal(owner(), 'h1 2');
+    });
+
     it('can assign a volume to its current owner after the volume was recreated or lost on that node', async () => {
       cluster.report('h1', 'data');
       await succeeds(assign('data', 'h1'));
