@@ -49,10 +49,14 @@ export async function waitForServices(
   }
 
   try {
-    const inspected = await Promise.all(volumes.map((name) => getVolume(client, name)));
-    const users = new Map(inspected.flatMap(({ Users }) => Users).map((user) => [userName(user), user]));
     for (; ; await delay(clock, pollIntervalMs)) {
-      const missing = (await Promise.all([...users.values()].map(missingSlots))).flat();
+      const inspected = await Promise.all(volumes.map((name) => getVolume(client, name)));
+      const users = new Map(inspected.flatMap(({ Users }) => Users).map((user) => [userName(user), user]));
+      // A task that a lost node was starting keeps that state, because it can't run elsewhere.
+      const lost = inspected.find(({ State }) => State === 'node-down');
+      const missing = (await Promise.all([...users.values()].map(missingSlots)))
+        .flat()
+        .map((slot) => (lost ? { ...slot, isStarting: false, problem: `node ${lost.Node} is down` } : slot));
       const starting = missing.find((slot) => slot.isStarting);
       if (starting && clock.monotonicMs() < deadlineMs) {
         line.show({ Text: `waiting for service ${starting.service} to start` });
@@ -62,7 +66,7 @@ export async function waitForServices(
       for (const [service, slot] of new Map(missing.map((one) => [one.service, one]))) {
         const state = slot.isStarting ? 'is still starting' : 'is not running';
         const reason = slot.problem && !slot.isStarting ? `: ${oneLine(slot.problem)}` : '';
-        printNote(`Service ${service} ${state}${reason}. See "shoal service ps ${service}".`);
+        printNote(`Service ${service} ${state}${reason}. See "shoal service why ${service}".`);
       }
       return;
     }

@@ -95,7 +95,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
   const users = Users.map((user) => `${userName(user)}${user.IsWritable ? '' : ' (read-only)'}`);
   const outcome =
     Outcome &&
-    `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
+    `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs).toLowerCase()}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
   const Schedule = volume.Backup?.Schedule;
   // Omit the remedy that suggests this same command. The remedies include it because `doctor` shows them too.
   const remedies = adviceOf(Problem ?? {})

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import type { MirrorStatus } from '../../../proto/objects/pair.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
-import { TestApi } from '../../manager/api/host.ts';
+import { TestApi, testTask } from '../../manager/api/host.ts';
 import { testPair, testStatus } from '../../manager/volumes/replication/pair-examples.ts';
-import { runShoal } from '../clusters/daemon.ts';
+import { runProgram, runShoal, waitFor } from '../clusters/daemon.ts';
 
 describe('output about volumes', function () {
   this.timeout(60_000);
@@ -159,6 +159,38 @@ describe('output about volumes', function () {
     assert.match(
       (await shoal('volume', 'inspect', '--pretty', 'files')).stdout,
       /Unprotected:\s+its services can't.*\nWarning:\s+on node h2, its space is not reserved\n/,
+    );
+  });
+
+  /** Starts to move a volume to h2, and resolves when the managers have stored that. */
+  async function startMove(name: string, options: { interruptAt?: RegExp } = {}) {
+    const words = ['-H', `unix://${cluster.api.socketPath}`, 'volume', 'move', name, 'h2'];
+    const result = runProgram('shoal', words, options);
+    await waitFor('the move', 30_000, () => cluster.volume(name).Operation !== undefined);
+    return { result, ID: cluster.volume(name).Operation!.ID };
+  }
+
+  it('an interrupted move and a second attempt both name the command that cancels it', async () => {
+    cluster.changeNode('h2', { Spec: { ...cluster.node('h2').Spec, Availability: 'active' } });
+    cluster.record('photos', 'h1');
+    const { result } = await startMove('photos', { interruptAt: /checking the nodes/ });
+    assert.match((await result).stderr, /The move continues .* shoal volume cancel photos\n$/);
+    assert.match((await shoal('volume', 'move', 'photos', 'h2')).stderr, /`shoal volume cancel photos`/);
+  });
+
+  it('a move stops waiting for its services when the new node is down', async () => {
+    cluster.record('pages', 'h1');
+    const task = testTask(cluster.host, (await cluster.create('wiki', ['pages'])).json.ID);
+    const NodeID = cluster.node('h2').ID;
+    const object = { ...task, NodeID, Status: { ...task.Status, State: 'starting' as const } };
+    const { result, ID } = await startMove('pages');
+    cluster.host.apply([{ op: 'create', kind: 'task', object }]);
+    cluster.markDown('h2');
+    const Outcome = { ID, Kind: 'move', EndedAt: hoursAgo(0) } as const;
+    cluster.changeVolume('pages', { NodeID, Outcome, Operation: undefined as never });
+    assert.match(
+      (await result).stderr,
+      /^Service wiki is not running: node h2 is down\. See "shoal service why wiki"/m,
     );
   });
 

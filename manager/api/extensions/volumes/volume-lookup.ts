@@ -34,9 +34,10 @@ export function lookupVolume(view: View, input: string): Volume {
 /** Throws 'conflict' while the volume has an operation. */
 export function requireNoOperation({ Spec, Operation }: Volume): void {
   if (!Operation) return;
+  const cancel = Operation.IsCommitted ? '' : `, or end it with \`shoal volume cancel ${Spec.Name}\``;
   throw new ShoalError(
     'conflict',
-    `volume ${Spec.Name} is ${Operation.Description}; try again when the operation has finished (\`shoal volume inspect --pretty ${Spec.Name}\`)`,
+    `volume ${Spec.Name} is ${Operation.Description}; try again when the operation has finished (\`shoal volume inspect --pretty ${Spec.Name}\`)${cancel}`,
   );
 }
 
