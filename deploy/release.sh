@@ -60,6 +60,7 @@ run() {
 }
 
 if [[ $* == --list ]]; then list; exit; fi
+if [[ $* == --help ]]; then sed -n '2,5s/^# //p' deploy/release.sh; exit; fi
 for name; do [[ ${commands[$name]:-} ]] || fail "$name is not a step: see npm run release -- --list"; done
 is_unchanged || fail 'commit or remove the changes that git status shows'
 [[ -d $(node -p 'require("./dist/test/corpus.js").corpus') ]] || fail 'the corpus is missing: see "Test data from other projects" in docs/testing.md'

@@ -114,6 +114,8 @@ describe('deploy/release.sh', () => {
     assert.deepEqual([states()[1], git('tag')], [['due', at], '']);
   });
 
+  it('shows its usage', () => assert.match(release(['--help']).stdout, /^Checks.*--list .*\n$/s));
+
   it('refuses unknown steps, changed files, a missing corpus and a version without its section', () => {
     const refuses = (message: RegExp, words: string[] = [], variables = {}) => {
       const { status, stderr, calls } = release(words, variables);
