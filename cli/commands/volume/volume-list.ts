@@ -110,13 +110,14 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Warning: mirrorWarnings(volume).join(`\n${' '.repeat(labelWidth)}`),
     Path: volume.Path,
     State: stateText(volume),
+    Progress: volume.Operation?.Progress?.Text,
     Problem: Problem && [Problem.Message, ...remedies].join(`\n${' '.repeat(labelWidth)}→ `),
     Users: users.join(', ') || 'none',
     'Placed with': PlacedWith.join(', '),
     'Last backup': backupText(volume, nowMs),
     'Next backup': Schedule && `${Schedule.DueAt} (${Schedule.Text}, ${Schedule.Timezone})`,
     'Backup error': volume.Backup?.LastError?.Message,
-    'Last operation': outcome,
+    'Last operation': volume.Operation ? undefined : outcome,
   };
   return [
     ...Object.entries(fields).flatMap(([name, value]) =>

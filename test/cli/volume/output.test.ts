@@ -176,6 +176,10 @@ describe('output about volumes', function () {
     const { result } = await startMove('photos', { interruptAt: /checking the nodes/ });
     assert.match((await result).stderr, /The move continues .* shoal volume cancel photos\n$/);
     assert.match((await shoal('volume', 'move', 'photos', 'h2')).stderr, /`shoal volume cancel photos`/);
+    assert.match(
+      (await shoal('volume', 'inspect', '--pretty', 'photos')).stdout,
+      /^Progress: +checking the nodes$/m,
+    );
   });
 
   it('a move stops waiting for its services when the new node is down', async () => {

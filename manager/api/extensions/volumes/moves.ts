@@ -51,7 +51,11 @@ export function moveHandlers(host: ApiHost): Router {
   router.post('/swarm/volumes/:name/cancel', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const { Spec, Operation, Hostname } = lookupVolume(cluster.store, pathParameter(request, 'name'));
-    if (!Operation) throw new ShoalError('conflict', `volume ${Spec.Name} has no operation to cancel`);
+    if (!Operation)
+      throw new ShoalError(
+        'conflict',
+        `volume ${Spec.Name} has no operation to cancel; it is on node ${Hostname}`,
+      );
     const Volumes = volumesOfOperation(cluster.store, Operation.ID).map((volume) => volume.Spec.Name);
     await cancelOperation(cluster, Operation.ID);
     response.json({ ID: Operation.ID, Volumes, Node: Hostname } satisfies StartedOperation);
