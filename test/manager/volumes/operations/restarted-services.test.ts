@@ -49,7 +49,7 @@ describe('the services of a moved or imported volume', function () {
     const imported = cluster.shoal('volume', 'import', '--force', 'data', archive);
     cluster.world.end(await heldUntilRead(), 'failed', 'exit 3');
     const { status, stderr } = await imported;
-    assert.match(stderr, /Service db is not running: exit 3. See "shoal service ps db"/);
+    assert.match(stderr, /Service db is not running: exit 3. See "shoal service why db"/);
     assert.equal(status, 0);
   });
 
