@@ -5,7 +5,15 @@ import type { MirrorStatus } from '../../../proto/objects/pair.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { DeviceState, DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
-import { type MirrorFacts, mayServe, neededSize, nextStep, type Step, statusOf } from './next-step.ts';
+import {
+  lacksDisk,
+  type MirrorFacts,
+  mayServe,
+  neededSize,
+  nextStep,
+  type Step,
+  statusOf,
+} from './next-step.ts';
 
 const tickMs = 1_000;
 /** DRBD's events trigger most looks. This look finds other changes, such as a file system that someone has unmounted. */
@@ -60,7 +68,9 @@ export class Mirror {
 
   /** Whether containers can use the data now. */
   get isUsable(): boolean {
-    return this.status?.Role === 'serving' && !this.#isEnding && mayServe(this.entry, this.#options.self());
+    // A mirror without a disk stays mounted for a while after its containers were killed.
+    if (this.#isEnding || (this.#facts && lacksDisk(this.#facts))) return false;
+    return this.status?.Role === 'serving' && mayServe(this.entry, this.#options.self());
   }
 
   /** Names the step that has failed or hangs. */

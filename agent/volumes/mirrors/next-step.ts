@@ -32,13 +32,17 @@ export function mayServe({ pair, isReleased }: MirrorEntry, self: NodeId): boole
   return !isReleased && (!pair || (pair.Primary === self && !pair.IsHandover));
 }
 
+/** A primary whose disk has failed continues on the disk of a current peer, until the peer takes over. */
+export function lacksDisk({ entry, device }: MirrorFacts): boolean {
+  if (device?.disk !== 'none') return false;
+  return !(device.isPrimary && isPeerEqual(device) && entry.pair?.State === 'current');
+}
+
 export function nextStep(facts: MirrorFacts): Step | undefined {
   const { entry, device, self, isEnding } = facts;
   if (!device) return isEnding ? undefined : entry.toCreate ? 'create' : 'attach';
   if (device.link !== 'off' && mustDisconnect(entry, self)) return 'disconnect';
-  // A primary whose disk has failed continues on the disk of a current peer, until the peer takes over.
-  const hasSubstitute = device.isPrimary && isPeerEqual(device) && entry.pair?.State === 'current';
-  const hasFailed = device.disk === 'none' && !hasSubstitute;
+  const hasFailed = lacksDisk(facts);
   const serves = mayServe(entry, self) && !hasFailed && !isEnding;
   if (device.isPrimary && !serves) {
     const isOrderly = entry.pair?.Primary === self && !entry.isReleased && !hasFailed && !isEnding;

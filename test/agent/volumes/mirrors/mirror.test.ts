@@ -46,7 +46,7 @@ function nodeWith(pair: Pair, state: Partial<DeviceState>, names = ['data']) {
   };
   const follow = (next: Pair) =>
     mirrors.follow({ name: 'data', marker, pair: next } as VolumeRequestOf<'follow-pair'>);
-  return Object.assign(node, { devices, statusAfter, follow });
+  return Object.assign(node, { devices, mirrors, statusAfter, follow });
 }
 
 describe('the status of a mirror', () => {
@@ -103,6 +103,14 @@ describe('the status of a mirror', () => {
     assert.match((await statusAfter(35_000)).Error!, /^step save failed: the disk/);
     const { Pair, Error: error } = await statusAfter(10_000);
     assert.deepEqual([Pair?.Epoch, error], [8, undefined]);
+  });
+
+  it('keeps new tasks away from a primary whose disk has failed, while it is still mounted', async () => {
+    const failed = { disk: 'none', isPrimary: true, isMounted: true } as const;
+    const { mirrors, statusAfter } = nodeWith(testPair({ Primary: n2, State: 'outdated' }), failed);
+    await statusAfter(10);
+    assert.equal((await mirrors.inspect('data'))?.directory, undefined);
+    assert.match((await mirrors.obstacle('data'))!, /^waiting for volume data: /);
   });
 
   it('changes with an event of its own device only, and has the device’s warning', async () => {
