@@ -56,8 +56,6 @@ export class Inventory {
   /** Reports even if nothing has changed. */
   reportAgain(): void {
     this.#sent = undefined;
-    this.#timer?.cancel();
-    this.#timer = undefined;
     void this.report();
   }
 
@@ -82,6 +80,9 @@ export class Inventory {
   /** Resolves when all earlier changes are sent, or when the engine fails to list the volumes. A failed listing is retried later. */
   report(): Promise<void> {
     return this.#listings(async () => {
+      // This listing includes the changes for which the timer waits.
+      this.#timer?.cancel();
+      this.#timer = undefined;
       const send = this.#send;
       if (!send) return;
       try {

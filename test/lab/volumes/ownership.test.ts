@@ -307,19 +307,20 @@ describe('lab: volumes stay with their tasks', () => {
     const host = await hostOf(task);
     const marker = await markerPath(host, 'notes');
     assert.equal(JSON.parse((await host.exec('cat', marker)).stdout).Generation, 2);
-    // Requesting the size also refreshes the volume's state, because the node sends its inventory before it responds.
+    // The node sends its inventory before it responds with the size. No report is due after that, so the managers don't learn of the swap.
     assert.match(
       (await client.shoal('volume', 'inspect', '--pretty', 'notes')).stdout,
       /last changed.*current/,
     );
     await host.exec('rm', marker);
     await client.shoal('service', 'update', '--detach', '--force', 'notes');
-    const rejected = await waitForReason(
-      client,
-      'notes',
-      /is not the one that had the data\. See its copies/,
+    // The node may have rejected tasks in the test before, too.
+    const rejected = await waitFor('the node to reject the new task', 40_000, async () =>
+      (await tasksOf(client, 'notes')).find(
+        ({ CreatedAt, Status }) => CreatedAt > task.CreatedAt && Status.State === 'rejected',
+      ),
     );
-    assert.equal(rejected.Status.State, 'rejected');
+    assert.match(rejected.Status.Err!, /is not the one that had the data\. See its copies/);
   });
 
   it('removing sticky=false gives a running task’s volume an owner and a marker file, without restarting the task', async () => {

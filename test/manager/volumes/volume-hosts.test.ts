@@ -134,6 +134,20 @@ describe('volumes of nodes: storing inventories', () => {
     assert.deepEqual([bed.proposals.length, bed.store.find('node', 'volume', 'logs').length], [2, 1_000]);
   });
 
+  it('does not list the volumes again for a change that the report before a response has included', async () => {
+    const { clock, hosts, volumes, reported, until } = await linked();
+    for (const name of ['first', 'second']) {
+      await volumes.create(name, {});
+      await clock.run(100);
+    }
+    await until(hosts.request(nodeId, 'measure', { names: [] }));
+    let listings = 0;
+    const list = volumes.list.bind(volumes);
+    volumes.list = () => list().finally(() => listings++);
+    await clock.run(1_000);
+    assert.deepEqual([listings, reported()?.length], [0, 2]);
+  });
+
   it('includes the volumes that have a marker when a node has too many volumes to report all of them', async () => {
     const { clock, engine, volumes, reported } = await linked();
     for (let at = 0; at <= maxReportedVolumes; at++) await engine.volumes.create(`v${at}`, {});
