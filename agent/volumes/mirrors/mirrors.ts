@@ -22,6 +22,10 @@ import { isSameData, pairResponse } from './pair-response.ts';
 
 /** The label of the engine's volume that points to a mirror. Its value is the mirror's id. */
 const pointerLabel = 'shoal.volume.mirror';
+const diskObstacles: Partial<Record<MirrorStatus['Disk'], string>> = {
+  partial: 'its copy on this node is incomplete',
+  failed: 'its disk on this node has failed or is not attached yet',
+};
 const pollMs = 50;
 const stopGraceMs = 10_000;
 /** How long a shutdown waits for the mirrors. */
@@ -139,10 +143,7 @@ export class Mirrors {
     if (!mirror) return undefined;
     if (mirror.isUsable) return this.#inTurn(name, () => this.#point(mirror.entry)).then(() => undefined);
     const isPrimary = mayServe(mirror.entry, this.#self());
-    const ofPrimary =
-      mirror.status?.Disk === 'partial'
-        ? 'its copy on this node is incomplete'
-        : 'its copies are being compared';
+    const ofPrimary = diskObstacles[mirror.status?.Disk ?? 'unproven'] ?? 'its copies are being compared';
     const reason = isPrimary ? ofPrimary : 'this node does not have its primary copy';
     return `waiting for volume ${name}: ${mirror.error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
   }

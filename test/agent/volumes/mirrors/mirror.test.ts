@@ -36,6 +36,7 @@ function nodeWith(pair: Pair, state: Partial<DeviceState>, names = ['data']) {
     devices,
     clock,
     log: silentLog,
+    engine: { volumes: { containersUsing: async () => [] } },
     nodeId: () => n2,
   } as unknown as MirrorsOptions);
   mirrors.onChange(() => node.reports++);
@@ -107,10 +108,14 @@ describe('the status of a mirror', () => {
 
   it('keeps new tasks away from a primary whose disk has failed, while it is still mounted', async () => {
     const failed = { disk: 'none', isPrimary: true, isMounted: true } as const;
-    const { mirrors, statusAfter } = nodeWith(testPair({ Primary: n2, State: 'outdated' }), failed);
+    const { devices, mirrors, statusAfter } = nodeWith(testPair({ Primary: n2, State: 'outdated' }), failed);
+    devices.kill = () => new Promise(() => {});
     await statusAfter(10);
     assert.equal((await mirrors.inspect('data'))?.directory, undefined);
-    assert.match((await mirrors.obstacle('data'))!, /^waiting for volume data: /);
+    assert.match(
+      (await mirrors.obstacle('data'))!,
+      /^waiting for volume data: its disk on this node has failed/,
+    );
   });
 
   it('changes with an event of its own device only, and has the device’s warning', async () => {
