@@ -6,6 +6,7 @@ import { backupHandlers } from './backup/backup.ts';
 import { loadHandlers } from './backup/load.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
+import { mayMark } from './start-rules.ts';
 import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
@@ -23,13 +24,7 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
       return { sizes };
     },
     async mark({ name, marker }) {
-      // A volume that has lost this marker was recreated. The leader can't know that if it has never seen the marker.
-      const used = volumes.usedMarkers.get(name);
-      if (used?.ID === marker.ID && used.Generation === marker.Generation) return { isMarked: false };
-      // The volume may have changed since the inventory on which the leader based its decision.
-      const isAllowed = (stored: VolumeMarker | undefined) =>
-        !stored ||
-        (stored.Generation > 0 && (stored.ID !== marker.ID || stored.Generation <= marker.Generation));
+      const isAllowed = (stored?: VolumeMarker) => mayMark(marker, stored, volumes.usedMarkers.get(name));
       return { isMarked: await volumes.writeMarker(name, marker, isAllowed) };
     },
     remove: async ({ name }) => ({ existed: await volumes.remove(name) }),

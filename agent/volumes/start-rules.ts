@@ -10,6 +10,7 @@ import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
+import { isSameData } from './mirrors/pair-response.ts';
 
 type Labels = VolumeContainer['labels'];
 
@@ -20,8 +21,16 @@ export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
 
 /** `used` is the volume's marker from when an earlier task started on this node. The volume must still have that marker. */
 export function withEarlierUse(record: TaskVolume, used: VolumeMarker | undefined): TaskVolume {
-  const isSame = used?.ID === record.id && used.Generation === record.generation;
+  const isSame = isSameData(used, { ID: record.id, Generation: record.generation });
   return isSame ? { ...record, expected: 'marker' } : record;
+}
+
+/** Whether the leader's marker may replace the stored one. The volume may have changed since the inventory that the leader has. */
+export function mayMark(marker: VolumeMarker, stored?: VolumeMarker, used?: VolumeMarker): boolean {
+  // A volume that has lost the marker of its earlier use was recreated.
+  if (isSameData(used, marker)) return false;
+  if (!stored) return true;
+  return stored.Generation > 0 && (stored.ID !== marker.ID || stored.Generation <= marker.Generation);
 }
 
 /** Returns why a task must not start on this node's copy of a volume, or undefined when the task may start. */
