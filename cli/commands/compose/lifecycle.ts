@@ -98,6 +98,11 @@ function start(context: Context, selection: Selection, goal: Goal): Promise<void
   const nothing = `stack ${stack.name} has no such service to start: deploy it with \`shoal compose up\``;
   // Compose fails only if the project has no container at all.
   if (stack.services.length === 0) throw new ShoalError('not-found', nothing);
+  if (stack.services.every(({ service }) => service.Spec.Mode.Replicated?.Replicas === 0))
+    throw new ShoalError(
+      'not-found',
+      `all services of stack ${stack.name} have 0 replicas, so there is no container to start: run \`shoal compose up -d\``,
+    );
   if (named.length === 0) printWarnings([nothing]);
   const started = withDependencies(stack, named);
   // As with Compose, a job that has ended runs again.

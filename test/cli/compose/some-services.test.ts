@@ -58,10 +58,12 @@ describe('shoal compose: some services of a project', function () {
     );
   });
 
-  it('start warns of a service that is not deployed, and fails if none is', async () => {
+  it('start warns of a service that is not deployed, and fails if none has a replica', async () => {
     const services = { app: { image: 'web' }, other: { image: 'web' } };
     project = new ProjectFolder('partly', { 'compose.yaml': { services } });
     assert.match(await failure('start other'), /no such service to start/);
+    await out('up -d --scale app=0 app');
+    assert.match(await failure('start'), /all services of stack partly have 0 replicas/);
     await out('up -d app');
     const { status, stderr } = await compose('start other');
     assert.equal(status, 0);
