@@ -21,7 +21,7 @@ step replicated npm run simulate -- --replicated --seeds 1000
 step mutants npm run mutants
 step faults npm run faults -- --minutes 30
 step operator npm run operator -- --steps 300
-step compare-compose npm run compare-compose -- --sequences 200
+step compare-compose npm run compare-compose -- --sequences 200 --continue
 step flags npm run flags
 for name in $campaigns; do step "$name" npm test -- lab --all "--only=$name.test"; done
 for name in $benchmarks; do step "bench/$name" npm run bench -- "$name"; done

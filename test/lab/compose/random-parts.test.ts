@@ -1,10 +1,12 @@
 /** Tests the pure parts of the random comparison with Compose. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
 import { allowed, faultOfCompose } from './random/allowed.ts';
 import { commandsPerSequence, sequenceOf } from './random/generator.ts';
+import { OpenTrials } from './random/open-trials.ts';
 import { type Sequence, stepText } from './random/sequence.ts';
 import { shrink } from './random/shrink.ts';
 
@@ -15,6 +17,21 @@ describe('the random comparison with Compose', () => {
       allowed.map(({ reason }) => reason).filter((reason) => !page.includes(reason)),
       [faultOfCompose],
     );
+  });
+
+  it('continues with the trials that have not agreed, and takes fresh ones only after all have', () => {
+    const folder = mkdtempSync(join(tmpdir(), 'shoal-trials-'));
+    const trialsOf = (seed: number) => ([2, 5] as const).map((version) => ({ seed, version }));
+    const run = (seed: number) => new OpenTrials(join(folder, 'open.json'), trialsOf(seed));
+    try {
+      run(1);
+      run(2).onAgreed({ seed: 1, version: 5 });
+      assert.deepEqual(run(3).trials, [{ seed: 1, version: 2 }]);
+      run(4).onAgreed({ seed: 1, version: 2 });
+      assert.deepEqual(run(5).trials, trialsOf(5));
+    } finally {
+      rmSync(folder, { recursive: true });
+    }
   });
 
   it('makes the same ten commands from the same seed', () => {
