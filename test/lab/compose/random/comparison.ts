@@ -245,6 +245,7 @@ class Run {
       this.#setting.print(stepText(step));
       if ('change' in step) await this.#enter(changed(this.#world, step));
       if ('change' in step && step.change !== 'crash') continue;
+      if (await this.#isExecInCrashLoop(step)) continue;
       let verdict = await this.#compare(step, `w${at}`);
       reasons.push(...verdict.rules.map(({ reason }) => reason));
       if (verdict.differences.length === 0 && verdict.rules.length > 0) {
@@ -260,6 +261,15 @@ class Run {
       return { reasons, failure: { sequence, differences: verdict.differences, output: verdict.output } };
     }
     return { reasons };
+  }
+
+  /** Compose's result then depends on whether the container runs at that instant. */
+  async #isExecInCrashLoop(step: Step): Promise<boolean> {
+    if (!('command' in step) || step.command !== 'exec') return false;
+    return (await this.#compose.engines.containers()).some(
+      ({ service, state, loops }) =>
+        loops && step.services.includes(service) && /^(running|restarting)$/.test(state),
+    );
   }
 
   async #enter(world: World, isFirst = false): Promise<void> {
