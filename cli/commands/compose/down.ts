@@ -252,7 +252,7 @@ async function removeServices(
     await untilStopped(withStack);
   } else if (names.length === 0) {
     printNote(
-      `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, add --profile or --remove-orphans.`,
+      `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, run \`shoal compose --profile '*' down --remove-orphans\`.`,
     );
   }
 }

@@ -70,6 +70,17 @@ describe('shoal compose: some services of a project', function () {
     assert.match(stderr, /no such service to start/);
   });
 
+  it('down names the command that removes orphans and the services of other profiles', async () => {
+    const services = { app: { image: 'web' }, tool: { image: 'web', profiles: ['tools'] } };
+    project = new ProjectFolder('rest', { 'compose.yaml': { services: { ...services, old: services.app } } });
+    await out('--profile tools up -d');
+    project.write('compose.yaml', { services });
+    const { stderr } = await compose('down');
+    const [, advice] = /keep running: old, tool\..* compose (.*)`/.exec(stderr) ?? assert.fail(stderr);
+    await out(advice!.replaceAll("'", ''));
+    assert.doesNotMatch(await daemon.out('service', 'ls'), /rest_/);
+  });
+
   it('up sends a changed file only to the services that it deploys', async () => {
     const app = { image: 'web', volumes: ['./app.conf:/app.conf:ro'], secrets: ['key'] };
     const file = { services: { app, other: app }, secrets: { key: { file: 'key.txt' } } };
