@@ -139,9 +139,12 @@ export const allowed: readonly Allowed[] = [
     explains: (_, { world, compose }) => world.isRegistryDown && compose.result.status === 1,
   },
   {
-    // `down` removes the network of the stopped containers of other profiles, which then can't start.
+    // `down` removes the network of the stopped or restarting containers of other profiles, which then can't start.
     reason: faultOfCompose,
     needsDown: true,
-    explains: (_, { compose }) => /network \w+ not found/.test(compose.result.stderr),
+    explains: (_, { compose }) =>
+      [compose.result.stderr, ...compose.containers.map(({ error }) => error)].some((text) =>
+        /network \w+ not found/.test(text),
+      ),
   },
 ];

@@ -39,6 +39,8 @@ export interface Container extends Labelled {
   readonly status: string;
   /** The lines since the last start. They are read only for running containers. */
   readonly lines: readonly string[];
+  /** Why the engine has given up a crash loop. */
+  readonly error: string;
 }
 
 type Labels = Readonly<Record<string, string>>;
@@ -97,7 +99,15 @@ export class Engines {
       for (const { Id: id, Names, Labels, State: state, Status } of JSON.parse(String(body))) {
         if (isOneOff(Names[0] ?? '')) continue;
         const lines = state === 'running' ? await linesOf(socket, id) : [];
-        all.push({ ...labelled(Labels), id, socket, state, status: Status, lines });
+        // Shoal's nodes remove exited containers at any time.
+        const hasLooped = state === 'exited' && labels.loops in Labels;
+        const error = hasLooped
+          ? await stateOf(socket, id).then(
+              (one) => one.Error,
+              () => '',
+            )
+          : '';
+        all.push({ ...labelled(Labels), id, socket, state, status: Status, lines, error });
       }
     }
     return all;
@@ -110,8 +120,12 @@ export class Engines {
   }
 }
 
+async function stateOf(socket: string, id: string): Promise<{ FinishedAt: string; Error: string }> {
+  return JSON.parse(String((await send(socket, 'GET', `/containers/${id}/json`)).body)).State;
+}
+
 async function linesOf(socket: string, id: string): Promise<string[]> {
-  const { State } = JSON.parse(String((await send(socket, 'GET', `/containers/${id}/json`)).body));
+  const { FinishedAt } = await stateOf(socket, id);
   const { body } = await send(socket, 'GET', `/containers/${id}/logs?stdout=1&tail=2&timestamps=1`);
   const lines: string[] = [];
   for (let at = 0; at < body.length; at += 8 + body.readUInt32BE(at + 4))
@@ -119,6 +133,6 @@ async function linesOf(socket: string, id: string): Promise<string[]> {
   // A container that was killed and started again still has the lines of its last run.
   return lines
     .map((line) => line.split(/ (.*)/))
-    .filter(([time]) => Date.parse(time!) >= Date.parse(State.FinishedAt))
+    .filter(([time]) => Date.parse(time!) >= Date.parse(FinishedAt))
     .map(([, text]) => text!);
 }
