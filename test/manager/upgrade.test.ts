@@ -3,81 +3,17 @@
 import assert from 'node:assert/strict';
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { verifyBackup } from '../../manager/backup-verification.ts';
-import { Manager, type ManagerOptions } from '../../manager/manager.ts';
-import { encodeEntry, newMeta } from '../../manager/model/change.ts';
-import { latestFeatureVersion } from '../../manager/model/feature-version.ts';
+import type { Manager } from '../../manager/manager.ts';
+import { encodeEntry } from '../../manager/model/change.ts';
 import { type Kind, kinds, tables } from '../../manager/model/tables.ts';
-import { createKeyFile, openKeyFile } from '../../manager/raft/log/key-file.ts';
-import type { RaftStart } from '../../manager/raft/raft-node.ts';
 import { Store } from '../../manager/store/store.ts';
 import type { Backup } from '../../proto/backup/backup-file.ts';
-import { type ConfigId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
-import { VirtualClock } from '../simulation/effects/clock.ts';
-import { SimulatedDisk } from '../simulation/effects/disk.ts';
-import { seededRandom } from '../simulation/effects/random.ts';
+import { Bed, decideNothing, nodeId } from './formats/bed.ts';
 import { oldContents, oldVersions, openOldBackup, placeOldFormat } from './formats/formats.ts';
 
-const nodeId = 'node000000000000000000001' as NodeId;
 const self = { raftId: 1, nodeId, address: '192.168.0.1:2377' };
-
-class Bed {
-  readonly clock = new VirtualClock();
-  readonly disk = new SimulatedDisk({ clock: this.clock, flushMs: 0.3 });
-  manager!: Manager;
-  readonly #ids = seededRandom(100);
-  #starts = 0;
-
-  async start(start: RaftStart, options: Partial<ManagerOptions> = {}): Promise<Manager> {
-    this.#starts += 1;
-    const alone = () => Promise.reject(new Error('there is nobody else'));
-    const starting = Manager.start({
-      nodeId,
-      start,
-      disk: this.disk,
-      dataKeys: await this.clock.runFor(
-        start.kind === 'bootstrap' ? createKeyFile(this.disk, this.#ids) : openKeyFile(this.disk),
-        1_000,
-      ),
-      transport: {
-        setMembers() {},
-        isConnected: () => false,
-        send() {},
-        forwardProposal: alone,
-        forwardReadIndex: alone,
-      },
-      clock: this.clock,
-      random: seededRandom(this.#starts),
-      log: silentLog,
-      tuning: { snapshotEntries: 40, keepEntries: 10 },
-      onFailure: (error) => assert.fail(String(error)),
-      ...options,
-    });
-    this.manager = await this.clock.runFor(starting, 10_000);
-    await this.clock.runUntil(() => this.manager.isLeader(), 10_000, 'it leads');
-    await this.clock.runFor(this.manager.readBarrier(), 10_000);
-    return this.manager;
-  }
-
-  async untilUpgraded(): Promise<void> {
-    const isLatest = () => this.manager.store.cluster()?.FeatureVersion === latestFeatureVersion;
-    await this.clock.runUntil(isLatest, 10_000, 'the latest feature version');
-  }
-
-  kill(): void {
-    this.manager.stop({ orderly: false }).catch(() => {});
-    this.disk.crash();
-  }
-
-  async create(Name: string): Promise<void> {
-    const object = {
-      ...newMeta(newId<ConfigId>(this.#ids)),
-      Spec: { Name, Labels: {}, Data: 'eA==' },
-    };
-    await this.clock.runFor(this.manager.propose([{ op: 'create', kind: 'config', object }]), 10_000);
-  }
-}
 
 function check({ store }: Manager): void {
   const counts = (['cluster', 'node', 'network', 'secret', 'service', 'revision'] as const).map((kind) =>
@@ -199,6 +135,7 @@ function everyKindTests(version: string, featureVersion: number): void {
     store.restore(facts.index, state);
     assert.deepEqual(listed(store, Object.keys(objects)), objects);
     assert.deepEqual(store.auditRecords(), audit);
+    assert.equal(store.cluster()!.FeatureVersion, featureVersion);
     for (const kind of kinds.filter((one) => tables[one].since <= featureVersion))
       assert.ok(store.count(kind) > 0, kind);
     assert.deepEqual((await verifyOldBackup(version)).faults, []);
@@ -207,10 +144,7 @@ function everyKindTests(version: string, featureVersion: number): void {
   it('every object is read from the snapshot and the log, and is preserved in the new format', async () => {
     // The leader changes the cluster and node objects, so they are not compared. Its other work is turned off, so all other objects stay the same.
     const { cluster, node, ...unchanged } = objects;
-    const options: Partial<ManagerOptions> = {
-      nodeId: node![0]!.ID,
-      decide: () => ({ reconcilers: [], finish: (_view, changes) => changes }),
-    };
+    const options = { nodeId: node![0]!.ID, decide: decideNothing };
     const checkAll = ({ store }: Manager): void => {
       assert.deepEqual(listed(store, Object.keys(unchanged)), unchanged);
       assert.deepEqual(store.auditRecords(), audit);

@@ -9,11 +9,12 @@ import type { AuditRecord } from '../../../proto/objects/access.ts';
 import type { SimulatedDisk } from '../../simulation/effects/disk.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', '..');
-const formats = join(root, 'test', 'manager', 'formats');
+export const formats = join(root, 'test', 'manager', 'formats');
+export const backupKey = 'a key for tests only';
 
 /** Opens the backup that `version` created. */
 export function openOldBackup(version: string): Promise<Backup> {
-  return openBackup(readFileSync(join(formats, `${version}.backup`)), 'a key for tests only');
+  return openBackup(readFileSync(join(formats, `${version}.backup`)), backupKey);
 }
 
 /** Returns the objects from the data folder and the backup of release `version`, as that release read them. */
