@@ -221,6 +221,8 @@ export class DataPlaneReconciler {
     const { networks } = this.#options;
     const ids = new Set(desired.networks.map(({ id }) => id));
     for (const id of this.#engineNames.keys()) if (!ids.has(id)) this.#engineNames.delete(id);
+    // A new network often has the subnet of one that was just removed. The call at the end reports a failure.
+    if (ids.size > this.#engineNames.size) await networks.pruneOverlays(ids).catch(() => {});
     for (const network of desired.networks) {
       try {
         const onProblem = (message: string) => problems.push({ networkId: network.id, message });

@@ -82,6 +82,8 @@ export class TaskNetworks {
   #dataPlane: OverlayNetworks | undefined;
   /** Ids of the data plane's networks. */
   #overlays: ReadonlySet<string> = new Set();
+  /** Ids of the networks that have left the data plane while tasks still used them. */
+  #formerOverlays: readonly string[] = [];
 
   constructor(engine: Engine, clock: Clock, log: Log) {
     this.#engine = engine;
@@ -252,9 +254,10 @@ export class TaskNetworks {
 
   /** Removes the engine networks of overlays that are not in `ids` and have no containers. Resolves with the remaining bridges. */
   async pruneOverlays(ids: ReadonlySet<string>): Promise<ReadonlySet<string>> {
-    const hasRemovals = [...this.#overlays].some((id) => !ids.has(id));
+    const former = [...this.#overlays, ...this.#formerOverlays].filter((id) => !ids.has(id));
     this.#overlays = ids;
-    if (hasRemovals) await this.prune();
+    this.#formerOverlays = former.filter((id) => this.#usedIds().has(id));
+    if (former.length > this.#formerOverlays.length) await this.prune();
     return bridgesOf(await this.#engine.listNetworks({}));
   }
 

@@ -309,6 +309,22 @@ describe('an overlay network on an engine', () => {
     }
   });
 
+  it('removes a former overlay without delay once its last task is gone', async () => {
+    const clock = new VirtualClock();
+    const networks = new TaskNetworks(
+      new ControlledEngine({ clock, random: seededRandom(1) }),
+      clock,
+      silentLog,
+    );
+    const bridgesWith = async (...ids: string[]) =>
+      (await clock.runFor(networks.pruneOverlays(new Set(ids)), 1_000)).size;
+    await clock.runFor(networks.ensureOverlay(overlay), 1_000);
+    networks.adopt(wireTask('t1', '', { networks: on({ ...front, id: overlay.id }) }));
+    assert.deepEqual([await bridgesWith(overlay.id), await bridgesWith()], [1, 1]);
+    networks.release('t1');
+    assert.equal(await bridgesWith('next'), 0);
+  });
+
   describe('an overlay on an engine that writes its rules with nftables', () => {
     const ingress = { ...overlay, name: 'ingress', isIngress: true };
     const modes = ['ipv4', 'ipv6'].map((family) => `com.docker.network.bridge.gateway_mode_${family}`);
