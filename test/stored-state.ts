@@ -1,29 +1,29 @@
-/** `npm run stored-state`: writes a release's folder, backup and list of objects beside this file (see README.md). */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+/** `npm run stored-state`: writes a release's folder, backup and list of objects to manager/formats (see its README.md). */
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { type Change, newMeta } from '../../../manager/model/change.ts';
-import { type Kind, kinds } from '../../../manager/model/tables.ts';
-import { newId } from '../../../proto/objects/ids.ts';
-import { commandLine } from '../../command-line.ts';
-import { seededRandom } from '../../simulation/effects/random.ts';
-import { Bed, decideNothing } from './bed.ts';
-import { backupKey, formats, oldContents, placeOldFormat } from './formats.ts';
+import { type Change, newMeta } from '../manager/model/change.ts';
+import { type Kind, kinds, type ObjectOf } from '../manager/model/tables.ts';
+import { newId } from '../proto/objects/ids.ts';
+import { commandLine } from './command-line.ts';
+import { Bed, decideNothing } from './manager/formats/bed.ts';
+import { backupKey, formats, oldContents, placeOldFormat } from './manager/formats/formats.ts';
+import { seededRandom } from './simulation/effects/random.ts';
 
-const usage = 'usage: npm run stored-state -- LAST_VERSION VERSION FILE (see test/manager/formats/README.md)';
+/** An example of each kind and field that is new in the release. It is code, so that the type checker sees it. */
+const examples: { [K in Kind]?: Partial<ObjectOf[K]> } = {};
+
+const usage = 'usage: npm run stored-state -- LAST_VERSION VERSION (see test/manager/formats/README.md)';
 
 function refuse(reason: string): never {
   console.error(reason);
   process.exit(2);
 }
 
-const [last, version, file] = commandLine(usage, { allowPositionals: true }).positionals;
-if (!last || !version || !file) refuse(usage);
+const [last, version] = commandLine(usage, { allowPositionals: true }).positionals;
+if (!last || !version) refuse(usage);
 const folder = join(formats, version);
 if (existsSync(folder)) refuse(`${folder} exists: remove it first, unless it is committed`);
-const examples = Object.entries(JSON.parse(readFileSync(file, 'utf8'))) as [Kind, object][];
-for (const [kind] of examples)
-  if (!kinds.includes(kind)) refuse(`${file}: ${kind} is not one of the kinds ${kinds.join(', ')}`);
 
 const bed = new Bed();
 placeOldFormat(bed.disk, last);
@@ -35,8 +35,8 @@ await bed.untilUpgraded();
 const ids = seededRandom(1);
 const finish = <T>(work: Promise<T>) => bed.clock.runFor(work, 10_000);
 const exampleChanges = () =>
-  examples.map(([kind, fields]) => {
-    const [stored] = store.list(kind);
+  Object.entries(examples).map(([kind, fields]) => {
+    const [stored] = store.list(kind as Kind);
     const object = { ...(stored ?? newMeta(newId(ids))), ...fields };
     return { op: stored ? 'update' : 'create', kind, object } as Change;
   });
