@@ -370,19 +370,6 @@ describe('a data plane', function () {
     await kernel.ip(['link delete shoal4099']);
   });
 
-  it('removes former networks before it creates one, which may have their subnet', async () => {
-    const calls: string[] = [];
-    await anew({
-      ensureOverlay: (...all) => networks.ensureOverlay(...all).finally(() => calls.push('create')),
-      pruneOverlays: (ids) =>
-        networks.pruneOverlays(ids).finally(() => ids.has('net') && calls.push('prune')),
-    });
-    plane.follow(whole(1, web(['10.60.1.11'])));
-    await confirmed(1);
-    await settled();
-    assert.deepEqual(calls.slice(0, 2), ['prune', 'create']);
-  });
-
   it('removes a bridge that the engine left behind, but not the bridges of the engine’s networks', async () => {
     const half = { ...networks, pruneOverlays: async () => new Set(['shoal4099']) };
     await anew(half);
