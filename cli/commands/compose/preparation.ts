@@ -22,7 +22,7 @@ import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
 import { stackPath } from '../stack/deploy.ts';
 import { findVolume } from '../volume/volume-requests.ts';
-import { type BuildFlags, withBuiltImages } from './builds.ts';
+import { type BuildFlags, type BuildRequest, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
@@ -52,8 +52,8 @@ export interface PreparedStack {
   readonly prune: boolean;
   /** Whether images were pushed to the cluster, or would be pushed without `--dry-run`. */
   readonly hasNewImages: boolean;
-  /** The spec of the service named `oneOff`, which the deploy leaves as it is. */
-  readonly oneOffSpec: ServiceSpec | undefined;
+  /** Returns the spec of the service named `oneOff`, which the deploy leaves as it is. Call it after the deploy, because it may move a tag. */
+  resolveOneOff(): Promise<ServiceSpec>;
 }
 
 /** `named` are the services named on the command line. Prints warnings, and throws when the project can't be deployed. */
@@ -95,18 +95,23 @@ export async function prepareStack(
     flags,
   };
   const { specs: built, reused, hasNewImages } = await withBuiltImages(context, request);
-  const settled = [...withKnownImages, ...reused];
-  const { specs, resolved } = await withResolvedImages(context, { ...request, specs: built }, settled);
+  const resolve = (part: Partial<BuildRequest>) =>
+    withResolvedImages(context, { ...request, ...part }, [...withKnownImages, ...reused]);
+  const oneOffSpec = built.find(
+    ({ Name }) => oneOff !== undefined && Name === serviceName(stackName, oneOff),
+  );
+  // As under Compose, a migration that pulls its tag doesn't give the new code to its dependencies.
+  const { specs, resolved } = await resolve({
+    specs: built.filter((spec) => spec !== oneOffSpec),
+    pulled: inCluster(pulledServices(project, before, flags, oneOff)),
+  });
   if (hasNewImages && !flags.dryRun) {
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
     deployed = await deployedServices(context, before);
   }
-  const oneOffSpec = specs.find(
-    ({ Name }) => oneOff !== undefined && Name === serviceName(stackName, oneOff),
-  );
   const services = specsToDeploy(
-    specs.filter((spec) => spec !== oneOffSpec).map((spec) => withCopies(spec, flags)),
+    specs.map((spec) => withCopies(spec, flags)),
     deployed,
     {
       recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
@@ -135,7 +140,7 @@ export async function prepareStack(
     resolved,
     prune: orphans.length > 0,
     hasNewImages,
-    oneOffSpec,
+    resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
 }
 
@@ -226,16 +231,22 @@ function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): Serv
 }
 
 /** A pull moves the tag for all services that use it. */
-function pulledServices({ services }: Project, stack: StackState, { pull }: PreparationFlags): string[] {
+function pulledServices(
+  { services }: Project,
+  stack: StackState,
+  { pull }: PreparationFlags,
+  except?: string,
+): string[] {
   const isMarked = (name: string) =>
     stack.services.some((one) => one.name === name && one.service.NextImage === 'pull');
   const tagOf = (name: string) => fullImageName(imageNameOf(stack.name, name, services[name]!) ?? '');
-  const tags = Object.keys(services)
+  const names = Object.keys(services).filter((name) => name !== except);
+  const tags = names
     .filter(
       (name) => isPulled(pull, services[name]!.pull_policy) || lacksImage(stack, name) || isMarked(name),
     )
     .map(tagOf);
-  return Object.keys(services).filter((name) => tags.includes(tagOf(name)));
+  return names.filter((name) => tags.includes(tagOf(name)));
 }
 
 /** The time of the last pull is not stored, so a policy such as `daily` pulls every time. */

@@ -22,7 +22,7 @@ export function addRun(compose: Command, context: Context): void {
   deployOptions(runCommand(compose)).action(async (name: string, words: string[], given: Flags) => {
     const flags = { ...given, recreate: true };
     const prepared = await prepareStack(context, compose.opts<ProjectFlags>(), [name], flags, name);
-    const { compiled, before, prune, oneOffSpec } = prepared;
+    const { compiled, before, prune } = prepared;
     const selected = prepared.selected.filter((one) => one !== name);
     const { [name]: _, ...services } = prepared.project.services;
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
@@ -37,7 +37,8 @@ export function addRun(compose: Command, context: Context): void {
       keepsStdoutFree: true,
     });
     await startExited(context, before, selected, printNote);
-    const dependencies = serviceOption(oneOffSpec!.Labels, 'dependsOn');
+    const oneOffSpec = await prepared.resolveOneOff();
+    const dependencies = serviceOption(oneOffSpec.Labels, 'dependsOn');
     const waiting = { before, routes: [], signal: new AbortController().signal };
     const awaited = dependencies
       .filter(({ condition }) => condition !== 'service_started')
@@ -48,10 +49,10 @@ export function addRun(compose: Command, context: Context): void {
     const access = registryAccess(
       context.client(),
       flags.withRegistryAuth === true,
-      [imageOf(oneOffSpec!)],
+      [imageOf(oneOffSpec)],
       printNote,
     );
-    const Spec = withNewAnonymousVolumes(oneOffSpec!, before.name, name);
+    const Spec = withNewAnonymousVolumes(oneOffSpec, before.name, name);
     await runOneOff(
       context,
       { Spec },

@@ -292,6 +292,15 @@ describe('lab: a tag that is pushed again', () => {
     await compose(`up -d ${auth}`);
     assert.deepEqual(await running('web'), [String(pushed)]);
 
+    // `run` pulls after it has deployed the dependencies, so they don't get new code before a migration.
+    const migrate = { ...services.migrate, pull_policy: 'always', depends_on: ['web', 'worker'] };
+    writeFiles(folder, { 'compose.yaml': { services: { web, worker: web, migrate } } });
+    const [former, next] = [String(pushed), String(await push())];
+    assert.equal(await ofRun(`${auth} migrate`), next);
+    assert.deepEqual(await running('web', 'worker'), [former, former]);
+    await compose('up -d');
+    assert.deepEqual(await running('web', 'worker'), [next, next]);
+
     // The error for a digest that the registry has deleted names the command that helps.
     const Image = `${image}@sha256:${'0'.repeat(64)}`;
     await compose('down');
