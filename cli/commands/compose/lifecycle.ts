@@ -9,6 +9,7 @@ import {
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
+import { type Project, scaleOf } from '../../compose/project/project.ts';
 import { print } from '../../output/output.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
@@ -29,6 +30,7 @@ import { waitUntil } from './up.ts';
 
 interface Selection {
   readonly plugin: ComposePlugin | undefined;
+  readonly project: Project | undefined;
   readonly stack: StackState;
   readonly named: readonly ServiceState[];
 }
@@ -52,7 +54,7 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
         // As with Compose, orphans and the services of inactive profiles must be named.
         const isActive = ({ name }: ServiceState) =>
           names.length > 0 || !project || Object.hasOwn(project.services, name);
-        await action({ plugin, stack, named: named.filter(isActive) }, flags);
+        await action({ plugin, project, stack, named: named.filter(isActive) }, flags);
       });
   const withoutTimeout = (command: Command) =>
     refuseFlags(
@@ -94,11 +96,13 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
 }
 
 function start(context: Context, selection: Selection, goal: Goal): Promise<void> {
-  const { stack, named } = selection;
+  const { project, stack, named } = selection;
   const nothing = `stack ${stack.name} has no such service to start: deploy it with \`shoal compose up\``;
   // Compose fails only if the project has no container at all.
   if (stack.services.length === 0) throw new ShoalError('not-found', nothing);
-  if (stack.services.every(({ service }) => service.Spec.Mode.Replicated?.Replicas === 0))
+  const needsReplica =
+    named.length === 0 || named.some(({ name }) => scaleOf(project?.services[name] ?? {}) > 0);
+  if (needsReplica && stack.services.every(({ service }) => service.Spec.Mode.Replicated?.Replicas === 0))
     throw new ShoalError(
       'not-found',
       `all services of stack ${stack.name} have 0 replicas, so there is no container to start: run \`shoal compose up -d\``,

@@ -1,5 +1,5 @@
 /** Reads the settings of a project's services that affect mounts. In a project's strings, `$` is escaped as `$$`. */
-import type { ProjectService } from '../project/project.ts';
+import { type ProjectService, scaleOf } from '../project/project.ts';
 
 export const stickyLabel = 'shoal.volume.sticky';
 
@@ -16,7 +16,7 @@ export function runsAnywhere({ deploy }: ProjectService): boolean {
   return deploy?.mode?.startsWith('global') === true || deploy?.labels?.[stickyLabel] === 'false';
 }
 
-export function replicasOf({ deploy, scale }: ProjectService): number {
-  const most = deploy?.labels?.['shoal.autoscale.max'];
-  return most === undefined ? (deploy?.replicas ?? scale ?? 1) : Number(most);
+export function replicasOf(service: ProjectService): number {
+  const most = service.deploy?.labels?.['shoal.autoscale.max'];
+  return most === undefined ? scaleOf(service) : Number(most);
 }

@@ -8,6 +8,7 @@ import {
   type ProjectService,
   projectServiceLabel,
   type Section,
+  scaleOf,
   serviceKey,
   serviceName,
 } from './project.ts';
@@ -29,7 +30,7 @@ export function translateDeploy(translation: Translation, name: string, service:
   return {
     ...deploy,
     mode,
-    replicas: mode.startsWith('global') ? undefined : replicasOf(service),
+    replicas: mode.startsWith('global') ? undefined : scaleOf(service),
     labels: { ...deploy.labels, ...dependencyLabel(translation, name, service), [projectServiceLabel]: name },
     placement: placementOf(translation, name, service),
     resources: resourcesOf(service),
@@ -41,10 +42,6 @@ export function translateDeploy(translation: Translation, name: string, service:
 /** By default an update pauses when a new task exits, but exiting is normal for a service that isn't meant to run forever. */
 function updateOf(restartCondition: string): Section | undefined {
   return restartCondition === 'any' ? undefined : { failure_action: 'continue' };
-}
-
-function replicasOf(service: ProjectService): number {
-  return service.scale ?? service.deploy?.replicas ?? 1;
 }
 
 const modeFields = {
@@ -95,7 +92,7 @@ function dependencyLabel(translation: Translation, name: string, service: Projec
     // With --no-deps, a service starts even if a dependency is missing, stopped or broken.
     const stored = deployed.get(serviceName(project.name, other));
     const isThere = Object.hasOwn(project.services, other) || (stored && !stored.isUnready);
-    if (!isThere || replicasOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
+    if (!isThere || scaleOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
     // Compose sets `restart` implicitly for links. Links need no restart here, because their names keep working.
     if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {
       translation.warn(

@@ -183,3 +183,7 @@ export function mapValues<A, B>(
 ) {
   return Object.fromEntries(Object.entries(map ?? {}).map(([key, value]) => [key, change(value, key)]));
 }
+
+export function scaleOf(service: ProjectService): number {
+  return service.scale ?? service.deploy?.replicas ?? 1;
+}

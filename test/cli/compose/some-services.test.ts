@@ -58,6 +58,13 @@ describe('shoal compose: some services of a project', function () {
     );
   });
 
+  it('start succeeds if the files ask for no replica', async () => {
+    const services = { app: { image: 'web', scale: 0 }, other: { image: 'web', deploy: { replicas: 0 } } };
+    project = new ProjectFolder('none', { 'compose.yaml': { services } });
+    await out('up -d');
+    await out('start');
+  });
+
   it('start warns of a service that is not deployed, and fails if none has a replica', async () => {
     const services = { app: { image: 'web' }, other: { image: 'web' } };
     project = new ProjectFolder('partly', { 'compose.yaml': { services } });
