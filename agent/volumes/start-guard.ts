@@ -4,7 +4,7 @@
  */
 import pLimit from 'p-limit';
 import { nodeIdLabel } from '../../proto/objects/container-labels.ts';
-import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { isSameData, type VolumeMarker } from '../../proto/objects/volume.ts';
 import { allowsOverlap } from '../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -269,7 +269,7 @@ export class StartGuard {
       log.warn({ volume: name, reason: messageOf(error) }, 'can’t write a volume’s marker');
     if (before?.Generation !== 0) {
       // Only warn if the marker can't be written, so that a full disk doesn't keep a database from starting. The volume still counts as having data.
-      if (before?.ID !== ID || before.Generation !== Generation) await mark().catch(warn);
+      if (!isSameData(before, { ID, Generation })) await mark().catch(warn);
       return start();
     }
     await volumes.showingMarker(name, before, async () => {

@@ -6,11 +6,10 @@ import {
   taskIdLabel,
   taskNameLabel,
 } from '../../proto/objects/container-labels.ts';
-import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { isSameData, type VolumeMarker } from '../../proto/objects/volume.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
-import { isSameData } from './mirrors/pair-response.ts';
 
 type Labels = VolumeContainer['labels'];
 

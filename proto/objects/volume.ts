@@ -155,3 +155,7 @@ export interface VolumeMarker {
   /** Generation 0 means that the volume was created for a task, but no task has started on it. */
   Generation: number;
 }
+
+export function isSameData(one: VolumeMarker | undefined, other: VolumeMarker | undefined): boolean {
+  return one?.ID === other?.ID && one?.Generation === other?.Generation;
+}

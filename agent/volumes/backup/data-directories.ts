@@ -1,11 +1,12 @@
 /** Finds the directories of volumes, and checks the free space beside them. */
 
 import { statfs } from 'node:fs/promises';
+import { isSameData } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
 import type { LocalVolumes } from '../local-volumes.ts';
-import { directoryOf, hasMarker } from '../transfer/data-swap.ts';
+import { directoryOf } from '../transfer/data-swap.ts';
 
 /** The name of a volume's data in the engine's directory, in a staging directory and in a snapshot. */
 export const dataEntry = '_data';
@@ -28,7 +29,7 @@ export async function recordedData(
   { name, marker }: SourceVolume,
 ): Promise<RecordedData> {
   const volume = await volumes.inspect(name);
-  if (volume && (!marker || hasMarker(volume, marker))) {
+  if (volume && (!marker || isSameData(volume.marker, marker))) {
     await requireOneFileSystem(volume);
     return {
       name,

@@ -6,7 +6,7 @@ import pLimit from 'p-limit';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import type { Labels } from '../../../proto/objects/service-spec.ts';
-import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, poll, type Runtime, within } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
@@ -18,7 +18,7 @@ import { removeEngineVolume } from '../../engine/volume-removal.ts';
 import { dataDirectoryOf, type MirrorDevices, type MirrorEntry } from './devices.ts';
 import { Mirror, type MirrorOptions } from './mirror.ts';
 import { firstSize, mayServe, withPair } from './next-step.ts';
-import { isSameData, pairResponse } from './pair-response.ts';
+import { pairResponse } from './pair-response.ts';
 
 /** The label of the engine's volume that points to a mirror. Its value is the mirror's id. */
 const pointerLabel = 'shoal.volume.mirror';

@@ -1,6 +1,6 @@
 /** Decides what a node does when the leader sends it a volume's record. In: the request, and the node's mirror of that name. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { isSameData } from '../../../proto/objects/volume.ts';
 import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import type { MirrorEntry } from './devices.ts';
 
@@ -46,8 +46,4 @@ export function pairResponse(
   return isSameData(stored.marker, marker)
     ? { action: 'adopt', reason: 'the copy has the data of the record' }
     : { action: 'ignore', reason: 'the unused copy is not part of the pair' };
-}
-
-export function isSameData(one: VolumeMarker | undefined, other: VolumeMarker | undefined): boolean {
-  return one?.ID === other?.ID && one?.Generation === other?.Generation;
 }

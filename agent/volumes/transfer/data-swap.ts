@@ -5,7 +5,7 @@
 import { mkdir, opendir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
-import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { oldCopyLabels, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
@@ -13,10 +13,6 @@ import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext } from '../handler-types.ts';
 
 type Context = Pick<VolumeContext, 'volumes' | 'clock'>;
-
-export function hasMarker(volume: EngineVolume | undefined, { ID, Generation }: VolumeMarker): boolean {
-  return volume?.marker?.ID === ID && volume.marker.Generation === Generation;
-}
 
 export function directoryOf({ name, directory, hostPath, mirrorFolder }: EngineVolume): string {
   if (directory !== undefined) return directory;
@@ -37,13 +33,13 @@ export async function activate(context: Context, name: string, staging: string, 
   const { volumes } = context;
   const present = await volumes.inspect(name);
   if (
-    !hasMarker(present, marker) &&
+    !isSameData(present?.marker, marker) &&
     volumes.directories &&
     (present?.hostPath || volumes.directories.has(staging))
   ) {
     await requireNoContainer(context, name);
     await volumes.directories.activate(name, staging, marker);
-  } else if (!hasMarker(present, marker)) {
+  } else if (!isSameData(present?.marker, marker)) {
     const staged = await volumes.inspect(staging);
     if (!staged) throw new ShoalError('not-found', `the staging volume of ${name} was removed`);
     const { [stagingLabel]: _, ...labels } = staged.labels;
@@ -87,7 +83,7 @@ async function makeRoom(context: Context, present: EngineVolume, labels: EngineV
 export async function retire(context: Context, name: string, marker: VolumeMarker): Promise<void> {
   const { volumes } = context;
   const present = await volumes.inspect(name);
-  if (!present || present.hostPath || !hasMarker(present, marker)) return;
+  if (!present || present.hostPath || !isSameData(present.marker, marker)) return;
   const containers = await volumes.containersUsing(name);
   const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
   // If the container belongs to a task, the error is retryable: a task that kept running while its node was down will soon be stopped.

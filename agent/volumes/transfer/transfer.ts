@@ -10,6 +10,7 @@ import type { Duplex } from 'node:stream';
 import { type ConnectionOptions, openConnection } from '../../../proto/bulk/connection.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
+import { isSameData } from '../../../proto/objects/volume.ts';
 import { transferProtocol } from '../../../proto/rpc/link-version.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Timer, untilAborted } from '../../../proto/runtime/runtime.ts';
@@ -24,7 +25,7 @@ import type {
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
-import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
+import { activate, directoryOf, retire } from './data-swap.ts';
 import { computeDigest, KeptHashes } from './kept-hashes.ts';
 import { flushFileSystem } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
@@ -121,7 +122,7 @@ class Transfers {
     if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
     directoryOf(volume);
     await requireOneFileSystem(volume);
-    if (!marker || hasMarker(volume, marker)) return volume;
+    if (!marker || isSameData(volume.marker, marker)) return volume;
     throw new ShoalError(
       'failed-precondition',
       `volume ${name} is not the one that had the data: it was replaced`,
