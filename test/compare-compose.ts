@@ -42,6 +42,12 @@ async function main(): Promise<number> {
     console.error(obstacle);
     return 2;
   }
+  if (values.seed && values.continue) {
+    console.error(
+      '--continue plays the seeds of the last run, so it would ignore --seed: use only one of them',
+    );
+    return 2;
+  }
   const fresh = firstSeeds
     .flatMap((first) => Array.from({ length: count }, (_, at) => first + at))
     .flatMap((seed) => versions.map((version) => ({ seed, version })));
