@@ -39,6 +39,17 @@ function hasBrokenDependency(outcome: Outcome, name: string): boolean {
   );
 }
 
+/** Whether an entry of `order` is about a service that only got more replicas, while its running dependency was replaced. */
+function isScaledDuringUpdate(entry: string, { shoal }: Outcome): boolean {
+  const [, name = '', other] = /^(\S+) starts before (\S+) is ready$/.exec(entry) ?? [];
+  const own = shoal.events.filter(({ service }) => service === name);
+  return (
+    own.every(({ action }) => action === 'start') &&
+    containersOf(shoal, name).filter(({ state }) => state === 'running').length > own.length &&
+    shoal.events.some(({ service, action }) => service === other && action === 'kill')
+  );
+}
+
 const withoutFile = (entries: readonly string[]) =>
   String(entries.map((one) => one.replace(/file=\d+/g, '')));
 const isOldFile = ({ compose, shoal }: Difference) => withoutFile(compose) === withoutFile(shoal);
@@ -86,6 +97,11 @@ export const allowed: readonly Allowed[] = [
       concerns(difference, (name) =>
         containersOf(outcome.compose, name).some(({ state }) => state === 'created'),
       ),
+  },
+  {
+    reason: "don't wait for the update of a running dependency",
+    explains: ({ aspect, shoal }, outcome) =>
+      aspect === 'order' && shoal.every((entry) => isScaledDuringUpdate(entry, outcome)),
   },
   {
     reason: 'refuse a service whose dependency was removed',
