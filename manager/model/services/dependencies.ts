@@ -28,7 +28,7 @@ import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
 
 /**
- * Why dependencies are checked: to start a task, to start a service that doesn't run, to update a service, or to move a task to another node.
+ * Why dependencies are checked: to start a task, to start a version that doesn't run yet, to update a service, or to move a task to another node.
  * `first-start` and `update` may need the dependencies to be updated first. A move needs dependencies that are not being moved too.
  */
 type Occasion = 'start' | 'first-start' | 'update' | 'move';
@@ -46,11 +46,12 @@ export function unmetDependencies(view: View, service: Service, occasion?: Occas
   });
 }
 
-/** A job that runs again, and a service that is new or was stopped, may have been deployed together with changed dependencies. */
+/** A job that runs again, and a service without a started task of its current version, may have been deployed together with changed dependencies. */
 function startOccasion(view: View, service: Service): Occasion {
   if ((service.JobStatus?.JobIteration.Index ?? 0) > 0) return 'update';
+  const isDirty = dirtyTest(view, service);
   const hasRun = (task: Task) =>
-    isActive(task) && (task.DesiredState !== 'ready' || task.Private.Cause !== undefined);
+    isActive(task) && (task.DesiredState === 'ready' ? task.Private.Cause !== undefined : !isDirty(task));
   return view.find('task', 'service', service.ID).some(hasRun) ? 'start' : 'first-start';
 }
 

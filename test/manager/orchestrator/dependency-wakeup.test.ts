@@ -123,6 +123,25 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.runFor(20_000).running('web').length, 1);
   });
 
+  for (const [title, isChanged, state] of [
+    ['holds an added replica of a new version until its dependency is updated', true, 'ready'],
+    ['starts an added replica of the running version while its dependency is updated', false, 'running'],
+  ] as const) {
+    it(title, () => {
+      const replicas = (Replicas: number) => ({ Mode: { Replicated: { Replicas } } });
+      const next = { TaskTemplate: { ContainerSpec: { Image: 'x:2' } } };
+      const world = new World(2)
+        .createService('db', spec('db', undefined, replicas(2)))
+        .createService('web', spec('web', 'db'))
+        .run();
+      world.updateService('db', (one) => ({ ...one, ...next }));
+      world.updateService('web', (one) => ({ ...one, ...replicas(2), ...(isChanged && next) }));
+      world.settle().schedule().settle();
+      assert.equal(world.active('web').find(({ Slot }) => Slot === 2)?.DesiredState, state);
+      assert.equal(world.runFor(60_000).running('web').length, 2);
+    });
+  }
+
   for (const [Condition, failures] of [
     ['none', 1],
     ['any', 2],
