@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
 import { startLoad } from '../clients/http-load.ts';
-import { leaderHost, runningTasks } from '../cluster.ts';
+import { leaderHost, nodesSeenBy, runningTasks } from '../cluster.ts';
 import { readmeHttpsCommands } from '../debian/documented-commands.ts';
 import { realImage } from '../images/real-images.ts';
 import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitFor } from '../lab.ts';
@@ -296,6 +296,10 @@ function faultTests(): void {
   });
 
   it('a rebooted worker serves routes while all managers are down, although its disk has no readable private key', async () => {
+    // The demotion is refused while the manager that the last test killed counts as unreachable.
+    await waitFor('all managers to be reachable', boundMs, async () =>
+      (await nodesSeenBy(h1)).every(({ ManagerStatus }) => ManagerStatus?.Reachability === 'reachable'),
+    );
     await h1.shoal('node', 'demote', 'h3');
     await waitFor('h3 to be a worker', boundMs, async () => !(await swarmOf(h3)).ControlAvailable);
     await Promise.all([h1.killShoald(), h2.killShoald()]);
