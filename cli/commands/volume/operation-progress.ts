@@ -10,13 +10,13 @@ const pollIntervalMs = 200;
 /** How long to wait for an unavailable daemon. The operation continues during a leader election or a daemon restart. */
 const daemonWaitMs = 60_000;
 
-/** Resolves with the outcome of the operation `id` of a volume, whether or not it has failed. */
+/** Resolves with the outcome of the operation `id` of a volume, whether or not it has failed, and with the volume's node after it. */
 export async function waitForOutcome(
   context: Context,
   name: string,
   id: string,
   line: ProgressLine,
-): Promise<VolumeOutcome> {
+): Promise<VolumeOutcome & { readonly Node: string }> {
   const { clock } = context;
   const client = context.client();
   try {
@@ -27,8 +27,8 @@ export async function waitForOutcome(
       });
       if (!volume) continue;
       answeredMs = clock.monotonicMs();
-      const { Operation, Outcome } = volume;
-      if (Outcome?.ID === id) return Outcome;
+      const { Operation, Outcome, Node } = volume;
+      if (Outcome?.ID === id) return { ...Outcome, Node };
       if (Operation?.ID !== id)
         throw new ShoalError(
           'conflict',
@@ -41,14 +41,16 @@ export async function waitForOutcome(
   }
 }
 
-/** Resolves when the operation has succeeded, and throws its error otherwise. */
+/** Resolves when the operation has succeeded, and throws its error otherwise. `target` is the node to which a move copies the data. */
 export async function followOperation(
   context: Context,
   name: string,
   id: string,
   line: ProgressLine,
+  target?: string,
 ): Promise<void> {
-  const { Kind, Error: error } = await waitForOutcome(context, name, id, line);
-  if (error !== undefined)
-    throw new ShoalError('failed-precondition', `the ${Kind} of volume ${name} failed: ${error}`);
+  const { Kind, Error: error, Node } = await waitForOutcome(context, name, id, line);
+  if (error === undefined) return;
+  const note = Kind === 'move' && Node !== target ? `\nThe volume and its tasks stay on node ${Node}.` : '';
+  throw new ShoalError('failed-precondition', `the ${Kind} of volume ${name} failed: ${error}${note}`);
 }

@@ -78,7 +78,11 @@ function subject({ Volumes }: StartedOperation): string {
 }
 
 /** As with services, Ctrl-C only stops the waiting. The operation continues. */
-async function follow(context: Context, { ID, Volumes: [name = ''] }: StartedOperation, flags: MoveFlags) {
+async function follow(
+  context: Context,
+  { ID, Node, Volumes: [name = ''] }: StartedOperation,
+  flags: MoveFlags,
+) {
   const line = progressLine(context, flags);
   const leave = (): void => {
     line.clear();
@@ -86,7 +90,7 @@ async function follow(context: Context, { ID, Volumes: [name = ''] }: StartedOpe
     process.kill(process.pid, 'SIGINT');
   };
   process.once('SIGINT', leave);
-  await followOperation(context, name, ID, line).finally(() => process.off('SIGINT', leave));
+  await followOperation(context, name, ID, line, Node).finally(() => process.off('SIGINT', leave));
 }
 
 /** Moves a node's volumes, one group at a time, to nodes that the managers choose. Host directories are not moved. */

@@ -210,6 +210,16 @@ describe('moving a volume', () => {
     });
   }
 
+  it('says where the volume stays after a failure', async () => {
+    beforeFinalPass(() => cluster.world.setNode('n2', { Spec: { Availability: 'drain' } }));
+    const { stderr } = await cluster.shoal('volume', 'move', 'data', 'n2');
+    assert.match(
+      stderr,
+      /the move of volume data failed: .*n2 is drained.*\nThe volume and its tasks stay on node n1\./,
+    );
+    await cluster.isCompleteOn(cluster.source);
+  });
+
   it('says what to install when rsync is missing', async () => {
     const { PATH } = process.env;
     process.env.PATH = cluster.folder;
@@ -234,7 +244,8 @@ describe('moving a volume', () => {
   it('starts no task and keeps the source’s data when the staged data is lost after the owner has changed', async () => {
     cluster.onRequest = (node, kind, { staging }) =>
       kind === 'activate' && node.engine.remove(String(staging));
-    await cluster.move();
+    const { stderr } = await cluster.shoal('volume', 'move', 'data', 'n2');
+    assert.doesNotMatch(stderr, /stay on node/);
     assert.match((await cluster.ended()) ?? '', /shoal volume assign data n1/);
     assert.match(cluster.world.run().wait('db'), /volume data is missing on node n2/);
     await cluster.client.post('/swarm/volumes/data/assign', { Node: 'n1' });
