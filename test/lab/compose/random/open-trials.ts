@@ -1,5 +1,5 @@
 /** Keeps the trials of a campaign that have not agreed yet in a file, so that a fix or an interruption doesn't repeat the others. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import type { Trial } from './campaign.ts';
 
 export class OpenTrials {
@@ -20,6 +20,9 @@ export class OpenTrials {
 
   #save(): void {
     if (this.trials.length === 0) rmSync(this.#file);
-    else writeFileSync(this.#file, JSON.stringify(this.trials));
+    else {
+      writeFileSync(`${this.#file}.new`, JSON.stringify(this.trials));
+      renameSync(`${this.#file}.new`, this.#file);
+    }
   }
 }
