@@ -13,7 +13,13 @@ import {
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
-import { type ServiceProgress, type SlotProgress, serviceProgress, whyUnreachable } from './convergence.ts';
+import {
+  problemWaitMs,
+  type ServiceProgress,
+  type SlotProgress,
+  serviceProgress,
+  whyUnreachable,
+} from './convergence.ts';
 import { oneLine } from './output.ts';
 import type { ListedTask } from './task-table.ts';
 import { cut } from './value-text.ts';
@@ -58,9 +64,10 @@ export async function waitForService(
       if (progress.done < progress.total || progress.isRolling) completeSince = undefined;
       else completeSince ??= now;
       if (completeSince !== undefined && now - completeSince >= stableMs) {
-        await requireReachable(client, serviceId, progress);
-        screen.say(progress.isJob ? 'job complete' : `verify: Service ${serviceId} converged`);
-        return;
+        const problem = await fetchNodeProblem(client, serviceId, progress);
+        if (problem === undefined)
+          return screen.say(progress.isJob ? 'job complete' : `verify: Service ${serviceId} converged`);
+        if (now - completeSince >= problemWaitMs) throw new ShoalError('failed-precondition', problem);
       }
       await Promise.race([delay(options.clock, pollIntervalMs), interrupt.promise]);
     }
@@ -72,20 +79,19 @@ export async function waitForService(
   }
 }
 
-/** Throws when the tasks run on a network that does not work, or no node can publish one of the ports. */
-async function requireReachable(
+/** Returns the reason if the tasks run on a network that does not work, or no node can publish one of the ports. */
+async function fetchNodeProblem(
   client: ApiClient,
   serviceId: string,
   progress: ServiceProgress,
-): Promise<void> {
+): Promise<string | undefined> {
   // A running task's status reports its node's problems, so fetch the nodes only when a task has an error.
-  if (progress.isJob || !progress.slots.some(({ task }) => task?.Status.Err)) return;
+  if (progress.isJob || !progress.slots.some(({ task }) => task?.Status.Err)) return undefined;
   const [service, nodes] = await Promise.all([
     client.get<Service>(`/services/${serviceId}`),
     client.get<ClusterNode[]>('/nodes'),
   ]);
-  const reason = whyUnreachable(service, progress, nodes);
-  if (reason !== undefined) throw new ShoalError('failed-precondition', reason);
+  return whyUnreachable(service, progress, nodes);
 }
 
 export async function readServiceProgress(client: ApiClient, serviceId: string): Promise<ServiceProgress> {

@@ -107,6 +107,9 @@ export function lostReason(task: ListedTask | undefined, nodes: readonly Cluster
   return node?.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }
 
+/** How long a command waits for a node's problem to end. Managers may store a task's start before the end of the problem that delayed it. */
+export const problemWaitMs = 3_000;
+
 /** Returns the node problem that makes a running service unreachable, or undefined when the nodes report no such problem. */
 export function whyUnreachable(
   service: Service,

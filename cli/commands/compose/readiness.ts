@@ -11,8 +11,8 @@ export type Goal = 'started' | 'healthy';
 
 export interface Readiness {
   readonly name: string;
-  /** A service that is `crashing` may still recover, for example once its database answers. */
-  readonly kind: 'waiting' | 'crashing' | 'ready' | 'failed';
+  /** A service that is `crashing` or `unreachable` may still recover, for example once its database answers. */
+  readonly kind: 'waiting' | 'crashing' | 'unreachable' | 'ready' | 'failed';
   readonly text: string;
 }
 
@@ -95,7 +95,7 @@ function serviceReadiness(
     return { kind: 'waiting', text: problem ? `${count} (${problem})` : count };
   }
   const unreachable = whyUnreachable(service, progress, nodes);
-  if (unreachable !== undefined) return { kind: 'failed', text: unreachable };
+  if (unreachable !== undefined) return { kind: 'unreachable', text: unreachable };
   const isOver = progress.total > 0 && progress.slots.every(({ task }) => hasExited(task));
   return { kind: 'ready', text: isOver ? 'exited' : goal === 'healthy' ? 'running' : 'started' };
 }

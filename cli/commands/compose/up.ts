@@ -6,6 +6,7 @@ import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect } from '../../client/command-context.ts';
+import { problemWaitMs } from '../../output/convergence.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
@@ -228,7 +229,7 @@ export async function waitUntil(
   const startMs = clock.monotonicMs();
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
   const crashed = new Set<string>();
-  let [waitingAtMs, startingAtMs] = [startMs, startMs];
+  let [waitingAtMs, startingAtMs, reachableAtMs] = [startMs, startMs, startMs];
   let earlier: StackState | undefined;
   while (!signal.aborted) {
     const stack = await fetchStack(context, before.name);
@@ -241,8 +242,10 @@ export async function waitUntil(
     if (states.some(({ name, kind }) => kind === 'waiting' && !crashed.has(name))) startingAtMs = nowMs;
     const isOverdue = timeoutSeconds === 0 && nowMs - startingAtMs >= recoveryMs;
     const failed = [...linesOf('failed'), ...(isOverdue ? linesOf('crashing') : [])];
+    if (linesOf('unreachable').length === 0) reachableAtMs = nowMs;
+    if (nowMs - reachableAtMs >= problemWaitMs) failed.push(...linesOf('unreachable'));
     if (failed.length > 0) throw new ShoalError('failed-precondition', failed.join('\n'));
-    const waiting = [...linesOf('waiting'), ...linesOf('crashing')];
+    const waiting = ['waiting', 'crashing', 'unreachable'].flatMap(linesOf);
     for (const { name, kind, text } of states) {
       const line =
         lines.get(name)?.text === text ? lines.get(name)! : { text, sinceMs: nowMs, isShown: false };

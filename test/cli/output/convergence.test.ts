@@ -1,9 +1,12 @@
 /** Tests how a service's progress is computed from its tasks and nodes, and how it is shown on a terminal. */
 import assert from 'node:assert/strict';
+import type { Context } from '../../../cli/client/command-context.ts';
 import { readinessOf } from '../../../cli/commands/compose/readiness.ts';
+import { waitUntil } from '../../../cli/commands/compose/up.ts';
 import { type ServiceProgress, serviceProgress } from '../../../cli/output/convergence.ts';
-import { formatProgress } from '../../../cli/output/convergence-progress.ts';
+import { formatProgress, waitForService } from '../../../cli/output/convergence-progress.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
+import { realClock } from '../../../cli/runtime.ts';
 import type {
   ClusterNode,
   RestartPolicy,
@@ -223,6 +226,59 @@ describe('cli: convergence', () => {
       const kind = (upToDate: ListedTask[]) =>
         readinessOf(stackOf(all, upToDate), stackOf([], []), ['web'], 'started')[0]!.kind;
       assert.deepEqual([kind([next]), kind(all)], ['waiting', ifUpToDate]);
+    }
+  });
+
+  describe('a network problem on the node of a running task', () => {
+    /** A cluster that reports the problem for `lastsMs`. Time passes only while the command waits. */
+    function contextWithProblem(lastsMs: number): Context {
+      let nowMs = 0;
+      const after = (ms: number, action: () => void) => {
+        nowMs += ms;
+        return realClock.after(0, action);
+      };
+      const plain = service(replicated(1));
+      const web = { ...plain, ID: 's', Spec: { ...plain.Spec, Name: 'shop_web' } };
+      const running = {
+        ...task(1, 'running', { error: 'it fails' }),
+        ServiceID: 's',
+        NodeID: 'a',
+        NetworksAttachments: [{ Network: { ID: 'n' } }],
+      };
+      const get = async (path: string) => {
+        const Problems = nowMs < lastsMs ? [{ Message: 'it fails', BlocksTasks: true }] : [];
+        return {
+          '/services': [web],
+          '/services/s': web,
+          '/tasks': [running],
+          '/nodes': [{ ...node('a'), Problems }],
+        }[path];
+      };
+      return {
+        clock: { ...realClock, monotonicMs: () => nowMs, after },
+        client: () => ({ get }),
+      } as unknown as Context;
+    }
+
+    const waiting = {
+      before: { name: 'shop', services: [], nodes: [] },
+      selected: ['web'],
+      routes: [],
+      signal: new AbortController().signal,
+    };
+    const commands: Record<string, (context: Context) => Promise<void>> = {
+      'compose up': (context) => waitUntil(context, 'started', waiting),
+      'service update': ({ client, clock }) =>
+        waitForService(client(), 's', { clock, quiet: true, output: process.stdout }),
+    };
+    for (const [command, wait] of Object.entries(commands)) {
+      it(`fails ${command} only if it lasts`, async () => {
+        await assert.rejects(
+          wait(contextWithProblem(5_000)),
+          /the tasks are running, but on node host-a, it fails/,
+        );
+        await assert.doesNotReject(wait(contextWithProblem(2_000)));
+      });
     }
   });
 
