@@ -35,13 +35,12 @@ import {
   uploadCommand,
 } from './programs/programs.ts';
 import type { Questions } from './questions.ts';
-import { moreSessions, type RemoteHost } from './remote-host.ts';
+import { loginLimitMs, moreSessions, type RemoteHost } from './remote-host.ts';
 
 const answerTimeoutMs = 30_000;
 const settleMs = 20_000;
 const readyTimeoutMs = 120_000;
 const pollMs = 300;
-const loginLimitMs = 31_000;
 const progressMs = 10_000;
 const uploadPieceBytes = 256 * 1024;
 const passwordAttempts = 3;
@@ -234,7 +233,9 @@ export class Fleet {
         hosts
           .filter((host) => host.architecture === architecture)
           .map(({ name }) =>
-            this.step(name, 'sending the package', (host) => host.run(command, piecesOf(bytes, host))),
+            this.step(name, 'sending the package', (host) =>
+              host.run(command, { [Symbol.iterator]: () => piecesOf(bytes, host) }),
+            ),
           ),
       );
     }
@@ -297,7 +298,7 @@ export class Fleet {
   }
 }
 
-function* piecesOf(bytes: Uint8Array, host: RemoteHost): Iterable<Uint8Array> {
+function* piecesOf(bytes: Uint8Array, host: RemoteHost): Iterator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += uploadPieceBytes) {
     host.activity = `sent ${binarySize(at)} of ${binarySize(bytes.length)}`;
     yield bytes.subarray(at, at + uploadPieceBytes);

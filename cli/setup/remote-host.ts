@@ -9,7 +9,8 @@ import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, within } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
+import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { ApiClient, enginePrefix } from '../client/api-client.ts';
 import { engineRelay, relayCommand, SshError, type SshHost, sshOptions } from '../client/ssh-connection.ts';
@@ -30,6 +31,8 @@ const sshFailure = 255;
 /** A login can take 25 s if systemd-logind does not answer. */
 const silentLoginSeconds = 45;
 const shownLines = 15;
+/** `ufw limit` has forgotten a login after this time. */
+export const loginLimitMs = 31_000;
 
 export const moreSessions =
   'sshd allows too few sessions on one connection, so that steps need their own logins: set MaxSessions to 4 or more in sshd’s configuration, and run "systemctl reload ssh"';
@@ -56,6 +59,7 @@ export class RemoteHost {
   readonly #ssh: SshHost;
   readonly #socket: string;
   #connection: ChildProcessWithoutNullStreams | undefined;
+  #clock: Clock | undefined;
   #sudo: { readonly password: string | undefined } | undefined;
 
   constructor(url: string, ssh: SshHost, socket: string) {
@@ -76,6 +80,7 @@ export class RemoteHost {
     const script = `${environment}; ${marked('{ id -u; command -v sudo || true; }')}; exec cat >/dev/null`;
     const child = this.#spawn(connectionOptions, `/bin/sh -c '${script}'`);
     this.#connection = child;
+    this.#clock = clock;
     // ssh may ask there for a touch of a hardware key, or show an address at which to log in.
     if (process.stderr.isTTY)
       child.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
@@ -109,8 +114,32 @@ export class RemoteHost {
     return (found.find(({ family }) => family === 4) ?? found[0])?.address;
   }
 
-  /** Runs a command as root, and returns its output and its errors. Throws with both unless the host reports success. */
-  async run(command: HostCommand, input: Iterable<Uint8Array> = []): Promise<string> {
+  /** Runs a command as root, and returns its output and its errors. Throws with both unless the host reports success. `input` may be read twice. */
+  run(command: HostCommand, input: Iterable<Uint8Array> = []): Promise<string> {
+    return this.#retryingLogin(() => this.#run(command, input));
+  }
+
+  /** Starts a command that prints "ready" and runs until its input closes. Returns the function that ends it. */
+  hold(command: HostCommand): Promise<() => Promise<unknown>> {
+    return this.#retryingLogin(() => this.#hold(command));
+  }
+
+  /** If the shared connection has no free session, ssh logs in again, which a firewall may limit. The command has not started in that case. */
+  async #retryingLogin<T>(start: () => Promise<T>): Promise<T> {
+    try {
+      return await start();
+    } catch (error) {
+      const isLimited = /Session open refused.*ssh: connect to host .*Connection refused/s.test(
+        messageOf(error),
+      );
+      if (!isLimited || !this.#clock) throw error;
+      printNote(`${this.name}: waiting ${formatDurationMs(loginLimitMs)}, because it refuses another login`);
+      await delay(this.#clock, loginLimitMs);
+      return start();
+    }
+  }
+
+  async #run(command: HostCommand, input: Iterable<Uint8Array>): Promise<string> {
     const child = this.#startMarked(command);
     // Ending the input would send what is held back for sudo.
     child.stdin.write('', () => Readable.from(input, { highWaterMark: 1 }).pipe(child.stdin));
@@ -125,8 +154,7 @@ export class RemoteHost {
     }
   }
 
-  /** Starts a command that prints "ready" and runs until its input closes. Returns the function that ends it. */
-  hold(command: HostCommand): Promise<() => Promise<unknown>> {
+  #hold(command: HostCommand): Promise<() => Promise<unknown>> {
     const child = this.#startMarked(command);
     return new Promise((resolve, reject) => {
       const end = () => {

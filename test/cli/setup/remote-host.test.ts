@@ -110,6 +110,26 @@ describe('the connection of shoal setup to a host', function () {
     await assert.rejects(hostWith('full').run(shell('step', 'true')), /by peer\n.*set MaxSessions to 4/);
   });
 
+  it('waits and starts a step again if the host refuses the connection for its own login', async () => {
+    const refusal = 'Session open refused by peer\nssh: connect to host h port 22: Connection refused';
+    write('limited', `#!/bin/sh\n[ -e ${folder}/limit ] || exec sh "$@"\necho '${refusal}' >&2; exit 255`);
+    let endsLimit = true;
+    const after: Clock['after'] = (ms, action) => {
+      if (ms <= 30_000) return realClock.after(ms, action);
+      if (endsLimit) rmSync(join(folder, 'limit'));
+      return realClock.after(0, action);
+    };
+    const host = hostWith('limited');
+    await host.connect({ ...realClock, after });
+    write('limit', '');
+    assert.equal(await host.run(shell('step', 'cat'), [Buffer.from('input')]), 'input');
+    write('limit', '');
+    await (await host.hold(shell('step', 'echo ready; cat')))();
+    write('limit', '');
+    endsLimit = false;
+    await assert.rejects(host.run(shell('step', 'true')), /Connection refused\n.*set MaxSessions to 4/);
+  });
+
   it('names the start-up files if they keep the command from running', async () => {
     write('.bashrc', 'exec dash');
     const hurried: Clock = { ...realClock, after: (_ms, action) => realClock.after(1, action) };
