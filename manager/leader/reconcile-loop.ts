@@ -48,8 +48,8 @@ const firstBackoffMs = 50;
 const maximumBackoffMs = 5_000;
 /** The time after which a reconciler that threw an error is called again. */
 const errorRetryMs = 5_000;
-/** Timers wait at most this long, so that a jump of the clock is noticed. */
-const maximumSleepMs = 60_000;
+/** Timers wait at most this long, so that a wait that a jump of the clock has ended does not continue without a reason. */
+const maximumSleepMs = 1_000;
 
 /** The changes of one reconciler for one proposal. */
 interface Batch {

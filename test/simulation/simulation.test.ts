@@ -100,11 +100,6 @@ describe('simulation', () => {
     }
   });
 
-  it('an update may finish its monitoring period after the leader’s clock has jumped past it', async () => {
-    const report = await runSeed({ seed: 951429386, guarded: true });
-    assert.equal(report.violation, undefined, explain(report, ' --guarded'));
-  });
-
   it('the same seed gives the same events', async () => {
     for (const [seed, whole] of [
       [3, true],

@@ -155,6 +155,31 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
+  it('notices within a second that the clock has jumped past a wake-up time', async () => {
+    const bench = new Bench();
+    let skewMs = 0;
+    const clock = skewed(bench.clock, () => skewMs);
+    let asked = 0;
+    const part = listener({
+      reconcile: (_view, _key, now) => {
+        asked += 1;
+        return { changes: [], wakeAt: now + 30_000 };
+      },
+    });
+    const loop = new ReconcileLoop({
+      ...{ store: bench.store, propose: bench.propose, settle: bench.settle, clock, random, log: silentLog },
+      reconcilers: [part],
+    });
+    loop.start();
+    await settle();
+    await bench.clock.run(5_100);
+    assert.equal(asked, 1);
+    skewMs = 27_000;
+    await bench.clock.run(1_000);
+    assert.equal(asked, 2);
+    await loop.stop();
+  });
+
   it('combines events that arrive while it is busy', async () => {
     const bench = new Bench();
     let rounds = 0;

@@ -25,8 +25,6 @@ export class Reasons {
   /** The leader and its commit index at the last check. */
   #onLeader = '';
   #commitIndex = 0;
-  /** The lowest skew of the leader's clock in its term. */
-  #lowestSkewMs = 0;
   /** Coverage counters: how often a check found a task with a reason, and how often it found a task in transition. */
   readonly counts = { reasons: 0, steps: 0 };
 
@@ -50,22 +48,15 @@ export class Reasons {
     if (!leader || !canStoreReasons) return;
     const { store } = leader.manager;
     const now = leader.process.now();
-    // A wait that began before the clock jumped forward may last its full time, because the leader's timers are monotonic.
-    const jumpMs = this.#cluster.machine(leader.machine).skewMs - this.#lowestSkewMs;
-    const byEitherClock = (reasonAt: (time: number) => Reason): Reason => {
-      const reason = reasonAt(now);
-      return reason.kind === 'step' && jumpMs > 0 ? reasonAt(now - jumpMs) : reason;
-    };
     for (const task of store.list('task')) {
-      const reason = byEitherClock((time) => explain(store, task, time));
+      const reason = explain(store, task, now);
       if (reason.kind === 'step' && reason.by === 'node' && !this.#canReport(task, leader)) continue;
       const where = `${task.Status.State}, to be ${task.DesiredState}`;
       this.#note(`task ${short(task.ID)}`, where, reason, before);
     }
     for (const service of store.list('service')) {
       const where = service.UpdateStatus?.State ?? 'as asked';
-      const reason = byEitherClock((time) => explainUpdate(store, service, time));
-      this.#note(`service ${service.Spec.Name}`, where, reason, before);
+      this.#note(`service ${service.Spec.Name}`, where, explainUpdate(store, service, now), before);
     }
   }
 
@@ -93,9 +84,8 @@ export class Reasons {
     const isSame = leads === this.#onLeader;
     this.#onLeader = leads;
     this.#commitIndex = commitIndex;
-    const { disk, skewMs } = this.#cluster.machine(machine);
-    this.#lowestSkewMs = isSame ? Math.min(this.#lowestSkewMs, skewMs) : skewMs;
-    return isSame && !isStalled && !disk.isSlow && process.isRunning;
+    const { isSlow } = this.#cluster.machine(machine).disk;
+    return isSame && !isStalled && !isSlow && process.isRunning;
   }
 
   /** Whether the task's node can report to the leader. If it can't, the leader can only say that it is waiting for the node. */
