@@ -47,7 +47,9 @@ import {
 const swarmTimeoutMs = 180_000;
 /** A task that is not assigned by then does not fit on its node any more. */
 const assignTimeoutMs = 30_000;
-const startHint = '"docker service ps --no-trunc NAME" says why';
+/** An unlock can detach Docker's network controller from the Swarm until Docker restarts, because of a race in dockerd. */
+const startHint =
+  '"docker service ps --no-trunc NAME" says why; if a task hangs or fails with "swarm is not active", restart Docker on its host';
 
 export async function undo(run: Run): Promise<void> {
   const { fleet } = run;
@@ -228,7 +230,7 @@ async function startTasks(
     const lackOf = (kind: 'required' | 'wanted') => async () => {
       const names = awaitedServices(await readWorkload(engine), layout, round)[kind];
       return names.length > 0
-        ? `${shortList(names)} must start on ${round.hostname}. ${startHint}; if it hangs, restart Docker there`
+        ? `${shortList(names)} must start on ${round.hostname}. ${startHint}`
         : undefined;
     };
     await fleet.until(remote, swarmTimeoutMs, lackOf('required'));

@@ -16,12 +16,24 @@ function command(lab: SwarmLab, flags: string): string {
   return `shoal setup --from-swarm ${flags} ${lab.destinations.join(' ')} <${input} 2>&1`;
 }
 
+/** After the race in dockerd's unlock, the engine refuses overlay networks and never opens its gossip port. */
+const restartAfterFailedUnlock = `if journalctl -q -u docker -g 'swarm is not active' >/dev/null && [ -z "$(ss -Hlnt 'sport = 7946')" ]; then
+    systemctl restart docker; hostname
+  fi`;
+
 /** Returns the command's output, and fails if it exits with another status. */
-export function fromSwarm(lab: SwarmLab, flags: string, status = 0): Promise<string> {
+export function fromSwarm(lab: SwarmLab, flags: string, status = 0, mayRestart = true): Promise<string> {
   return lab.workstation
     .shell(`status=0; ${command(lab, flags)} || status=$?
       echo "exit status $status" >&2; test $status = ${status}`)
     .catch(async (cause) => {
+      if (mayRestart && /Error: .*restart Docker on its host/.test(cause.message)) {
+        const restarted = (await lab.onHosts(restartAfterFailedUnlock)).filter(Boolean);
+        if (restarted.length > 0) {
+          console.log(`restarted Docker on ${restarted.join(', ')}, as the undo advised`);
+          return fromSwarm(lab, flags, status, false);
+        }
+      }
       const script = `docker node ls; docker stack ps --no-trunc shop --format '{{.Name}} {{.Node}} {{.CurrentState}} {{.Error}}'`;
       const tasks = await lab.cluster('swarm', script).catch(String);
       const hosts = await lab.onHosts(
