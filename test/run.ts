@@ -123,7 +123,7 @@ async function main(): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'shoal-test-'));
   const removeFolder = () => rmSync(folder, { recursive: true, force: true });
   const hasColor = Boolean(process.stdout.isTTY) && !process.env.NO_COLOR;
-  // The longest campaign takes 70 minutes on a busy machine with two cores.
+  // The longest campaign takes 40 minutes on two cores, and over an hour if they are busy.
   const limitMs = selection.campaigns || selection.only.length > 0 ? 7_200_000 : 1_200_000;
   const pool = new Pool({ root, folder, workers, limitMs, hasColor, say: console.log });
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
