@@ -130,32 +130,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('reconciles everything after the clock jumps, because wake-up times are then invalid', async () => {
-    const bench = new Bench();
-    let skewMs = 0;
-    const clock = skewed(bench.clock, () => skewMs);
-    const part = listener({ reconcile: (_view, _key, now) => ({ changes: [], wakeAt: now + 1_000 }) });
-    let asked = 0;
-    const counting = {
-      ...part,
-      reconcile: (...args: Parameters<Reconciler['reconcile']>) => {
-        asked += 1;
-        return part.reconcile(...args);
-      },
-    };
-    const loop = new ReconcileLoop({
-      ...{ store: bench.store, propose: bench.propose, settle: bench.settle, clock, random, log: silentLog },
-      reconcilers: [counting],
-    });
-    loop.start();
-    await settle();
-    skewMs = -3_600_000;
-    await bench.clock.run(3_500);
-    assert.equal(asked, 4);
-    await loop.stop();
-  });
-
-  it('notices within a second that the clock has jumped past a wake-up time', async () => {
+  it('reconciles everything within a second after the clock jumps, because wake-up times are then invalid', async () => {
     const bench = new Bench();
     let skewMs = 0;
     const clock = skewed(bench.clock, () => skewMs);
@@ -177,6 +152,11 @@ describe('manager/leader/reconcile-loop', () => {
     skewMs = 27_000;
     await bench.clock.run(1_000);
     assert.equal(asked, 2);
+    skewMs = -3_600_000;
+    await bench.clock.run(1_000);
+    assert.equal(asked, 3);
+    await bench.clock.run(30_000);
+    assert.equal(asked, 4);
     await loop.stop();
   });
 
