@@ -11,6 +11,7 @@ import { execFile } from 'node:child_process';
 import { chmod, chown, mkdir, open, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import { promisify } from 'node:util';
+import type { ConfigReference__Output } from '../../proto/generated/docker/swarmkit/v1/ConfigReference.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
 import {
@@ -25,7 +26,8 @@ import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts'
 
 /** statfs(2)'s f_type of tmpfs and ramfs. */
 const memoryFilesystems: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
-const secretsFolder = '/run/secrets';
+/** Where a file with a relative name is mounted. */
+const targetFolders = { secret: '/run/secrets/', config: '/' };
 const defaultMode = 0o444;
 /** The name under which our tmpfs appears in /proc/self/mounts. */
 const tmpfsName = 'shoal-files';
@@ -35,6 +37,12 @@ const run = promisify(execFile);
 export interface TaskSecrets {
   secret(id: string): WireSecret | undefined;
   config(id: string): WireConfig | undefined;
+}
+
+interface Reference extends Pick<ConfigReference__Output, 'file' | 'runtime'> {
+  readonly kind: keyof TaskSecrets;
+  readonly id: string | undefined;
+  readonly name: string | undefined;
 }
 
 /** A file to write: its path in the container, and its content. */
@@ -74,13 +82,22 @@ export function networkFiles(task: WireTask, attachment: Attachment): PlannedFil
   return [{ target, data: Buffer.from(text), uid: 0, gid: 0, mode: 0o644, isWritable }];
 }
 
+/** Lists a task's secrets, and then its configs. */
+function referencesOf(task: WireTask): Reference[] {
+  const { secrets = [], configs = [] } = containerOf(task);
+  return [
+    ...secrets.map(
+      (one): Reference => ({ ...one, kind: 'secret', id: one.secret_id, name: one.secret_name }),
+    ),
+    ...configs.map(
+      (one): Reference => ({ ...one, kind: 'config', id: one.config_id, name: one.config_name }),
+    ),
+  ];
+}
+
 /** Returns the versions of a task's secrets and configs as one string, for comparison. */
 export function filesNamedBy(task: WireTask): string {
-  const { secrets, configs } = containerOf(task);
-  const ids = [
-    ...(secrets ?? []).map((ref) => ref.secret_id),
-    ...(configs ?? []).map((ref) => ref.config_id),
-  ];
+  const ids = referencesOf(task).map(({ id }) => id);
   return ids.join(' ');
 }
 
@@ -89,37 +106,23 @@ export function filesNamedBy(task: WireTask): string {
  * `invalid-argument` for an invalid template.
  */
 export function planFiles(task: WireTask, node: NodeForTasks, payloads: TaskSecrets): PlannedFile[] {
-  const spec = containerOf(task);
   const files: PlannedFile[] = [];
-  for (const { secret_id: id, secret_name: name, file } of spec.secrets ?? []) {
-    const secret = payloads.secret(id ?? '');
-    if (secret === undefined)
-      throw new ShoalError('not-found', `secret ${name ?? id ?? ''} is not available on this node`);
-    const target = file?.name || name || '';
-    files.push({
-      target: isAbsolute(target) ? target : `${secretsFolder}/${target}`,
-      data: contentOf(secret.spec, task, node, payloads),
-      ...ownership(file),
-    });
-  }
-  for (const { config_id: id, config_name: name, file, runtime } of spec.configs ?? []) {
+  for (const { kind, id = '', name, file, runtime } of referencesOf(task)) {
     if (runtime !== undefined && file === undefined) continue;
-    const config = payloads.config(id ?? '');
-    if (config === undefined)
-      throw new ShoalError('not-found', `config ${name ?? id ?? ''} is not available on this node`);
+    const payload = payloads[kind](id);
+    if (payload === undefined)
+      throw new ShoalError('not-found', `${kind} ${name ?? id} is not available on this node`);
     const target = file?.name || name || '';
     files.push({
-      target: isAbsolute(target) ? target : `/${target}`,
-      data: contentOf(config.spec, task, node, payloads),
+      target: isAbsolute(target) ? target : targetFolders[kind] + target,
+      data: contentOf(payload, task, node, payloads),
       ...ownership(file),
     });
   }
   return files;
 }
 
-function ownership(
-  file: { uid?: string | undefined; gid?: string | undefined; mode?: number | undefined } | undefined,
-) {
+function ownership(file: Reference['file']) {
   const number = (text: string | undefined): number => {
     const value = Number(text || 0);
     if (Number.isInteger(value) && value >= 0) return value;
@@ -128,46 +131,38 @@ function ownership(
   return { uid: number(file?.uid), gid: number(file?.gid), mode: (file?.mode ?? defaultMode) & 0o7777 };
 }
 
-type Payload =
-  | { data?: Uint8Array | undefined; templating?: { name?: string | undefined } | undefined }
-  | undefined;
-
-function contentOf(spec: Payload, task: WireTask, node: NodeForTasks, payloads: TaskSecrets): Uint8Array {
+function contentOf(
+  { spec }: WireSecret | WireConfig,
+  task: WireTask,
+  node: NodeForTasks,
+  payloads: TaskSecrets,
+): Uint8Array {
   const data = spec?.data ?? new Uint8Array();
   const driver = spec?.templating?.name;
   if (!driver) return data;
   if (driver !== 'golang') {
     throw new ShoalError('not-supported', `template driver "${driver}" is not supported; use "golang"`);
   }
-  const container = containerOf(task);
-  const { text, own, bytes } = encodingFor([data, ...payloadsOf(container, payloads)]);
-  const missing = (what: string): never => {
-    throw new ShoalError('not-found', `${what} not found`);
+  const references = referencesOf(task);
+  const insertable = references.map(
+    ({ kind, id = '' }) => payloads[kind](id)?.spec?.data ?? new Uint8Array(),
+  );
+  const { text, own, bytes } = encodingFor([data, ...insertable]);
+  const insert = (kind: Reference['kind'], target: string): string => {
+    const reference = references.find((one) => one.kind === kind && own(one.file?.name ?? '') === target);
+    const payload = reference && payloads[kind](reference.id ?? '');
+    if (payload === undefined) throw new ShoalError('not-found', `${kind} target ${target} not found`);
+    return text(payload.spec?.data);
   };
   const expanded = expand(text(data), own(templateValues(task, node)), {
     env: (name) => {
-      const entry = own(container.env ?? []).find((line) => line.startsWith(`${name}=`));
+      const entry = own(containerOf(task).env ?? []).find((line) => line.startsWith(`${name}=`));
       return entry === undefined ? '' : entry.slice(name.length + 1);
     },
-    secret: (target) => {
-      const reference = (container.secrets ?? []).find(({ file }) => own(file?.name ?? '') === target);
-      const secret = reference && payloads.secret(reference.secret_id ?? '');
-      return secret === undefined ? missing(`secret target ${target}`) : text(secret.spec?.data);
-    },
-    config: (target) => {
-      const reference = (container.configs ?? []).find(({ file }) => own(file?.name ?? '') === target);
-      const config = reference && payloads.config(reference.config_id ?? '');
-      return config === undefined ? missing(`config target ${target}`) : text(config.spec?.data);
-    },
+    secret: (target) => insert('secret', target),
+    config: (target) => insert('config', target),
   });
   return bytes(expanded);
-}
-
-/** Returns the contents of the secrets and configs that this container's templates can insert. */
-function payloadsOf(container: ReturnType<typeof containerOf>, payloads: TaskSecrets): Uint8Array[] {
-  const secrets = (container.secrets ?? []).map((ref) => payloads.secret(ref.secret_id ?? ''));
-  const configs = (container.configs ?? []).map((ref) => payloads.config(ref.config_id ?? ''));
-  return [...secrets, ...configs].map((payload) => payload?.spec?.data ?? new Uint8Array());
 }
 
 interface Encoding {
