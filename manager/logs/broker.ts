@@ -34,12 +34,6 @@ export interface LogBrokerOptions {
 /** How long the broker waits for a silent node before it reports the node as missing and continues. */
 export const nodeTimeoutMs = 10_000;
 
-/** A reader's subscription. */
-export interface LogSubscription extends StreamHandle {
-  /** Messages that tell users why lines are missing, such as `node alpha is not available`. */
-  readonly problems: readonly string[];
-}
-
 /** One agent's PublishLogs stream. */
 export interface Publisher {
   /** Resolves when the reader is ready for more; rejects when there is no such reader. */
@@ -50,6 +44,7 @@ export interface Publisher {
 
 /** The state of one node in a subscription. */
 interface Source {
+  readonly nodeId: NodeId;
   /** The node is either not connected (`away`), publishing (`asked`), or has sent all its lines (`done`). */
   state: 'away' | 'asked' | 'done';
   /** The position in each task's log, from which the node continues after a reconnection. */
@@ -71,7 +66,7 @@ interface Subscription {
   readonly tasks: ReadonlySet<TaskId>;
   readonly sink: Sink<WireLines>;
   readonly sources: Map<NodeId, Source>;
-  /** Tasks without a node. */
+  /** The tasks that had no node when the subscription began. */
   readonly unscheduled: Set<TaskId>;
   readonly problems: string[];
 }
@@ -111,17 +106,14 @@ export class LogBroker {
    * Sends `sink` the lines that `request` selects. Without follow the stream ends when every node has sent its lines,
    * with an error when some are missing. Throws `invalid-argument` when nothing is selected.
    */
-  subscribe(request: WireLogRequest, sink: Sink<WireLines>): LogSubscription {
+  subscribe(request: WireLogRequest, sink: Sink<WireLines>): StreamHandle {
     this.#requireStarted();
     const subscription = this.#newSubscription(request, sink);
     this.#subscriptions.set(subscription.id, subscription);
     this.#findSources(subscription);
-    for (const nodeId of subscription.sources.keys()) this.#requestLines(subscription, nodeId);
+    for (const source of subscription.sources.values()) this.#requestLines(subscription, source);
     this.#endIfDone(subscription);
-    return {
-      problems: subscription.problems,
-      close: () => this.#cancel(subscription),
-    };
+    return { close: () => this.#cancel(subscription) };
   }
 
   /** Sends an agent the subscriptions that concern its node. Replaces an earlier stream of the node. */
@@ -129,7 +121,8 @@ export class LogBroker {
     this.#requireStarted();
     const handle = this.#listeners.open({ nodeId, sink });
     for (const subscription of this.#subscriptions.values()) {
-      if (subscription.sources.get(nodeId)?.state === 'away') this.#requestLines(subscription, nodeId);
+      const source = subscription.sources.get(nodeId);
+      if (source) this.#requestLines(subscription, source);
     }
     return handle;
   }
@@ -154,7 +147,8 @@ export class LogBroker {
       end: () => {
         for (const id of open) {
           const subscription = this.#subscriptions.get(id);
-          if (subscription) this.#onDone(subscription, nodeId, 'disconnected unexpectedly');
+          const source = subscription?.sources.get(nodeId);
+          if (subscription && source) this.#onDone(subscription, source, 'disconnected unexpectedly');
         }
         open.clear();
       },
@@ -164,7 +158,7 @@ export class LogBroker {
   #newSubscription(request: WireLogRequest, sink: Sink<WireLines>): Subscription {
     const selector = request.selector ?? {};
     const sources = new Map<NodeId, Source>();
-    for (const id of selector.node_ids ?? []) sources.set(asId(id), this.#newSource());
+    for (const id of selector.node_ids ?? []) sources.set(asId(id), this.#newSource(asId(id)));
     const subscription: Subscription = {
       id: newId<Id<'subscription'>>(this.#random),
       request,
@@ -199,61 +193,54 @@ export class LogBroker {
     }
   }
 
-  #newSource(taskId?: TaskId, isNew = false): Source {
-    return { state: 'away', progress: new LogCursor(this.#clock.now()), wasAsked: false, taskId, isNew };
+  #newSource(nodeId: NodeId, taskId?: TaskId, isNew = false): Source {
+    const progress = new LogCursor(this.#clock.now());
+    return { nodeId, state: 'away', progress, wasAsked: false, taskId, isNew };
   }
 
-  #addSource(subscription: Subscription, task: Task, isNew = false): void {
-    const { ID, NodeID } = task;
-    if (NodeID === undefined) {
-      subscription.unscheduled.add(ID);
-      return;
-    }
-    subscription.unscheduled.delete(ID);
-    if (!subscription.sources.has(NodeID)) subscription.sources.set(NodeID, this.#newSource(ID, isNew));
+  #addSource(subscription: Subscription, { ID, NodeID }: Task): void {
+    if (NodeID === undefined) subscription.unscheduled.add(ID);
+    else if (!subscription.sources.has(NodeID)) subscription.sources.set(NodeID, this.#newSource(NodeID, ID));
   }
 
-  #requestLines(subscription: Subscription, nodeId: NodeId): void {
-    const source = subscription.sources.get(nodeId);
-    if (source === undefined || source.state !== 'away') return;
+  #requestLines(subscription: Subscription, source: Source): void {
+    if (source.state !== 'away') return;
+    const { nodeId } = source;
     // The node's status is checked even if its stream is open, because the connection of a powered-off host stays open for a
     // while.
     if (!subscription.follow && !this.#isUp(nodeId)) {
-      this.#reportMissing(subscription, nodeId);
+      this.#reportMissing(subscription, source);
       return;
     }
     if (!this.#listeners.byNode.has(nodeId)) {
       // After a change of leader, agents of nodes that are up connect within moments.
-      this.#startTimeout(subscription, nodeId);
+      this.#startTimeout(subscription, source);
       return;
     }
     source.state = 'asked';
     const { selector, options } = subscription.request;
-    const resumed = source.wasAsked ? resumeOptions(subscription, source) : source.isNew ? { tail: '0' } : {};
+    const resumed = resumeOptions(subscription, source);
     source.wasAsked = true;
     this.#listeners.notify(nodeId, { id: subscription.id, selector, options: { ...options, ...resumed } });
     if (subscription.follow) source.timer?.cancel();
-    else this.#startTimeout(subscription, nodeId);
+    else this.#startTimeout(subscription, source);
   }
 
-  /** Starts the node's time limit. */
-  #startTimeout(subscription: Subscription, nodeId: NodeId): void {
-    const source = subscription.sources.get(nodeId);
-    if (source === undefined) return;
+  #startTimeout(subscription: Subscription, source: Source): void {
     source.timer?.cancel();
-    source.timer = this.#clock.after(nodeTimeoutMs, () => this.#reportMissing(subscription, nodeId));
+    source.timer = this.#clock.after(nodeTimeoutMs, () => this.#reportMissing(subscription, source));
   }
 
   /** Reports the node as missing and continues without it. A reader with `follow` gets the node's lines when the node returns. */
-  #reportMissing(subscription: Subscription, nodeId: NodeId): void {
-    const source = subscription.sources.get(nodeId);
-    if (source === undefined || source.state === 'done') return;
+  #reportMissing(subscription: Subscription, source: Source): void {
+    if (source.state === 'done') return;
+    const { nodeId } = source;
     source.timer?.cancel();
-    const name = this.#nameOf(nodeId);
+    const name = nodeNameById(this.#store, nodeId);
     const removal = this.#isRemoved(nodeId) ? 'was removed from the cluster' : undefined;
     if (subscription.follow) {
       const reason = removal ?? 'is not available; its logs will follow when it is available again';
-      this.#sendNotice(subscription, nodeId, source, `node ${name} ${reason}`);
+      this.#sendNotice(subscription, source, `node ${name} ${reason}`);
       return;
     }
     const seconds = nodeTimeoutMs / 1000;
@@ -265,9 +252,9 @@ export class LogBroker {
   }
 
   /** Sends a notice to a reader with `follow` as a line on stderr, because the log stream can carry nothing but lines. */
-  #sendNotice(subscription: Subscription, nodeId: NodeId, source: Source, text: string): void {
+  #sendNotice(subscription: Subscription, { nodeId, taskId }: Source, text: string): void {
     const streams = subscription.request.options?.streams ?? [];
-    const task = this.#store.get('task', source.taskId);
+    const task = this.#store.get('task', taskId);
     if (task === undefined || (streams.length > 0 && !streams.includes('LOG_STREAM_STDERR'))) return;
     const notice: WireLine = {
       context: { node_id: nodeId, service_id: task.ServiceID, task_id: task.ID },
@@ -312,16 +299,15 @@ export class LogBroker {
       await subscription.sink.send({ messages: newLines });
       source.progress.onIdle(this.#clock.now());
     }
-    if (message.close) this.#onDone(subscription, nodeId, undefined);
-    else if (!subscription.follow && source.state === 'asked') this.#startTimeout(subscription, nodeId);
+    if (message.close) this.#onDone(subscription, source, undefined);
+    else if (!subscription.follow && source.state === 'asked') this.#startTimeout(subscription, source);
   }
 
   /** Handles the end of a node's stream. `problem` is the reason if the end was unexpected. */
-  #onDone(subscription: Subscription, nodeId: NodeId, problem: string | undefined): void {
-    const source = subscription.sources.get(nodeId);
-    if (source === undefined || source.state !== 'asked') return;
+  #onDone(subscription: Subscription, source: Source, problem: string | undefined): void {
+    if (source.state !== 'asked') return;
     source.timer?.cancel();
-    const reason = problem && `node ${this.#nameOf(nodeId)} ${problem}`;
+    const reason = problem && `node ${nodeNameById(this.#store, source.nodeId)} ${problem}`;
     if (reason && !subscription.problems.includes(reason)) subscription.problems.push(reason);
     if (subscription.follow) return;
     source.state = 'done';
@@ -333,11 +319,11 @@ export class LogBroker {
     for (const subscription of [...this.#subscriptions.values()]) {
       const source = subscription.sources.get(nodeId);
       if (source?.state !== 'asked') continue;
-      this.#onDone(subscription, nodeId, 'disconnected unexpectedly');
+      this.#onDone(subscription, source, 'disconnected unexpectedly');
       if (!subscription.follow) continue;
       source.state = 'away';
       source.progress.onIdle(this.#clock.now());
-      this.#startTimeout(subscription, nodeId);
+      this.#startTimeout(subscription, source);
     }
   }
 
@@ -367,14 +353,11 @@ export class LogBroker {
         const { ID: id, ServiceID: serviceId, NodeID: nodeId } = event.object;
         if (!subscription.tasks.has(id) && !subscription.services.has(serviceId)) continue;
         if (nodeId === undefined || subscription.sources.has(nodeId) || this.#isRemoved(nodeId)) continue;
-        this.#addSource(subscription, event.object, true);
-        this.#requestLines(subscription, nodeId);
+        const source = this.#newSource(nodeId, id, true);
+        subscription.sources.set(nodeId, source);
+        this.#requestLines(subscription, source);
       }
     }
-  }
-
-  #nameOf(nodeId: NodeId): string {
-    return nodeNameById(this.#store, nodeId);
   }
 
   #requireStarted(): void {
@@ -383,11 +366,11 @@ export class LogBroker {
 }
 
 /**
- * Returns the log options for a node that reconnects. The node resumes some time before the last line that it delivered, because lines of different
- * tasks are not ordered. Duplicate lines are dropped.
+ * Returns the log options that differ for this node. A node that reconnects resumes some time before the last line that it delivered, because lines of
+ * different tasks are not ordered. Duplicate lines are dropped.
  */
-function resumeOptions({ request }: Subscription, { progress, isNew }: Source) {
-  const sinceMs = progress.resume();
+function resumeOptions({ request }: Subscription, { progress, isNew, wasAsked }: Source) {
+  const sinceMs = wasAsked ? progress.resume() : undefined;
   if (sinceMs === undefined) return isNew ? { tail: '0' } : {};
   const asked = request.options?.since;
   return { tail: '0', since: asked && millisecondsOf(asked) > sinceMs ? asked : wireTime(sinceMs) };

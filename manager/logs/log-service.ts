@@ -31,7 +31,16 @@ export function registerLogs(
       call: grpc.ServerReadableStream<WirePublish, object>,
       callback: grpc.sendUnaryData<object>,
     ) => {
-      handlePublish(call, broker, requireCaller).then(
+      const serve = async (): Promise<void> => {
+        const { nodeId } = requireCaller(call, 'worker', 'manager');
+        const publisher = broker().publisher(asId<NodeId>(nodeId));
+        try {
+          for await (const message of call) await publisher.publish(message as WirePublish);
+        } finally {
+          publisher.end();
+        }
+      };
+      serve().then(
         () => callback(null, {}),
         (error: unknown) => callback(toGrpcStatus(error)),
       );
@@ -43,21 +52,6 @@ export function registerLogs(
       closeWith(call, broker().subscribe(call.request, streamSink(call)));
     }),
   });
-}
-
-/** Handles a PublishLogs stream, with backpressure from the log's reader. */
-async function handlePublish(
-  call: grpc.ServerReadableStream<WirePublish, object>,
-  broker: () => LogBroker,
-  requireCaller: RequireCaller,
-): Promise<void> {
-  const { nodeId } = requireCaller(call, 'worker', 'manager');
-  const publisher = broker().publisher(asId<NodeId>(nodeId));
-  try {
-    for await (const message of call) await publisher.publish(message as WirePublish);
-  } finally {
-    publisher.end();
-  }
 }
 
 /** Calls LogBroker.subscribe of the leader through `channel`, for a follower's API. */

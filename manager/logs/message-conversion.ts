@@ -3,16 +3,17 @@ import type { LogMessage__Output as WireLine } from '../../proto/generated/docke
 import type { LogStream__Output as WireLogStream } from '../../proto/generated/docker/swarmkit/v1/LogStream.ts';
 import type { LogSubscriptionOptions__Output as WireLogOptions } from '../../proto/generated/docker/swarmkit/v1/LogSubscriptionOptions.ts';
 import type { Timestamp__Output as WireTimestamp } from '../../proto/generated/google/protobuf/Timestamp.ts';
+import { wireTime } from '../../proto/rpc/wire-values.ts';
 
 /** The query of Docker's `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
 export interface LogOptions {
   readonly follow: boolean;
   readonly stdout: boolean;
   readonly stderr: boolean;
-  /** How many past lines of each task to send first. */
-  readonly tail: number | 'all';
-  /** Selects only lines from this time on. When absent, all lines are selected. */
-  readonly since?: WireTimestamp | undefined;
+  /** Selects only lines from this time on, in ms since the epoch. */
+  readonly sinceMs?: number;
+  /** Selects only the last n lines of each task. When undefined, all lines are selected. */
+  readonly tail?: number | undefined;
 }
 
 /** Converts to SwarmKit's options. There, a `tail` of 0 selects all lines, -1 selects none, and -(n+1) selects the last n lines. */
@@ -23,8 +24,8 @@ export function wireLogOptions(options: LogOptions): WireLogOptions {
   return {
     streams,
     follow: options.follow,
-    tail: options.tail === 'all' ? '0' : String(-(options.tail + 1)),
-    since: options.since,
+    tail: options.tail === undefined ? '0' : String(-(options.tail + 1)),
+    since: options.sinceMs === undefined ? undefined : wireTime(options.sinceMs),
   };
 }
 

@@ -3,25 +3,24 @@ import type { LogMessage__Output as WireLine } from '../../proto/generated/docke
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscribeLogsRequest__Output as WireLogRequest } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsRequest.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
-import { wireTime } from '../../proto/rpc/wire-values.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { LogCursor, type LogEntry } from './log-cursor.ts';
-import { noticeAttribute, streamOf, textOfTime, wireLogOptions } from './message-conversion.ts';
+import {
+  type LogOptions,
+  noticeAttribute,
+  streamOf,
+  textOfTime,
+  wireLogOptions,
+} from './message-conversion.ts';
 
 /** Starts a subscription: LogBroker.subscribe, or subscribeThrough with a channel to the leader. */
 export type OpenLogs = (request: WireLogRequest, sink: Sink<WireLines>) => StreamHandle;
 
-/** Which lines to read, and whether to follow. Times in ms since the epoch. */
-export interface LogQuery {
+/** Which lines to read, and whether to follow. */
+export interface LogQuery extends LogOptions {
   readonly serviceIds: readonly string[];
   readonly taskIds: readonly string[];
-  readonly stdout: boolean;
-  readonly stderr: boolean;
-  readonly follow: boolean;
-  readonly sinceMs?: number;
-  /** Selects only the last n lines of each task. When undefined, all lines are selected. */
-  readonly tail?: number;
 }
 
 /** How long a reader tries to find the leader. A reader with `follow` tries without a limit. */
@@ -83,9 +82,7 @@ async function* readSubscription(
   const abort = () => queue.end();
   signal.addEventListener('abort', abort);
   try {
-    for (;;) {
-      const lines = await queue.take();
-      if (lines === undefined) return;
+    for (let lines = await queue.take(); lines; lines = await queue.take()) {
       for (const line of lines.messages ?? []) yield entryOf(line);
     }
   } finally {
@@ -98,13 +95,7 @@ async function* readSubscription(
 function wireRequest(query: LogQuery): WireLogRequest {
   return {
     selector: { service_ids: [...query.serviceIds], task_ids: [...query.taskIds] },
-    options: wireLogOptions({
-      follow: query.follow,
-      stdout: query.stdout,
-      stderr: query.stderr,
-      tail: query.tail ?? 'all',
-      since: query.sinceMs === undefined ? undefined : wireTime(query.sinceMs),
-    }),
+    options: wireLogOptions(query),
   };
 }
 

@@ -11,7 +11,7 @@ import { settle } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeNode, makeTask, TestBed, TestSink } from '../dispatcher/cluster.ts';
 
-const all: LogOptions = { follow: false, stdout: true, stderr: true, tail: 'all' };
+const all: LogOptions = { follow: false, stdout: true, stderr: true };
 const node1 = asId<NodeId>('node1');
 const node2 = asId<NodeId>('node2');
 
@@ -262,7 +262,7 @@ describe('logs/broker', () => {
       const first = listen(node1);
       await bed.clock.run(100_000);
       const since = at(0);
-      read({ task_ids: ['a'] }, { follow: true, since });
+      read({ task_ids: ['a'] }, { follow: true, sinceMs: bed.clock.now() });
       const subscription_id = first.sink.messages[0]?.id ?? '';
       await broker.publisher(node1).publish({ subscription_id, messages: [of('a', 'one', at(1))] });
       await bed.clock.run(5_000);
@@ -324,7 +324,7 @@ describe('logs/broker', () => {
 
   it('encodes the tail option as SwarmKit does', () => {
     assert.deepEqual(
-      (['all', 0, 1, 10] as const).map((tail) => wireLogOptions({ ...all, tail }).tail),
+      [undefined, 0, 1, 10].map((tail) => wireLogOptions({ ...all, tail }).tail),
       ['0', '-1', '-2', '-11'],
     );
   });

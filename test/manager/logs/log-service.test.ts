@@ -91,7 +91,7 @@ describe('logs over gRPC', () => {
     const asked = next(await listen());
     const sink = new TestSink<SubscribeLogsMessage__Output>();
     sink.isBlocked = true;
-    const options = wireLogOptions({ follow: true, stdout: true, stderr: true, tail: 'all' });
+    const options = wireLogOptions({ follow: true, stdout: true, stderr: true });
     const subscription = broker.subscribe({ selector: { task_ids: ['a'] }, options }, sink);
     const { id: subscription_id } = await asked;
     const calls = [1, 2, 3].map(() => {
