@@ -20,6 +20,7 @@ import { optionLabel } from '../../proto/options/service-options.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { addTo } from '../../proto/runtime/grouping.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
@@ -254,6 +255,7 @@ function resources(task: WireTask): Record<string, unknown> {
   const fits = reservedBytes >= minMemoryBytes && (memoryBytes === 0 || reservedBytes <= memoryBytes);
   const pids = Number(containerOf(task).pidsLimit ?? 0);
   const swapBytes = Number(swap_bytes?.value ?? 0);
+  const swappiness = Number(memory_swappiness?.value ?? -1);
   return {
     ...(Number(limits?.nano_cpus ?? 0) > 0 ? { NanoCpus: Number(limits?.nano_cpus) } : {}),
     ...(memoryBytes > 0 ? { Memory: memoryBytes } : {}),
@@ -262,24 +264,18 @@ function resources(task: WireTask): Record<string, unknown> {
       ? { MemorySwap: swapBytes < 0 ? -1 : memoryBytes + swapBytes }
       : {}),
     // -1 selects the engine's default swappiness, so the field is omitted.
-    ...(Number(memory_swappiness?.value ?? -1) < 0
-      ? {}
-      : { MemorySwappiness: Number(memory_swappiness?.value) }),
+    ...(swappiness < 0 ? {} : { MemorySwappiness: swappiness }),
     ...(pids > 0 ? { PidsLimit: pids } : {}),
   };
 }
 
 /** Returns the environment variables that tell a task its generic resources, as Docker sets them. */
-function genericResourceEnv(task: WireTask): string[] {
+function genericResourceEnv({ assigned_generic_resources: assigned = [] }: WireTask): string[] {
   const byKind = new Map<string, string[]>();
-  for (const {
-    named_resource_spec: named,
-    discrete_resource_spec: discrete,
-  } of task.assigned_generic_resources ?? []) {
+  for (const { named_resource_spec: named, discrete_resource_spec: discrete } of assigned) {
     const kind = named?.kind ?? discrete?.kind;
     const value = named?.value ?? discrete?.value;
-    if (kind === undefined || value === undefined) continue;
-    byKind.set(kind, [...(byKind.get(kind) ?? []), String(value)]);
+    if (kind !== undefined && value !== undefined) addTo(byKind, kind, String(value));
   }
   return [...byKind].map(([kind, values]) => `DOCKER_RESOURCE_${kind.toUpperCase()}=${values.join(',')}`);
 }
@@ -291,10 +287,7 @@ function portKey(port: WirePort): string {
 }
 
 /** Binds the host-mode ports. Ingress-mode ports are bound only when the node has a proxy instead of the routing mesh. */
-function portBindings(
-  task: WireTask,
-  { hasProxy }: NodeForTasks,
-): Record<string, { HostIp: string; HostPort: string }[]> {
+function portBindings(task: WireTask, { hasProxy }: NodeForTasks) {
   const spec = {
     Labels: task.service_annotations?.labels,
     EndpointSpec: { Ports: task.endpoint?.spec?.ports?.map(portConfigOf) ?? [] },
@@ -360,54 +353,37 @@ function mountOf(mount: Mount__Output, filled: (text: string) => string): Record
   }
   const { bind_options: bind, volume_options: volume, tmpfs_options: tmpfs } = mount;
   const tmpfsOptions = parseTmpfsOptions(tmpfs?.options);
-  return {
+  const request: Record<string, unknown> = {
     Type: type.toLowerCase(),
     Source: filled(mount.source ?? ''),
     Target: filled(mount.target ?? ''),
     ReadOnly: mount.readonly === true,
-    ...(bind === undefined || type !== 'BIND'
-      ? {}
-      : {
-          BindOptions: {
-            Propagation: (bind.propagation ?? 'RPRIVATE').toLowerCase(),
-            NonRecursive: bind.nonrecursive === true,
-            CreateMountpoint: bind.createmountpoint === true,
-            ...(bind.readonlynonrecursive ? { ReadOnlyNonRecursive: true } : {}),
-            ...(bind.readonlyforcerecursive ? { ReadOnlyForceRecursive: true } : {}),
-          },
-        }),
-    ...(volume === undefined || type !== 'VOLUME'
-      ? {}
-      : {
-          VolumeOptions: {
-            NoCopy: volume.nocopy === true,
-            Labels: volume.labels ?? {},
-            ...(volume.subpath ? { Subpath: volume.subpath } : {}),
-            ...(volume.driver_config?.name
-              ? {
-                  DriverConfig: {
-                    Name: volume.driver_config.name,
-                    Options: Object.fromEntries(
-                      Object.entries(volume.driver_config.options ?? {}).map(([key, value]) => [
-                        key,
-                        filled(value),
-                      ]),
-                    ),
-                  },
-                }
-              : {}),
-          },
-        }),
-    ...(tmpfs === undefined || type !== 'TMPFS'
-      ? {}
-      : {
-          TmpfsOptions: {
-            SizeBytes: Number(tmpfs.size_bytes ?? 0),
-            Mode: tmpfs.mode ?? 0,
-            ...(tmpfsOptions.length > 0 ? { Options: tmpfsOptions } : {}),
-          },
-        }),
   };
+  if (type === 'BIND' && bind) {
+    request.BindOptions = {
+      Propagation: (bind.propagation ?? 'RPRIVATE').toLowerCase(),
+      NonRecursive: bind.nonrecursive === true,
+      CreateMountpoint: bind.createmountpoint === true,
+      ...(bind.readonlynonrecursive ? { ReadOnlyNonRecursive: true } : {}),
+      ...(bind.readonlyforcerecursive ? { ReadOnlyForceRecursive: true } : {}),
+    };
+  } else if (type === 'VOLUME' && volume) {
+    const { name, options = {} } = volume.driver_config ?? {};
+    const driverOptions = () => Object.entries(options).map(([key, value]) => [key, filled(value)]);
+    request.VolumeOptions = {
+      NoCopy: volume.nocopy === true,
+      Labels: volume.labels ?? {},
+      ...(volume.subpath ? { Subpath: volume.subpath } : {}),
+      ...(name ? { DriverConfig: { Name: name, Options: Object.fromEntries(driverOptions()) } } : {}),
+    };
+  } else if (type === 'TMPFS' && tmpfs) {
+    request.TmpfsOptions = {
+      SizeBytes: Number(tmpfs.size_bytes ?? 0),
+      Mode: tmpfs.mode ?? 0,
+      ...(tmpfsOptions.length > 0 ? { Options: tmpfsOptions } : {}),
+    };
+  }
+  return request;
 }
 
 function healthcheck(check: HealthConfig__Output): Record<string, unknown> {
@@ -427,9 +403,8 @@ function extraHosts(line: string): string[] {
   return names.map((name) => `${name}:${address ?? ''}`);
 }
 
-function securityOptions(privileges: Privileges__Output | undefined): string[] {
+function securityOptions(privileges: Privileges__Output = {}): string[] {
   const options: string[] = [];
-  if (privileges === undefined) return options;
   const { selinux_context: selinux, seccomp, apparmor } = privileges;
   if (selinux?.disable === true) options.push('label=disable');
   for (const part of ['user', 'role', 'type', 'level'] as const) {
