@@ -2,7 +2,6 @@
 import { HostMaintenance, type HostMaintenanceOptions } from './maintenance/maintenance.ts';
 import { type EndpointsListener, endpointsStream } from './network/endpoints-watch.ts';
 import type { AgentStream } from './reconnecting-stream.ts';
-import { openGrpcExecStream } from './streams/exec-client.ts';
 import { execRequestStream } from './streams/exec-runner.ts';
 import { type LogSources, logStream } from './streams/log-forwarder.ts';
 import { httpScrape } from './streams/metrics-scraper.ts';
@@ -19,10 +18,10 @@ export interface StreamContext
 }
 
 export function agentStreams(context: StreamContext): AgentStream[] {
-  const { engine, clock, identity, endpoints, routes } = context;
+  const { engine, clock, endpoints, routes } = context;
   return [
     logStream(context),
-    execRequestStream({ ...context, execs: engine.execs, dial: openGrpcExecStream(identity) }),
+    execRequestStream(context),
     new HostMaintenance(context).stream,
     new UsageMeter({ ...context, meter: engine.meter, scrape: httpScrape(clock) }).stream,
     new VolumeStream(context).stream,

@@ -13,17 +13,14 @@ import { agentStreams } from './agent-streams.ts';
 import { grpcDispatcher } from './dispatcher-client.ts';
 import { DockerSocket } from './docker-socket/docker-socket.ts';
 import type { EngineEvent } from './engine/engine.ts';
-import type { EntryAddress } from './entry-address/entry-address.ts';
 import { ClusterImages } from './images/images.ts';
 import type { WireSessionMessage } from './message-conversion.ts';
-import type { AttachmentRequests, ContainerNetwork } from './network/bridge/container-attachments.ts';
+import type { ContainerNetwork } from './network/bridge/container-attachments.ts';
 import type { DataPlane } from './network/data-plane.ts';
-import type { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import { NodeDescriber } from './node-describer.ts';
-import { createNodeNetwork } from './node-network.ts';
+import { createNodeNetwork, type NodeNetwork } from './node-network.ts';
 import type { AgentStream } from './reconnecting-stream.ts';
 import { Remotes } from './remotes.ts';
-import type { RouteServer } from './routes/route-server.ts';
 import { Session, type SessionState } from './session.ts';
 import { announceEnd, announceLeave, type OrderlyEnd } from './shutdown-announcement.ts';
 import { StatusReporter } from './status-reporter.ts';
@@ -49,10 +46,7 @@ export class Agent {
   readonly #streams: readonly AgentStream[];
   readonly #dockerSocket: DockerSocket | undefined;
   readonly #clusterImages: ClusterImages | undefined;
-  readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
-  readonly #attachments: AttachmentRequests | undefined;
-  readonly #routes: RouteServer | undefined;
-  readonly #entry: EntryAddress | undefined;
+  readonly #network: NodeNetwork;
   readonly #mirrors: Mirrors | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
   readonly #engineListeners: ((event: EngineEvent) => void)[] = [];
@@ -97,10 +91,7 @@ export class Agent {
     });
     this.#worker = worker;
     const network = createNodeNetwork(options, { networks: worker.networks, remotes: this.#remotes, nodeId });
-    this.#dataPlane = network.dataPlane;
-    this.#attachments = network.attachments;
-    this.#routes = network.routes;
-    this.#entry = network.entry;
+    this.#network = network;
     this.#streams = agentStreams({
       ...options,
       nodeId,
@@ -145,16 +136,16 @@ export class Agent {
       ...this.#remotes.list().filter(({ address }) => !managers.some((known) => known.address === address)),
     ]);
     // The data plane starts first, so that DNS and rules work even when the engine is busy.
-    await this.#dataPlane?.start();
-    await this.#entry?.restore();
+    await this.#network.dataPlane?.start();
+    await this.#network.entry?.restore();
     this.#mirrors?.start();
-    this.#attachments?.start();
+    this.#network.attachments?.start();
     await this.#describer.describeEngine();
     if (!this.#isRunning) return;
     await this.#describer.awaitListing(this.#worker.start(tasks, lastContact));
     if (!this.#isRunning) return;
     this.#removeIdentityListener = this.#options.identity.onChange(() => {
-      this.#routes?.onNewIdentity();
+      this.#network.routes?.onNewIdentity();
       this.#session.reopen();
     });
     this.#session.start();
@@ -167,11 +158,11 @@ export class Agent {
    * managers first, which takes a few seconds at most. A manager in this process must keep running during that time.
    */
   async stop(end?: OrderlyEnd): Promise<void> {
-    await this.#entry?.stop(end === 'host');
+    await this.#network.entry?.stop(end === 'host');
     if (end === 'host') await this.#mirrors?.end();
     // Don't announce a restart while the engine is down. The tasks may not be running, so the managers should not wait for this node.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
-      await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
+      await announceEnd(end, this.#session, this.#options);
     }
     this.#isRunning = false;
     this.#removeIdentityListener();
@@ -182,8 +173,8 @@ export class Agent {
     this.#mirrors?.stop();
     this.#clusterImages?.stop();
     this.#dockerSocket?.stop();
-    this.#attachments?.stop();
-    await Promise.all([this.#dataPlane?.stop(), this.#routes?.stop()]);
+    this.#network.attachments?.stop();
+    await Promise.all([this.#network.dataPlane?.stop(), this.#network.routes?.stop()]);
     await this.#taskStore.flush();
   }
 
@@ -193,19 +184,18 @@ export class Agent {
    * `isAnnounced`, the managers are notified first.
    */
   async leave(isAnnounced = false): Promise<string[]> {
-    if (isAnnounced) await announceLeave(this.#session, this.#options.clock, this.#options.log);
+    if (isAnnounced) await announceLeave(this.#session, this.#options);
     this.#session.stop();
-    await this.#entry?.leave();
-    const leftovers = (await this.#routes?.leave()) ?? [];
-    const left = await within(
-      this.#options.clock,
-      leaveTimeoutMs,
-      this.#worker.leave().then(() => true),
-    );
-    if (left !== true)
+    await this.#network.entry?.leave();
+    const leftovers = (await this.#network.routes?.leave()) ?? [];
+    const left = this.#worker.leave().then(() => true);
+    if (!(await within(this.#options.clock, leaveTimeoutMs, left)))
       leftovers.push('containers of this node could not be removed: the engine does not answer');
     await this.#mirrors?.end();
-    leftovers.push(...(this.#mirrors?.leftovers() ?? []), ...((await this.#dataPlane?.leave()) ?? []));
+    leftovers.push(
+      ...(this.#mirrors?.leftovers() ?? []),
+      ...((await this.#network.dataPlane?.leave()) ?? []),
+    );
     await this.stop();
     await this.#taskStore.clear();
     await this.#files
@@ -223,12 +213,12 @@ export class Agent {
 
   /** The data plane's metrics and status. Undefined when the node has no data plane. */
   get dataPlane(): Pick<DataPlane, 'figures' | 'kernelFigures' | 'ingressNetworkId'> | undefined {
-    return this.#dataPlane;
+    return this.#network.dataPlane;
   }
 
   /** Reads HAProxy's counters. The result is empty when HAProxy is not running. */
   async routeFigures(): Promise<RouteFigures[]> {
-    return (await this.#routes?.figures()) ?? [];
+    return (await this.#network.routes?.figures()) ?? [];
   }
 
   /** The managers and their addresses, according to the last list that a manager sent. */
@@ -262,22 +252,20 @@ export class Agent {
 
   /** Releases the addresses of removed containers now. Resolves with the ids of the remaining attachments, if they are known. */
   async checkAttachments(): Promise<string[] | undefined> {
-    await this.#attachments?.look();
-    return this.#attachments?.requests()?.map(({ id = '' }) => id);
+    await this.#network.attachments?.look();
+    return this.#network.attachments?.requests()?.map(({ id = '' }) => id);
   }
 
   /**
    * Attaches a standalone container to a cluster network, given by id or name. Other containers can resolve it by `names`. Throws
    * the errors of AttachmentRequests.attach, and 'failed-precondition' when this node has no overlay networks.
    */
-  attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork> {
-    if (this.#attachments !== undefined) return this.#attachments.attach(network, names);
+  async attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork> {
+    if (this.#network.attachments) return this.#network.attachments.attach(network, names);
     const reason = this.#options.dataPlaneMissing ?? 'its engine is simulated';
-    return Promise.reject(
-      new ShoalError(
-        'failed-precondition',
-        `a container of this node can't join network ${network}: the node has no overlay networks (${reason})`,
-      ),
+    throw new ShoalError(
+      'failed-precondition',
+      `a container of this node can't join network ${network}: the node has no overlay networks (${reason})`,
     );
   }
 
@@ -289,7 +277,7 @@ export class Agent {
 
   #onEngineEvent(event: EngineEvent): void {
     if (event.kind === 'engine-back' || (event.kind === 'container' && event.action === 'start')) {
-      this.#dataPlane?.onEngine();
+      this.#network.dataPlane?.onEngine();
     }
     this.#describer.onEngineEvent(event);
     for (const listener of this.#engineListeners) listener(event);

@@ -144,22 +144,14 @@ class GrpcDispatcherClient implements DispatcherClient {
       this.#heartbeats ??= new HeartbeatStream(this.#channel, this.#clock);
       return this.#heartbeats.send(sessionId, timeoutMs);
     }
-    const answer = await this.#channel.call(
-      'Dispatcher',
-      'Heartbeat',
-      { session_id: sessionId },
-      { deadline: this.#clock.now() + timeoutMs },
-    );
+    const deadline = this.#clock.now() + timeoutMs;
+    const answer = await this.call('Dispatcher', 'Heartbeat', { session_id: sessionId }, { deadline });
     return millisecondsOf(answer.period);
   }
 
   async updateTaskStatus(sessionId: string, updates: StatusUpdate[]): Promise<void> {
-    await this.#channel.call(
-      'Dispatcher',
-      'UpdateTaskStatus',
-      { session_id: sessionId, updates },
-      { deadline: this.#clock.now() + reportTimeoutMs },
-    );
+    const deadline = this.#clock.now() + reportTimeoutMs;
+    await this.call('Dispatcher', 'UpdateTaskStatus', { session_id: sessionId, updates }, { deadline });
   }
 
   assignments(sessionId: string, handlers: StreamHandlers<WireAssignments>): Stream {

@@ -71,12 +71,9 @@ export class NodeDescriber {
    */
   async awaitListing(listed: Promise<unknown>): Promise<void> {
     if (this.#unavailableBecause !== undefined) return;
-    const isListed = await within(
-      this.#options.clock,
-      describeTimeoutMs,
-      listed.then(() => true),
-    );
-    if (!isListed) this.#unavailableBecause = 'it has not reported the state of its containers yet';
+    const isListed = listed.then(() => true);
+    if (!(await within(this.#options.clock, describeTimeoutMs, isListed)))
+      this.#unavailableBecause = 'it has not reported the state of its containers yet';
   }
 
   #hostname(): string {
@@ -173,16 +170,13 @@ export class NodeDescriber {
   }
 
   async describeEngine(): Promise<void> {
+    const { engine, clock, log } = this.#options;
     try {
-      const description = await within(
-        this.#options.clock,
-        describeTimeoutMs,
-        this.#options.engine.describe(),
-      );
+      const description = await within(clock, describeTimeoutMs, engine.describe());
       if (description === undefined) throw new Error('the engine does not answer');
       const { unsupported } = description;
       if (unsupported && unsupported !== this.#engine?.unsupported)
-        this.#options.log.warn(
+        log.warn(
           { engine: unsupported },
           'this container engine is not supported: install the package docker-ce or docker.io',
         );
@@ -190,10 +184,10 @@ export class NodeDescriber {
       this.#unavailableBecause = undefined;
       // The disks are measured first, so that the first description doesn't hide a full disk.
       if (description.directories && this.#watchesDisks === undefined)
-        await within(this.#options.clock, describeTimeoutMs, this.#watchDisks());
+        await within(clock, describeTimeoutMs, this.#watchDisks());
     } catch (error) {
       this.#unavailableBecause ??= this.#engine === undefined ? messageOf(error) : undefined;
-      this.#options.log.warn({ reason: messageOf(error) }, 'cannot get the container engine’s details');
+      log.warn({ reason: messageOf(error) }, 'cannot get the container engine’s details');
     }
   }
 
@@ -201,13 +195,11 @@ export class NodeDescriber {
   async #watchDisks(): Promise<void> {
     this.#watchesDisks = true;
     const { root, images } = this.#engine?.directories ?? {};
-    const disks = await Promise.all([...new Set([root, images])].map((path) => readDiskUse(path)));
+    const readings = await Promise.all([...new Set([root, images])].map((path) => readDiskUse(path)));
     if (!this.#watchesDisks) return;
+    const disks = readings.filter((disk) => disk !== undefined);
     const before = this.#fullDisk;
-    this.#fullDisk = describeFullDisk(
-      disks.filter((disk) => disk !== undefined),
-      before,
-    );
+    this.#fullDisk = describeFullDisk(disks, before);
     if (this.#fullDisk !== before) this.#sendChanges();
     this.#diskTimer = this.#options.clock.after(measureEveryMs, () => void this.#watchDisks());
   }

@@ -20,15 +20,17 @@ import { RouteServer } from './routes/route-server.ts';
 /** How long a shutdown waits for an unresponsive engine. */
 const stopTimeoutMs = 2_000;
 
+export interface NodeNetwork {
+  readonly dataPlane?: DataPlane | ProxyDataPlane;
+  readonly attachments?: AttachmentRequests;
+  readonly routes?: RouteServer | undefined;
+  readonly entry?: EntryAddress | undefined;
+}
+
 export function createNodeNetwork(
   options: AgentOptions,
   { networks, remotes, nodeId }: { networks: TaskNetworks; remotes: Remotes; nodeId: () => string },
-): {
-  dataPlane?: DataPlane | ProxyDataPlane;
-  attachments?: AttachmentRequests;
-  routes?: RouteServer | undefined;
-  entry?: EntryAddress | undefined;
-} {
+): NodeNetwork {
   const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
   const folder = join(dataDir, 'agent');
   if (dataPlane === undefined) {

@@ -4,9 +4,8 @@
  * the managers.
  */
 import type { Random } from '../proto/runtime/runtime.ts';
-import type { KnownManager } from './tasks/task-store.ts';
+import { type KnownManager, managerAt } from './tasks/task-store.ts';
 
-const defaultWeight = 1;
 /** Once every manager in the current list has failed this often, managers from earlier lists are tried too. */
 const maxFailures = 3;
 const maxFormer = 8;
@@ -24,11 +23,7 @@ export class Remotes {
   /** `addresses` are the managers' host:port addresses. If the list is empty, nothing is tried until `hint` or `replace` is called. */
   constructor(random: Random, addresses: readonly string[]) {
     this.#random = random;
-    this.#managers = [...new Set(addresses)].map((address) => ({
-      nodeId: '',
-      address,
-      weight: defaultWeight,
-    }));
+    this.#managers = [...new Set(addresses)].map(managerAt);
   }
 
   /** Returns the last list of managers that was received. */

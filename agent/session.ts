@@ -80,11 +80,11 @@ export type SessionState =
 /** One connection to a manager. */
 interface Attempt {
   readonly client: DispatcherClient;
-  session: Stream | undefined;
-  sessionId: string | undefined;
-  managers: ManagerKind | undefined;
-  timer: Timer | undefined;
-  assignments: Stream | undefined;
+  session?: Stream;
+  sessionId?: string;
+  managers?: ManagerKind;
+  timer?: Timer;
+  assignments?: Stream;
   hasEnded: boolean;
 }
 
@@ -185,15 +185,7 @@ export class Session {
       this.#openLater(error);
       return;
     }
-    const attempt: Attempt = {
-      client,
-      session: undefined,
-      sessionId: undefined,
-      managers: undefined,
-      timer: undefined,
-      assignments: undefined,
-      hasEnded: false,
-    };
+    const attempt: Attempt = { client, hasEnded: false };
     this.#attempt = attempt;
     this.#awaitAnswer(attempt);
     attempt.session = client.session(description(), {
@@ -275,7 +267,7 @@ export class Session {
     this.#beat(attempt, sessionId);
     this.#assign(attempt, sessionId);
     // The new leader may lack the statuses that the previous leader received, so all statuses are reported again.
-    for (const { taskId, status } of worker.statuses()) reporter.report(taskId, status);
+    for (const { id, status } of worker.statuses()) reporter.report(id, status);
     reporter.connect((updates) => attempt.client.updateTaskStatus(sessionId, updates));
     for (const stream of streams) stream.connect(attempt.client, attempt.managers);
   }
@@ -298,10 +290,8 @@ export class Session {
     if (attempt.hasEnded) return;
     const { clock, worker } = this.#options;
     const sentAtMs = clock.monotonicMs();
-    const answerMs = Math.min(
-      Math.max(this.#periodMs, shortestAnswerMs),
-      longestAnswerMs * this.#timeoutFactor,
-    );
+    const longestMs = longestAnswerMs * this.#timeoutFactor;
+    const answerMs = Math.min(Math.max(this.#periodMs, shortestAnswerMs), longestMs);
     attempt.timer = afterReading(clock, answerMs, () => this.#onNoAnswer(attempt));
     attempt.client.heartbeat(sessionId, longestBusyMs * this.#timeoutFactor).then(
       (periodMs) => {

@@ -3,7 +3,7 @@
  * down, they replace the tasks immediately.
  */
 import { isShoalError, messageOf } from '../proto/runtime/errors.ts';
-import { type Clock, delay, type Log } from '../proto/runtime/runtime.ts';
+import { type ClockAndLog, delay } from '../proto/runtime/runtime.ts';
 import type { Session } from './session.ts';
 
 /** The scope of a graceful shutdown: only the daemon, or the whole host. */
@@ -16,9 +16,8 @@ const retryMs = 100;
 /** Sends the announcement to the leader. Also resolves when the announcement can't be sent; the managers then treat the node as lost. */
 export async function announceEnd(
   end: OrderlyEnd,
-  session: Pick<Session, 'established'>,
-  clock: Clock,
-  log: Log,
+  session: Session,
+  { clock, log }: ClockAndLog,
 ): Promise<void> {
   const endMs = clock.monotonicMs() + announceTimeoutMs;
   let reason = 'there is no session with the managers';
@@ -49,12 +48,7 @@ export async function announceEnd(
 }
 
 /** Notifies the leader that this node is leaving the cluster, so that its tasks are replaced immediately. It does not retry. */
-export async function announceLeave(
-  session: Pick<Session, 'established'>,
-  clock: Clock,
-  log: Log,
-): Promise<void> {
-  const { established } = session;
+export async function announceLeave({ established }: Session, { clock, log }: ClockAndLog): Promise<void> {
   try {
     const request = { session_id: established?.sessionId ?? '', host_stops: true, leaves: true };
     await established?.client.call('Restart', 'Announce', request, {

@@ -41,11 +41,6 @@ export class StatusReporter {
     this.#nodeId = nodeId;
   }
 
-  /** The number of tasks whose status no manager has acknowledged. */
-  get pendingCount(): number {
-    return this.#pending.size;
-  }
-
   /** Resolves when the managers have acknowledged all statuses, which may never happen. */
   acknowledged(): Promise<void> {
     return new Promise((resolve) => {

@@ -94,11 +94,7 @@ export async function requestReEnrolment(
       },
       { deadline: clock.now() + callTimeoutMs },
     );
-    const { keyPem } = request;
-    const certificatePem = (answer.certificate ?? Buffer.alloc(0)).toString('utf8');
-    const identity = { certificatePem, keyPem, rootsPem: held.rootsPem };
-    verifyIdentity(identity);
-    return identity;
+    return verified(answer.certificate ?? Buffer.alloc(0), request.keyPem, held.rootsPem);
   } finally {
     channel.close();
   }
@@ -134,15 +130,15 @@ async function issueAndWait(
     const certificate = answer.certificate;
     const isOurs = certificate?.csr !== undefined && csr.equals(certificate.csr);
     if (isOurs && certificate.certificate && (state === 'ISSUED' || state === 'ROTATE')) {
-      return verified(certificate.certificate.toString('utf8'), enrolment);
+      return verified(certificate.certificate, enrolment.keyPem, enrolment.rootsPem);
     }
     await delay(clock, statusPollMs);
   }
   throw new ShoalError('timeout', `no certificate was issued within ${statusTimeoutMs} ms`);
 }
 
-function verified(certificatePem: string, { keyPem, rootsPem }: Enrolment): NodeIdentity {
-  const identity = { certificatePem, keyPem, rootsPem };
+function verified(certificate: Buffer, keyPem: string, rootsPem: string): NodeIdentity {
+  const identity = { certificatePem: certificate.toString('utf8'), keyPem, rootsPem };
   verifyIdentity(identity);
   return identity;
 }

@@ -37,18 +37,6 @@ export interface AgentIdentityOptions extends Runtime {
   readonly onValidAgain?: () => void;
 }
 
-/** The functions that request and verify certificates. */
-export interface IdentityCalls {
-  readonly makeRequest: typeof makeRequest;
-  readonly requestCertificate: typeof requestCertificate;
-  readonly requestReEnrolment: typeof requestReEnrolment;
-  readonly verifyIdentity: typeof verifyIdentity;
-}
-
-/** The real implementation, which uses gRPC and X.509. */
-export const realCalls: IdentityCalls = {
-  makeRequest,
-  requestCertificate,
-  requestReEnrolment,
-  verifyIdentity,
-};
+/** The functions that request and verify certificates. The real implementation uses gRPC and X.509. */
+export const realCalls = { makeRequest, requestCertificate, requestReEnrolment, verifyIdentity };
+export type IdentityCalls = Readonly<typeof realCalls>;

@@ -103,13 +103,8 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
     removed.add(id);
     since[imageId] = Math.max(since[imageId] ?? 0, nowMs, stoppedAtMs + limitMs);
   }
-  const unused = new Set(
-    unusedImages(
-      images,
-      containers.filter(({ id }) => !removed.has(id)),
-      needed,
-    ),
-  );
+  const remaining = containers.filter(({ id }) => !removed.has(id));
+  const unused = new Set(unusedImages(images, remaining, needed));
   const children = groupBy(images, ({ parentId }) => parentId);
   // An image is kept as long as any image that was built from it is kept. NaN means that the image is never removed.
   const dueMsOf = (image: StoredImage): number =>

@@ -22,31 +22,27 @@ export interface ExecStream extends AsyncIterable<ExecOrder> {
 /** These timeouts are longer than usual, so that on a busy machine a terminal pauses instead of losing its command. */
 const keepalive = { timeMs: 10_000, timeoutMs: 10_000 };
 
-export type OpenExecStream = (address: string) => ExecStream;
-
 /** Connects over gRPC, with TLS and the node's certificate. */
-export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream {
-  return (address) => {
-    const channel = managerChannel(address, identity(), keepalive);
-    const call = channel.client('Exec').Carry();
-    let hasEnded = false;
-    const onEnded = (): void => {
-      hasEnded = true;
-    };
-    call.on('error', onEnded);
-    call.on('close', onEnded);
-    // The "status" event fires whichever side ends the call, and only after all written reports were sent.
-    call.once('status', () => channel.close());
-    return {
-      async send(report) {
-        if (hasEnded || call.write(report)) return;
-        await waitForDrain(call);
-      },
-      async *[Symbol.asyncIterator]() {
-        for await (const order of call) yield order as ExecOrder;
-      },
-      close: () => void call.end(),
-    };
+export function openExecStream(address: string, identity: NodeIdentity): ExecStream {
+  const channel = managerChannel(address, identity, keepalive);
+  const call = channel.client('Exec').Carry();
+  let hasEnded = false;
+  const onEnded = (): void => {
+    hasEnded = true;
+  };
+  call.on('error', onEnded);
+  call.on('close', onEnded);
+  // The "status" event fires whichever side ends the call, and only after all written reports were sent.
+  call.once('status', () => channel.close());
+  return {
+    async send(report) {
+      if (hasEnded || call.write(report)) return;
+      await waitForDrain(call);
+    },
+    async *[Symbol.asyncIterator]() {
+      for await (const order of call) yield order as ExecOrder;
+    },
+    close: () => void call.end(),
   };
 }
 

@@ -9,12 +9,13 @@ import type { ContainerStream } from '../../proto/engine/exec-command.ts';
 import type { ExecMake__Output as ExecMake } from '../../proto/generated/shoal/v1/ExecMake.ts';
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import { waitForDrain } from '../../proto/rpc/backpressure.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
-import type { EngineExecs } from '../engine/engine.ts';
+import type { Engine, EngineExecs } from '../engine/engine.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
-import { type ExecStream, failureReport, type OpenExecStream } from './exec-client.ts';
+import { type ExecStream, failureReport, openExecStream } from './exec-client.ts';
 import type { TaskSource } from './task-source.ts';
 
 /** Resizing is retried, because an engine briefly rejects it right after starting the command. */
@@ -22,8 +23,8 @@ const resizeAttempts = 5;
 const resizeAgainMs = 20;
 
 export interface ExecRunnerOptions extends TaskSource {
-  readonly execs: EngineExecs;
-  readonly dial: OpenExecStream;
+  readonly engine: Pick<Engine, 'execs'>;
+  readonly identity: () => NodeIdentity;
 }
 
 /** Commands keep running when a session ends. When the agent stops, their connections close but the commands still keep running. */
@@ -47,7 +48,7 @@ async function runCommand(
 ): Promise<void> {
   let stream: ExecStream;
   try {
-    stream = options.dial(address);
+    stream = openExecStream(address, options.identity());
   } catch (error) {
     options.log.warn(
       { manager: address, reason: messageOf(error) },
@@ -84,7 +85,7 @@ class RunningCommand {
   constructor(options: ExecRunnerOptions, stream: ExecStream) {
     this.#options = options;
     this.#connection = stream;
-    this.#execs = options.execs;
+    this.#execs = options.engine.execs;
   }
 
   /** Executes an instruction from the manager. On an error, it reports the error and closes the connection. */

@@ -21,26 +21,19 @@ export function readMetric(text: string, { name, labels }: MetricSelector): Metr
     if (!line.startsWith(name)) continue;
     const match = sample.exec(line);
     if (match?.[1] !== name) continue;
-    const number = numberOf(match[3]!);
-    if (number === undefined || !hasLabels(match[2] ?? '', labels)) continue;
+    const number = Number(match[3]);
+    // NaN and infinite values can't be used.
+    if (!Number.isFinite(number) || !hasLabels(match[2] ?? '', labels)) continue;
     value = (value ?? 0) + number;
   }
   return value === undefined ? undefined : { value, isCounter: type === 'counter' };
 }
 
-/** Parses a sample value. Returns undefined for NaN and infinite values, which can't be used. */
-function numberOf(text: string): number | undefined {
-  const number = Number(text);
-  return Number.isFinite(number) ? number : undefined;
-}
-
 function hasLabels(text: string, wanted: Readonly<Record<string, string>>): boolean {
   const found = new Map<string, string>();
   for (const [, key, value] of text.matchAll(label)) {
-    found.set(
-      key!,
-      value!.replace(/\\(.)/g, (_, one: string) => (one === 'n' ? '\n' : one)),
-    );
+    const unescaped = value!.replace(/\\(.)/g, (_, one: string) => (one === 'n' ? '\n' : one));
+    found.set(key!, unescaped);
   }
   return Object.entries(wanted).every(([key, value]) => found.get(key) === value);
 }

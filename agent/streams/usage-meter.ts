@@ -102,11 +102,10 @@ export class UsageMeter {
   }
 
   async #sample({ taskId, containerId, metrics }: Measured): Promise<UsageSample | undefined> {
-    const { meter, clock, log } = this.#options;
+    const { meter, log } = this.#options;
     try {
       const { cpuNanos, memoryBytes } = await meter.measure(containerId);
-      const atMs = clock.monotonicMs();
-      const nanoCpus = this.#ratePerSecond(`${containerId} cpu`, { atMs, value: cpuNanos });
+      const nanoCpus = this.#ratePerSecond(`${containerId} cpu`, cpuNanos);
       const read = metrics.length === 0 ? {} : await this.#readMetrics(containerId, metrics);
       return {
         task_id: taskId,
@@ -126,9 +125,10 @@ export class UsageMeter {
   ): Promise<Pick<UsageSample, 'metrics' | 'problems'>> {
     const values: Record<string, number> = {};
     const problems: Record<string, string> = {};
-    for (const { key = '', name = '', port = 0, path = '' } of metrics) {
+    for (const metric of metrics) {
+      const { key = '' } = metric;
       try {
-        const value = await this.#readMetric(containerId, { key, name, port, path });
+        const value = await this.#readMetric(containerId, metric);
         if (value !== undefined) values[key] = value;
       } catch (error) {
         problems[key] = messageOf(error);
@@ -140,9 +140,9 @@ export class UsageMeter {
   /** Reads a task's metric. Resolves with undefined for a counter's first reading, and throws when the metric can't be read. */
   async #readMetric(
     containerId: string,
-    { key, name, port, path }: { key: string; name: string; port: number; path: string },
+    { key = '', name = '', port = 0, path = '' }: UsageMetric,
   ): Promise<number | undefined> {
-    const { meter, scrape, clock } = this.#options;
+    const { meter, scrape } = this.#options;
     const address = await meter.address(containerId);
     if (address === undefined) throw new Error('its container has no address');
     const text = await scrape(address, port, path);
@@ -150,17 +150,15 @@ export class UsageMeter {
     const reading = selector && readMetric(text, selector);
     if (reading === undefined) throw new Error(`:${port}${path} has no metric ${name}`);
     if (!reading.isCounter) return reading.value;
-    return this.#ratePerSecond(`${containerId} ${key}`, {
-      atMs: clock.monotonicMs(),
-      value: reading.value,
-    });
+    return this.#ratePerSecond(`${containerId} ${key}`, reading.value);
   }
 
   /** Returns the increase per second since the previous reading, or undefined when the counter was reset. */
-  #ratePerSecond(what: string, figure: CounterValue): number | undefined {
-    this.#next.set(what, figure);
+  #ratePerSecond(what: string, value: number): number | undefined {
+    const atMs = this.#options.clock.monotonicMs();
+    this.#next.set(what, { atMs, value });
     const before = this.#previous.get(what);
-    if (before === undefined || figure.atMs <= before.atMs || figure.value < before.value) return undefined;
-    return (figure.value - before.value) / ((figure.atMs - before.atMs) / 1000);
+    if (before === undefined || atMs <= before.atMs || value < before.value) return undefined;
+    return (value - before.value) / ((atMs - before.atMs) / 1000);
   }
 }

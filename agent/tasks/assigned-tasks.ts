@@ -50,6 +50,11 @@ export interface WorkerOptions
 /** This node's containers on the engine, by task id. */
 type Found = ReadonlyMap<string, ContainerState>;
 
+function keep<T>(kept: Map<string, T>, id: string, object: T, action: string | undefined): void {
+  if (action === 'REMOVE') kept.delete(id);
+  else kept.set(id, object);
+}
+
 export class Worker {
   readonly networks: TaskNetworks;
   readonly isolated: IsolatedTasks;
@@ -137,11 +142,8 @@ export class Worker {
   }
 
   /** Every task's newest status, for a new session. */
-  statuses(): { taskId: string; status: AgentStatus }[] {
-    return [...this.#tasks.values()].map((controller) => ({
-      taskId: controller.id,
-      status: controller.status,
-    }));
+  statuses(): Pick<TaskController, 'id' | 'status'>[] {
+    return [...this.#tasks.values()];
   }
 
   /** Returns this node's tasks, as TaskSource describes them. */
@@ -184,8 +186,8 @@ export class Worker {
     if (isComplete) this.#dropAllBut(message);
     // Secrets and configs are applied first, because the tasks in the same message use them.
     for (const { assignment, action } of changes) {
-      if (assignment?.secret?.id) this.#keep(this.#secrets, assignment.secret, action);
-      if (assignment?.config?.id) this.#keep(this.#configs, assignment.config, action);
+      if (assignment?.secret?.id) keep(this.#secrets, assignment.secret.id, assignment.secret, action);
+      if (assignment?.config?.id) keep(this.#configs, assignment.config.id, assignment.config, action);
     }
     for (const { assignment, action } of changes) {
       const task = assignment?.task;
@@ -205,7 +207,7 @@ export class Worker {
 
   /** Stops all tasks and removes their containers, files and networks. Resolves when that is done. */
   async leave(): Promise<void> {
-    const gone = new Promise<void>((resolve) => {
+    await new Promise<void>((resolve) => {
       const check = (): void => {
         if (this.#tasks.size > 0) return;
         off();
@@ -215,27 +217,15 @@ export class Worker {
       for (const controller of [...this.#tasks.values()]) controller.remove();
       check();
     });
-    await gone;
     // Also remove the containers of unknown tasks, and of stored tasks that were not assigned again.
     const { engine, node } = this.#options;
     for (const { id } of await engine.list({ [nodeIdLabel]: node().id })) await engine.remove(id);
     await this.networks.prune();
   }
 
-  #keep<T extends { id?: string | undefined }>(
-    kept: Map<string, T>,
-    object: T,
-    action: string | undefined,
-  ): void {
-    if (action === 'REMOVE') kept.delete(object.id ?? '');
-    else kept.set(object.id ?? '', object);
-  }
-
-  #dropAllBut(message: WireAssignments): void {
-    const assigned = new Set<string>();
-    for (const { assignment, action } of message.changes ?? []) {
-      if (assignment?.task?.id !== undefined && action !== 'REMOVE') assigned.add(assignment.task.id);
-    }
+  #dropAllBut({ changes = [] }: WireAssignments): void {
+    const kept = changes.filter(({ action }) => action !== 'REMOVE');
+    const assigned = new Set(kept.map(({ assignment }) => assignment?.task?.id));
     this.#secrets.clear();
     this.#configs.clear();
     for (const controller of [...this.#tasks.values()]) if (!assigned.has(controller.id)) controller.remove();

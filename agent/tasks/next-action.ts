@@ -104,16 +104,15 @@ function towardsRunning(status: AgentStatus, desired: 'ready' | 'running', conta
       if (container === 'absent') return { kind: 'prepare' };
       return desired === 'ready' ? rest : { kind: 'advance', state: 'starting', message: 'starting' };
     case 'starting':
-      return whileStarting(status, container);
     case 'running':
-      return whileRunning(status, container);
+      if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
+      return state === 'starting' ? whileStarting(container) : whileRunning(container);
     default:
       return rest;
   }
 }
 
-function whileStarting(status: AgentStatus, container: ContainerView): Action {
-  if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
+function whileStarting(container: ContainerState): Action {
   if (container.phase === 'created') return { kind: 'start' };
   if (container.phase !== 'running') return ended(container);
   if (container.health === 'starting' || container.health === 'paused') return rest;
@@ -121,8 +120,7 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
   return { kind: 'advance', state: 'running', message: 'started' };
 }
 
-function whileRunning(status: AgentStatus, container: ContainerView): Action {
-  if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
+function whileRunning(container: ContainerState): Action {
   // Treat this exit as a failure. A server exits with 0 when its engine or host shuts down, but the on-failure restart policy must still replace it.
   if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
     const err = 'task: exit (0): its container was stopped, or its program exited';

@@ -8,14 +8,15 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 const reportAfterMs = 500;
 
 export class ProgressReporter {
+  /** Reports why a step is waiting, instead of the list of slow steps. */
+  readonly report: (description: string) => void;
   readonly #clock: Clock;
-  readonly #report: (description: string) => void;
   readonly #longSteps = new Set<string>();
 
   /** `report` is called with a description of the slow steps, oldest first. */
   constructor(clock: Clock, report: (description: string) => void) {
     this.#clock = clock;
-    this.#report = report;
+    this.report = report;
   }
 
   /** Reports `description` if `work` is slow, and returns the result of `work`. */
@@ -33,12 +34,7 @@ export class ProgressReporter {
     }
   }
 
-  /** Reports why a step is waiting, instead of the list of slow steps. */
-  report(description: string): void {
-    this.#report(description);
-  }
-
   #reportAll(): void {
-    this.#report([...this.#longSteps].join('; '));
+    this.report([...this.#longSteps].join('; '));
   }
 }

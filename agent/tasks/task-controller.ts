@@ -62,7 +62,7 @@ export class TaskController {
   #task: WireTask;
   readonly #status: TaskStatus;
   #desired: DesiredTask;
-  #view: ContainerView;
+  #view: ContainerView = 'absent';
   #isBusy = false;
   #isStale = false;
   #isForgotten = false;
@@ -96,7 +96,6 @@ export class TaskController {
     this.#task = task;
     this.#status = new TaskStatus(status, options.clock, (changed) => listener.onStatus(changed));
     this.#desired = desiredTaskState(task);
-    this.#view = 'absent';
     this.#mayHaveUnknownContainer = status.state === 'preparing';
     if (taskStateRank[status.state] >= taskStateRank.starting) this.#absent = 'daemon';
     this.#options = options;
@@ -241,22 +240,17 @@ export class TaskController {
       case 'rest':
         return;
       case 'advance':
-        this.#advance(action.state, action.message, action.err ?? '');
-        return;
+        return this.#advance(action.state, action.message, action.err ?? '');
       case 'prepare':
-        await this.#prepare();
-        return;
+        return await this.#prepare();
       case 'start':
-        await this.#start();
-        return;
+        return await this.#start();
       case 'stop':
-        await this.#stop();
-        return;
+        return await this.#stop();
       case 'remove':
-        await this.#removeContainer();
-        return;
+        return await this.#removeContainer();
       case 'forget':
-        await this.#forget();
+        return await this.#forget();
     }
   }
 
@@ -283,8 +277,7 @@ export class TaskController {
       await this.#progress.during('waiting for the engine to create its container', made);
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
-      if (abort.signal.aborted) return;
-      this.#advance('rejected', this.status.message, messageOf(error));
+      if (!abort.signal.aborted) this.#advance('rejected', this.status.message, messageOf(error));
     } finally {
       this.#preparing = undefined;
     }
@@ -346,10 +339,8 @@ export class TaskController {
         await this.#prepare();
         return;
       }
-      if (
-        this.#restoredStarts < maxRestoredStarts &&
-        (await this.#options.networks.restoreMissing(messageOf(error)))
-      ) {
+      const mayRestore = this.#restoredStarts < maxRestoredStarts;
+      if (mayRestore && (await this.#options.networks.restoreMissing(messageOf(error)))) {
         this.#restoredStarts += 1;
         return;
       }

@@ -29,6 +29,11 @@ export interface KnownManager {
   readonly weight: number;
 }
 
+/** Describes a manager of which only the address is known. */
+export function managerAt(address: string): KnownManager {
+  return { nodeId: '', address, weight: 1 };
+}
+
 export interface StoredState {
   readonly tasks: StoredTask[];
   readonly managers: KnownManager[];
@@ -70,8 +75,7 @@ export async function storedManagers(folder: string): Promise<readonly KnownMana
 
 /** Stores the managers' addresses when a node joins. Without them, a node that is killed before its first session could never reconnect. */
 export async function storeFirstManagers(folder: string, addresses: readonly string[]): Promise<void> {
-  const managers = addresses.map((address): KnownManager => ({ nodeId: '', address, weight: 1 }));
-  await writeJsonFile(join(folder, managersFile), managers);
+  await writeJsonFile(join(folder, managersFile), addresses.map(managerAt));
 }
 
 /** Reads a file without changing it. Damage is reported later, by FileTaskStore.load. */
@@ -113,31 +117,23 @@ export class FileTaskStore implements TaskStore {
     this.#write(format, () => JSON.stringify({ format: 1 }));
     const tasks: StoredTask[] = [];
     for (const name of (await readdir(this.#tasks)).sort()) {
+      const path = join(this.#tasks, name);
       if (!name.endsWith('.json')) {
         // An interrupted write left this temporary file behind. The original file is still intact.
-        await rm(join(this.#tasks, name), { force: true });
+        await rm(path, { force: true });
         continue;
       }
-      const entry = await this.#read<StoredTask>(
-        join(this.#tasks, name),
-        'the managers will send the task again',
-      );
+      const entry = await this.#read<StoredTask>(path, 'the managers will send the task again');
       if (entry?.task?.id !== undefined && entry.status?.state !== undefined) tasks.push(entry);
     }
-    const managers = await this.#read<KnownManager[]>(
-      this.#managers,
-      'the file will be rebuilt when a manager answers',
-    );
-    const lastContact = await this.#read<Contact>(
-      this.#lastContactFile,
-      'the file will be rebuilt when a manager answers',
-    );
+    const consequence = 'the file will be rebuilt when a manager answers';
+    const managers = await this.#read<KnownManager[]>(this.#managers, consequence);
+    const lastContact = await this.#read<Contact>(this.#lastContactFile, consequence);
     const isHeard = typeof lastContact?.atMs === 'number' && typeof lastContact.periodMs === 'number';
     return { tasks, managers: managers ?? [], lastContact: isHeard ? lastContact : undefined };
   }
 
-  put(entry: StoredTask): void {
-    const { task, status } = entry;
+  put({ task, status }: StoredTask): void {
     this.#write(join(this.#tasks, `${task.id}.json`), () =>
       jsonWithBytes({ task: withoutCredentials(task), status }),
     );

@@ -33,7 +33,7 @@ describe('agent: status reports', () => {
     reporter.connect(hear);
     await clock.run(100);
     assert.deepEqual(heard, ['t1 RUNNING']);
-    assert.equal(reporter.pendingCount, 0);
+    assert.equal(await Promise.race([reporter.acknowledged(), 'pending']), undefined);
   });
 
   it('are not resent after a late acknowledgement from the previous manager, unless the status has changed', async () => {
