@@ -126,32 +126,33 @@ export function readFlags(words: readonly string[], program: Command = makeProgr
   const isDefault = program.getOptionValueSource('configFile') === 'default';
   if (!isDefault || existsSync(configFile)) addSettings(program, configFile);
   const flags = program.opts<Flags>();
-  checkFlags(flags, hostsOf(flags));
+  checkFlags(flags);
   return flags;
 }
 
 /** Applies the settings file at `path` to the flags that were not given on the command line. */
 function addSettings(program: Command, path: string): void {
-  let text: string;
-  try {
-    text = readFileSync(path, 'utf8');
-  } catch (error) {
-    throw new UsageError(`--config-file ${path} can't be read: ${messageOf(error)}`);
-  }
+  const text = readFileOf('--config-file', path);
   const inFile = makeProgram().configureOutput({ writeErr: () => {} });
   try {
     inFile.parse(settingWords(text, path, program), { from: 'user' });
   } catch (error) {
-    if (error instanceof CommanderError) {
-      throw new UsageError(`${path}: ${error.message.replace(/^error: /, '')}`);
-    }
-    throw error;
+    if (!(error instanceof CommanderError)) throw error;
+    throw new UsageError(`${path}: ${error.message.replace(/^error: /, '')}`);
   }
   for (const [name, value] of Object.entries(inFile.opts())) {
     const isInFile = inFile.getOptionValueSource(name) === 'cli';
     if (isInFile && program.getOptionValueSource(name) !== 'cli') {
       program.setOptionValueWithSource(name, value, 'config');
     }
+  }
+}
+
+function readFileOf(flag: string, path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (error) {
+    throw new UsageError(`${flag} ${path} can't be read: ${messageOf(error)}`);
   }
 }
 
@@ -199,25 +200,18 @@ export function readTlsFiles(flags: Flags): { tls: TlsMaterial } | Record<string
   if (!tlscacert && !tlscert && !tlskey) return {};
   if (!tlscert || !tlskey)
     throw new UsageError('--tlscert and --tlskey must be used together, and --tlscacert needs both');
-  const read = (flag: string, path: string): string => {
-    try {
-      return readFileSync(path, 'utf8');
-    } catch (error) {
-      throw new UsageError(`${flag} ${path} can't be read: ${messageOf(error)}`);
-    }
-  };
   return {
     tls: {
-      ...(tlscacert && { ca: read('--tlscacert', tlscacert) }),
-      cert: read('--tlscert', tlscert),
-      key: read('--tlskey', tlskey),
+      ...(tlscacert && { ca: readFileOf('--tlscacert', tlscacert) }),
+      cert: readFileOf('--tlscert', tlscert),
+      key: readFileOf('--tlskey', tlskey),
     },
   };
 }
 
 /** Checks the flags before anything on the machine changes. Throws UsageError with the flag's name. */
-function checkFlags(flags: Flags, hosts: readonly string[]): void {
-  for (const host of hosts) {
+function checkFlags(flags: Flags): void {
+  for (const host of hostsOf(flags)) {
     if (!/^(unix:\/\/\/.|tcp:\/\/.)/.test(host))
       throw new UsageError(`--host "${host}": write unix:///PATH or tcp://HOST:PORT`);
   }

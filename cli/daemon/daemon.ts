@@ -105,7 +105,7 @@ export class Daemon implements ApiHost {
       this.#member?.pursueRole();
     });
     const certificate = () => this.#identity.current()?.certificate;
-    this.metrics = metricsSource(() => this.#state, certificate, options.clock);
+    this.metrics = metricsSource(() => this.#member, certificate, options.clock);
     const parts = { identity: this.#identity, addresses: this.#addresses, metrics: this.metrics };
     this.#node = { ...options, ...parts, held: () => this.#requireIdentity() };
   }
@@ -217,8 +217,7 @@ export class Daemon implements ApiHost {
     const remotes = request.RemoteAddrs.map((address) => withPort(address, 'RemoteAddrs'));
     const { JoinToken: token, Availability: availability } = request;
     if (hasLostManagers(this.#state)) {
-      const trusted = () => this.#identity.tlsInfo();
-      const hints = { addresses: remotes, token, trusted };
+      const hints = { addresses: remotes, token, trusted: () => this.#identity.tlsInfo() };
       await findManagers(this.#state.agent, hints, this.clock);
       return [];
     }

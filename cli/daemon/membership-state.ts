@@ -44,10 +44,7 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
         nodeId: nodeId(),
         ingressNetworkId: state.agent.dataPlane?.ingressNetworkId,
         warning: connectionWarning(state.agent),
-        managers: state.agent.managers.map((manager) => ({
-          NodeID: manager.nodeId,
-          Addr: manager.address,
-        })),
+        managers: state.agent.managers.map(({ nodeId: NodeID, address: Addr }) => ({ NodeID, Addr })),
       };
     default:
       return assertNever(state);
@@ -63,14 +60,10 @@ function connectionWarning({ session }: Member['agent']): string | undefined {
 
 /** Returns the source of the node's metrics. Each scrape reads the current membership state. */
 export function metricsSource(
-  state: () => MembershipState,
+  member: () => Member | undefined,
   certificate: () => NodeCertificate | undefined,
   clock: Clock,
 ): Metrics {
-  const member = () => {
-    const now = state();
-    return now.kind === 'member' ? now : undefined;
-  };
   const source: MetricsSource = {
     store: () => member()?.manager?.manager.store,
     raft: () => member()?.manager?.manager.raft.status(),
@@ -120,23 +113,14 @@ export function stateAfter(error: unknown, held: HeldIdentity | undefined): Memb
  * copy of the cluster's state.
  */
 export function requireOutside(state: MembershipState): void {
-  const leave = 'Use "docker swarm leave" to leave this swarm and join another one.';
-  switch (state.kind) {
-    case 'none':
-      return;
-    case 'locked':
-      throw new ShoalError('locked', lockedMessage);
-    case 'error':
-      throw new ShoalError(
-        'already-in-swarm',
-        `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard the node's state for that swarm.`,
-      );
-    case 'pending':
-    case 'member':
-      throw new ShoalError('already-in-swarm', `This node is already part of a swarm. ${leave}`);
-    default:
-      assertNever(state);
-  }
+  if (state.kind === 'none') return;
+  if (state.kind === 'locked') throw new ShoalError('locked', lockedMessage);
+  throw new ShoalError(
+    'already-in-swarm',
+    state.kind === 'error'
+      ? `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard the node's state for that swarm.`
+      : 'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.',
+  );
 }
 
 /** Returns the manager of a node that can recover a cluster. Throws 'locked' or 'not-a-manager'. */

@@ -10,7 +10,7 @@ import type { ExecReport__Output as ExecReport } from '../../proto/generated/sho
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Sink } from '../../proto/rpc/grpc-stream.ts';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
-import { type ErrorCode, errorTable, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { isErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Runtime, Timer } from '../../proto/runtime/runtime.ts';
 import type { ExecFacts, ExecHandle, ExecOutput, ExecTask, TaskExec } from './task-exec.ts';
 
@@ -49,12 +49,12 @@ interface Entry {
   readonly over: Deferred<void>;
   state: 'awaited' | 'made' | 'started' | 'over';
   containerId: string;
-  agent: Sink<ExecOrder> | undefined;
-  output: ExecOutput | undefined;
+  agent?: Sink<ExecOrder>;
+  output?: ExecOutput;
   isRunning: boolean;
-  exitCode: number | undefined;
+  exitCode?: number | undefined;
   problem: string;
-  timer: Timer | undefined;
+  timer?: Timer;
 }
 
 export class ExecSessions implements TaskExec {
@@ -90,12 +90,8 @@ export class ExecSessions implements TaskExec {
       over: new Deferred(),
       state: 'awaited',
       containerId: '',
-      agent: undefined,
-      output: undefined,
       isRunning: false,
-      exitCode: undefined,
       problem: '',
-      timer: undefined,
     };
     this.#entries.set(entry.id, entry);
     entry.timer = this.#options.clock.after(createTimeoutMs, () =>
@@ -278,8 +274,10 @@ function firstOrder({ task, command }: Entry): ExecOrder {
 
 function agentError({ failure }: ExecReport): ShoalError {
   const code = failure?.code ?? '';
-  const known = Object.hasOwn(errorTable, code) ? (code as ErrorCode) : 'internal';
-  return new ShoalError(known, failure?.message ?? 'the agent gave no reason');
+  return new ShoalError(
+    isErrorCode(code) ? code : 'internal',
+    failure?.message ?? 'the agent gave no reason',
+  );
 }
 
 function connectionLost({ task }: Entry): ShoalError {

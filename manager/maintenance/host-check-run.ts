@@ -11,6 +11,7 @@ import { cleanupPolicyOf, encryptsTraffic } from '../../proto/options/cluster-se
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { entryAddressesOf } from '../../proto/routes/settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { addTo } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
@@ -118,8 +119,8 @@ export class HostCheckRun {
     const expected = new Map<NodeId, PortProbe[]>();
     for (const [token, { From, To, Address, Port, Protocol }] of paths.entries()) {
       const probe = { token, protocol: Protocol, address: Address, port: Port };
-      sent.set(From, [...(sent.get(From) ?? []), probe]);
-      if (Protocol === 'udp') expected.set(To, [...(expected.get(To) ?? []), probe]);
+      addTo(sent, From, probe);
+      if (Protocol === 'udp') addTo(expected, To, probe);
     }
     const arrived = new Set<number>();
     const sources = new Map<number, string | undefined>();

@@ -42,7 +42,7 @@ function clusterPath(from: ClusterNode, to: ClusterNode): PortPath {
   return tcpPath(from, to, host, port, 'cluster');
 }
 
-export function tcpPath(
+function tcpPath(
   from: ClusterNode,
   to: ClusterNode,
   Address: string,

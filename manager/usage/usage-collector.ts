@@ -173,17 +173,13 @@ export class UsageCollector {
 }
 
 function numberOf(value: unknown): number | undefined {
-  const number = value === undefined || value === null ? Number.NaN : Number(value);
+  const number = Number(value ?? Number.NaN);
   return Number.isFinite(number) ? number : undefined;
 }
 
 function numbersOf(values: Readonly<Record<string, unknown>>): Record<string, number> {
-  return Object.fromEntries(
-    Object.entries(values).flatMap(([key, value]) => {
-      const number = numberOf(value);
-      return number === undefined ? [] : [[key, number]];
-    }),
-  );
+  const finite = Object.entries(values).filter(([, value]) => numberOf(value) !== undefined);
+  return Object.fromEntries(finite.map(([key, value]) => [key, Number(value)]));
 }
 
 /** The measurements for the autoscaled services `scaled`, without duplicates. */

@@ -44,7 +44,6 @@ interface EngineHost {
 
 export class EngineClient {
   readonly #host: EngineHost;
-  #minor = maximumMinor;
   /** The oldest minor API version that the engine accepts. Undefined while it is unknown. */
   #oldestMinor: number | undefined;
   /** The newest minor API version that the engine supports, according to its last report. */
@@ -65,7 +64,7 @@ export class EngineClient {
 
   /** The newest minor version of API 1.x that both Shoal and the engine are known to support. */
   get minor(): number {
-    return this.#minor;
+    return Math.min(maximumMinor, this.#reportedMinor ?? maximumMinor);
   }
 
   /**
@@ -75,7 +74,7 @@ export class EngineClient {
   async versionedPath(requestedMinor: number | undefined, path: string): Promise<string> {
     if (requestedMinor === undefined) return path;
     if (this.#reportedMinor === undefined) await this.ping();
-    if (requestedMinor >= this.#minor) return `/v1.${this.#minor}${path}`;
+    if (requestedMinor >= this.minor) return `/v1.${this.minor}${path}`;
     this.#oldestMinor ??= await this.#readOldestMinor();
     return `/v1.${Math.max(requestedMinor, this.#oldestMinor ?? 0)}${path}`;
   }
@@ -97,7 +96,6 @@ export class EngineClient {
       // The engine may have been upgraded or downgraded since the last ping.
       this.#reportedMinor = minor;
       this.#oldestMinor = undefined;
-      this.#minor = Math.min(maximumMinor, minor);
     }
     return response.headers;
   }
