@@ -7,7 +7,7 @@ import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName } from '../desired-state.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { decodePublicKeys } from '../overlay/wireguard.ts';
-import { type Step, stepToPeer, type TraceContext } from './task-trace.ts';
+import { brokenStep, passingStep, type Step, stepToPeer, type TraceContext } from './task-trace.ts';
 
 export interface Arrival {
   readonly fromNodeId: string;
@@ -27,24 +27,19 @@ const listenState = '0A';
 const loopback = /^(0100007F|0B00007F|0{24}01000000)$/;
 
 export function arrivalAt(arrival: Arrival, context: TraceContext): Step[] {
-  const steps: Step[] = [];
-  for (const step of [arrivalStep(arrival, context), listenerStep(arrival)]) {
-    steps.push(step);
-    if (step.breaks) return steps;
-  }
-  return steps;
+  const step = arrivalStep(arrival, context);
+  return step.breaks ? [step] : [step, listenerStep(arrival)];
 }
 
 function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext): Step {
   const { desired, actual, options } = context;
-  const broken = (text: string): Step => ({ text, breaks: true });
   const network = desired.networks.find(({ id }) => id === networkId);
-  if (network === undefined) return broken('this node has not received the network from the managers yet');
+  if (network === undefined)
+    return brokenStep('this node has not received the network from the managers yet');
   const bridge = bridgeName(network);
   if (!actual.bridges.has(bridge))
-    return broken(`the bridge ${bridge} of network ${network.name} is missing`);
-  if (fromNodeId === options.nodeId)
-    return { text: `on bridge ${bridge} of network ${network.name}`, breaks: false };
+    return brokenStep(`the bridge ${bridge} of network ${network.name} is missing`);
+  if (fromNodeId === options.nodeId) return passingStep(`on bridge ${bridge} of network ${network.name}`);
   // Replies take the same path back, so the connection fails if that path is broken.
   const back = stepToPeer(network, fromNodeId, context);
   if (back.breaks) return back;
@@ -54,38 +49,35 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
   const peers = actual.ruleset
     .get(inetTable)
     ?.collections.get(isIpv6(underlay) ? 'shoal_peers6' : 'shoal_peers4');
-  const isEncrypted = network.isEncrypted;
-  const isKnown = isEncrypted
+  const isKnown = network.isEncrypted
     ? decodePublicKeys(peer?.wireguardPublicKey ?? '').some(({ key }) =>
         [...actual.tunnels.values()].some((one) => one.peers.has(key)),
       )
     : peers?.elements.has(underlay) === true;
-  if (!isKnown) return broken(`packets from ${host} are dropped: that host is not a known peer of this node`);
-  return {
-    text: `comes in from ${host} to bridge ${bridge}${isEncrypted ? ' through WireGuard' : ''}`,
-    breaks: false,
-  };
+  if (!isKnown)
+    return brokenStep(`packets from ${host} are dropped: that host is not a known peer of this node`);
+  const tunnel = network.isEncrypted ? ' through WireGuard' : '';
+  return passingStep(`comes in from ${host} to bridge ${bridge}${tunnel}`);
 }
 
 /** Returns the step that says whether a program in the task accepts the connection. */
 function listenerStep({ address, port, protocol, files }: Arrival): Step {
-  if (files === undefined)
-    return { text: 'cannot check whether a program is listening there', breaks: false };
+  if (files === undefined) return passingStep('cannot check whether a program is listening there');
   if (!hasAddress(files, address))
-    return { text: `the task’s container does not have the address ${address}`, breaks: true };
+    return brokenStep(`the task’s container does not have the address ${address}`);
   const all = listeners(files, protocol);
   const portName = `port ${port}/${protocol}`;
   if (all.some((one) => one.port === port && accepts(one.address, address))) {
-    return { text: `a program of the task listens on ${portName}`, breaks: false };
+    return passingStep(`a program of the task listens on ${portName}`);
   }
   if (all.some((one) => one.port === port && loopback.test(one.address))) {
-    return { text: `a program of the task listens on ${portName} on 127.0.0.1 only`, breaks: true };
+    return brokenStep(`a program of the task listens on ${portName} on 127.0.0.1 only`);
   }
   const others = new Set(
     all.filter(({ address: own }) => accepts(own, address)).map((one) => `${one.port}/${protocol}`),
   );
   const instead = others.size === 0 ? '' : `; it listens on ${[...others].sort().join(', ')}`;
-  return { text: `no program of the task listens on ${portName}${instead}`, breaks: true };
+  return brokenStep(`no program of the task listens on ${portName}${instead}`);
 }
 
 interface Listener {

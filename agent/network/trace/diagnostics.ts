@@ -9,18 +9,13 @@ import type { TraceQuestion } from '../../../proto/generated/shoal/v1/TraceQuest
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { runProbe } from '../probe/probe.ts';
-import { proxiedPortsOfMesh, proxyDifference } from '../proxy/proxied-ports.ts';
-import { describeOperation, planDataPlane } from '../reconcile-plan.ts';
 import { arrivalAt, networkFiles } from './arrival-trace.ts';
 import { type PublishedConnection, traceFromOutside } from './ingress-trace.ts';
-import { type Trace, type TraceContext, traceFrom } from './task-trace.ts';
-
-/** Reads the desired and the actual state. */
-export type Look = () => Promise<TraceContext>;
+import { difference, type TraceContext, traceFrom } from './task-trace.ts';
 
 export async function answerQuery(
   question: EndpointsQuestion,
-  look: Look,
+  look: () => Promise<TraceContext>,
   kernel: Kernel,
 ): Promise<EndpointsAnswer> {
   const question_id = question.id ?? '';
@@ -40,21 +35,13 @@ async function answerFrom(
   kernel: Kernel,
 ): Promise<EndpointsAnswer> {
   if (asksDifference) return { operations: difference(context) };
-  if (trace?.published_port) return wireTrace(traceFromOutside(publishedOf(trace), context));
-  if (trace) return wireTrace(traceFrom(connectionOf(trace), context));
+  if (trace?.published_port) return traceFromOutside(publishedOf(trace), context);
+  if (trace) return traceFrom(connectionOf(trace), context);
   if (arrival) return { arrivals: await arrivals(arrival, context, kernel) };
   throw new ShoalError(
     'not-supported',
     'this version of shoald does not support the query: update shoald on the node',
   );
-}
-
-/** Describes the operations of the next reconciliation, one per line. */
-export function difference({ desired, actual, options, proxied }: TraceContext): string[] {
-  return [
-    ...planDataPlane(desired, actual, options).flatMap(describeOperation),
-    ...proxyDifference(proxiedPortsOfMesh(desired, options.nodeId), proxied),
-  ];
 }
 
 function connectionOf({ addresses, name, ipv6 }: TraceQuestion) {
@@ -65,35 +52,12 @@ function connectionOf({ addresses, name, ipv6 }: TraceQuestion) {
   };
 }
 
-function publishedOf({
-  published_port,
-  published_address,
-  protocol,
-  ipv6,
-}: TraceQuestion): PublishedConnection {
+function publishedOf(question: TraceQuestion): PublishedConnection {
   return {
-    port: published_port ?? 0,
-    protocol: protocol === 'udp' ? 'udp' : 'tcp',
-    isIpv6: ipv6 === true,
-    ...(published_address ? { address: published_address } : {}),
-  };
-}
-
-function wireTrace({ steps, ways }: Trace): EndpointsAnswer {
-  return {
-    steps: [...steps],
-    ways: ways.map((way) => ({
-      address: way.address,
-      steps: [...way.steps],
-      targets: way.targets.map(({ address, networkId, taskId, name, nodeId, steps: own }) => ({
-        address,
-        network_id: networkId,
-        task_id: taskId,
-        name,
-        node_id: nodeId,
-        steps: [...own],
-      })),
-    })),
+    port: question.published_port ?? 0,
+    protocol: question.protocol === 'udp' ? 'udp' : 'tcp',
+    isIpv6: question.ipv6 === true,
+    ...(question.published_address ? { address: question.published_address } : {}),
   };
 }
 

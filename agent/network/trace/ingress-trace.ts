@@ -12,12 +12,13 @@ import {
   ingressOption,
   isForOwnTasks,
   isProxied,
-  type ProxiedPort,
   type ProxyTarget,
   sendsProxyHeader,
 } from '../proxy/proxied-ports.ts';
 import {
+  brokenPath,
   brokenStep,
+  choiceAmong,
   destinationsOf,
   driftWarning,
   endpointAt,
@@ -28,9 +29,11 @@ import {
   type Target,
   type Trace,
   type TraceContext,
-  unknownTarget,
+  type TracePath,
+  targetOf,
 } from './task-trace.ts';
 
+const seesClient = 'the task sees the address of the client';
 const seesNode = 'the task sees the address of this node instead of the client’s';
 
 export interface PublishedConnection {
@@ -78,27 +81,6 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
   return { steps: [...driftWarning(context), known], ways: [{ address, steps, targets }] };
 }
 
-interface TracedTargets {
-  readonly steps: readonly Step[];
-  readonly targets: readonly Target[];
-}
-
-function throughRules(
-  connection: PublishedConnection,
-  service: DesiredService,
-  network: DesiredNetwork,
-  context: TraceContext,
-): TracedTargets {
-  const { steps, destinations } = ruleDestinations(connection, service, network, context);
-  const family = connection.isIpv6 ? 'ip6' : 'ip';
-  const bridge = bridgeName(network);
-  if (destinations.length > 0 && context.actual.closedByEngine?.has(`${family} ${bridge}`)) {
-    const text = `the engine's own rules drop the connection on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
-    return { steps: [...steps, brokenStep(text)], targets: [] };
-  }
-  return { steps, targets: destinations.map((address) => targetOf(address, connection, network, context)) };
-}
-
 function keyOf({ port, protocol }: Pick<PublishedConnection, 'port' | 'protocol'>): string {
   return `${protocol === 'udp' ? 17 : 6} . ${port}`;
 }
@@ -110,34 +92,33 @@ function hasRule(connection: PublishedConnection, { actual }: TraceContext): boo
   );
 }
 
-/** Traces the connection through the agent's proxy. */
 function throughProxy(
   connection: PublishedConnection,
   service: DesiredService,
   network: DesiredNetwork,
   context: TraceContext,
-): TracedTargets {
+): TracePath {
   const { port, address, isIpv6: wantsIpv6 } = connection;
-  const broken = (text: string) => ({ steps: [brokenStep(text)], targets: [] });
   const listening = context.proxied.get(portKey({ ...connection, publishedPort: port }));
-  if (listening === undefined) return broken(`the TCP proxy of shoald does not listen on port ${port}/tcp`);
+  if (listening === undefined)
+    return brokenPath(`the TCP proxy of shoald does not listen on port ${port}/tcp`);
   if (wantsIpv6 && address === undefined && listening.host !== bothFamilies) {
-    return broken(`the TCP proxy of shoald listens on port ${port}/tcp over IPv4 only: the host has no IPv6`);
+    return brokenPath(
+      `the TCP proxy of shoald listens on port ${port}/tcp over IPv4 only: the host has no IPv6`,
+    );
   }
   if (listening.targets.length === 0) {
-    return broken(
+    return brokenPath(
       `service ${service.name} has no healthy task: the TCP proxy of shoald accepts the connection and resets it`,
     );
   }
-  const targets = listening.targets.map((target) => proxyTargetOf(target, service, network, context));
-  return { steps: [passingStep(proxyDescription(listening))], targets };
-}
-
-function proxyDescription({ targets }: ProxiedPort): string {
-  const isEven = targets.every(({ weight = 1 }) => weight === (targets[0]?.weight ?? 1));
-  const turns = isEven ? 'chosen in turn' : 'chosen by weight';
-  const destination = targets.length === 1 ? 'a task' : `one of ${targets.length} tasks, ${turns}`;
-  return `the TCP proxy of shoald, not nftables, accepts the connection and forwards it to ${destination}`;
+  const { targets } = listening;
+  const isByWeight = targets.some(({ weight = 1 }) => weight !== (targets[0]?.weight ?? 1));
+  const text = `the TCP proxy of shoald, not nftables, accepts the connection and forwards it to ${choiceAmong(targets.length, isByWeight)}`;
+  return {
+    steps: [passingStep(text)],
+    targets: targets.map((target) => proxyTargetOf(target, service, network, context)),
+  };
 }
 
 function proxyTargetOf(
@@ -146,37 +127,38 @@ function proxyTargetOf(
   network: DesiredNetwork,
   context: TraceContext,
 ): Target {
-  const endpoint = service.endpoints.find((one) => one.taskId === taskId);
-  if (endpoint === undefined) return unknownTarget(address, network);
-  const isOnNetwork = endpoint.addresses[network.id]?.includes(address) === true;
-  const toNode = isOnNetwork
-    ? stepsToNode(endpoint, network, context)
-    : [passingStep(`to port ${port}/tcp of ${endpoint.hostname} (${address}), whose engine forwards it`)];
-  const visibleAddress = passingStep(
-    sendsProxyHeader(service)
-      ? 'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node'
-      : seesNode,
-  );
-  const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
-  return { address, networkId: network.id, taskId, name: endpoint.name, nodeId: endpoint.nodeId, steps };
+  const known = service.endpoints.find((one) => one.taskId === taskId);
+  const visibleAddress = sendsProxyHeader(service)
+    ? 'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node'
+    : seesNode;
+  return targetOf(address, network, known, (endpoint) => {
+    const toNode = endpoint.addresses[network.id]?.includes(address)
+      ? stepsToNode(endpoint, network, context)
+      : [passingStep(`to port ${port}/tcp of ${endpoint.hostname} (${address}), whose engine forwards it`)];
+    return followedBy(toNode, visibleAddress);
+  });
 }
 
-/** Returns the destinations to which the rules send the connection. */
-function ruleDestinations(
-  { port, protocol, isIpv6: wantsIpv6 }: PublishedConnection,
+/** Appends a passing step, unless the connection has already failed. */
+function followedBy(steps: Step[], text: string): Step[] {
+  return steps.some(({ breaks }) => breaks) ? steps : [...steps, passingStep(text)];
+}
+
+function throughRules(
+  { port, protocol, address: hostAddress = '', isIpv6: wantsIpv6 }: PublishedConnection,
   service: DesiredService,
   network: DesiredNetwork,
-  { actual, options }: TraceContext,
-): { steps: Step[]; destinations: string[] } {
-  const broken = (text: string) => ({ steps: [brokenStep(text)], destinations: [] });
+  context: TraceContext,
+): TracePath {
+  const { desired, actual, options } = context;
   const table = actual.ruleset.get(inetTable);
   if (!isLookedUp(table, 'shoal_ports')) {
-    return broken(
+    return brokenPath(
       'the rules for published ports are missing in the kernel (chain shoal_pre of table inet shoal)',
     );
   }
   if (wantsIpv6 && !network.subnets.some(isIpv6)) {
-    return broken(`network ${network.name} has no IPv6: published ports answer over IPv4 only`);
+    return brokenPath(`network ${network.name} has no IPv6: published ports answer over IPv4 only`);
   }
   const key = keyOf({ port, protocol });
   const chain = /^goto (\S+)$/.exec(table?.collections.get('shoal_ports')?.elements.get(key) ?? '')?.[1];
@@ -188,7 +170,7 @@ function ruleDestinations(
         (nodeId === options.nodeId || !isForOwnTasks(service)),
     );
     if (isServed || table?.collections.get('shoal_published')?.elements.has(key) !== true) {
-      return broken(`no rule in the kernel forwards port ${port}/${protocol}`);
+      return brokenPath(`no rule in the kernel forwards port ${port}/${protocol}`);
     }
     const elsewhere =
       isForOwnTasks(service) &&
@@ -196,42 +178,34 @@ function ruleDestinations(
     const reason = elsewhere
       ? `service ${service.name} has no healthy task on this node, and ${ingressOption}=local`
       : `service ${service.name} has no healthy task`;
-    return broken(`${reason}: the connection is refused`);
+    return brokenPath(`${reason}: the connection is refused`);
   }
-  const ofFamily = (table?.chains.get(chain)?.rules ?? []).filter((rule) =>
-    rule.includes(wantsIpv6 ? 'dnat ip6 to' : 'dnat ip to'),
-  );
+  const family = wantsIpv6 ? 'ip6' : 'ip';
+  const ofFamily = table?.chains.get(chain)?.rules.filter((rule) => rule.includes(`dnat ${family} to`)) ?? [];
   const destinations = destinationsOf(ofFamily).map(withoutPort);
   if (destinations.length === 0) {
-    return broken(`chain ${chain} of table inet shoal forwards nothing over ${wantsIpv6 ? 'IPv6' : 'IPv4'}`);
+    return brokenPath(
+      `chain ${chain} of table inet shoal forwards nothing over ${wantsIpv6 ? 'IPv6' : 'IPv4'}`,
+    );
   }
-  return { steps: [passingStep(sentOnTo(destinations, ofFamily, chain))], destinations };
+  const sentOn = passingStep(sentOnTo(destinations, ofFamily, chain));
+  const bridge = bridgeName(network);
+  if (actual.closedByEngine?.has(`${family} ${bridge}`)) {
+    const text = `the engine's own rules drop the connection on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
+    return { steps: [sentOn, brokenStep(text)], targets: [] };
+  }
+  const targets = destinations.map((address) => {
+    const locals = table?.collections.get(isIpv6(address) ? 'shoal_locals6' : 'shoal_locals4')?.elements;
+    const visibleAddress = locals?.has(address) && !isLoopback(hostAddress) ? seesClient : seesNode;
+    return targetOf(address, network, endpointAt(desired.services, network.id, address), (endpoint) =>
+      followedBy(stepsToNode(endpoint, network, context), visibleAddress),
+    );
+  });
+  return { steps: [sentOn], targets };
 }
 
 /** Strips the port from a destination such as `10.0.0.5:80`, `[fd00::5]:80` or `10.0.0.5 . 80`. */
 function withoutPort(destination: string): string {
   const [address = ''] = destination.split(' . ');
   return address.replace(/^\[(.*)\]:\d+$/, '$1').replace(/^(\d+(?:\.\d+){3}):\d+$/, '$1');
-}
-
-function targetOf(
-  address: string,
-  connection: PublishedConnection,
-  network: DesiredNetwork,
-  context: TraceContext,
-): Target {
-  const endpoint = endpointAt(context.desired.services, network.id, address);
-  if (endpoint === undefined) return unknownTarget(address, network);
-  const { taskId, name, nodeId } = endpoint;
-  const toNode = stepsToNode(endpoint, network, context);
-  const locals = context.actual.ruleset
-    .get(inetTable)
-    ?.collections.get(isIpv6(address) ? 'shoal_locals6' : 'shoal_locals4')?.elements;
-  const visibleAddress = passingStep(
-    locals?.has(address) && !isLoopback(connection.address ?? '')
-      ? 'the task sees the address of the client'
-      : seesNode,
-  );
-  const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
-  return { address, networkId: network.id, taskId, name, nodeId, steps };
 }

@@ -3,6 +3,7 @@
  * the node's desired and actual state. Out: a description of each step, and for each address the tasks that the connection may reach. A path ends at the
  * first step that fails. If the path leads to another node, that node continues the trace (arrival-trace.ts).
  */
+import type { TraceTarget } from '../../../proto/generated/shoal/v1/TraceTarget.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
@@ -17,7 +18,12 @@ import { isLookedUp } from '../nftables/ruleset.ts';
 import { planLinks } from '../overlay/vxlan-links.ts';
 import { decodePublicKeys, tunnelAddress } from '../overlay/wireguard.ts';
 import { type ListeningPort, proxiedPortsOfMesh, proxyDifference } from '../proxy/proxied-ports.ts';
-import { type ActualDataPlane, type PlanOptions, planDataPlane } from '../reconcile-plan.ts';
+import {
+  type ActualDataPlane,
+  describeOperation,
+  type PlanOptions,
+  planDataPlane,
+} from '../reconcile-plan.ts';
 
 /** A node's desired and actual state. The desired state excludes the ports that the node can't use. */
 export interface TraceContext {
@@ -42,31 +48,25 @@ export interface Connection {
   readonly isIpv6: boolean;
 }
 
-/** A task that a connection may reach. */
-export interface Target {
-  readonly address: string;
-  readonly networkId: string;
-  /** This field and the following fields are empty when no known task has the address. */
-  readonly taskId: string;
-  readonly name: string;
-  readonly nodeId: string;
-  readonly steps: readonly Step[];
+/** A task that a connection may reach. Its id, name and node are empty when no known task has the address. */
+export interface Target extends Required<TraceTarget> {
+  steps: Step[];
 }
 
-/** The path of a connection to one of the name's addresses. */
+/** The steps of a connection to one address, and the tasks that it may then reach. */
 export interface TracePath {
-  readonly address: string;
-  readonly steps: readonly Step[];
-  readonly targets: readonly Target[];
+  readonly steps: Step[];
+  readonly targets: Target[];
 }
 
 export interface Trace {
-  readonly steps: readonly Step[];
-  readonly ways: readonly TracePath[];
+  readonly steps: Step[];
+  readonly ways: (TracePath & { readonly address: string })[];
 }
 
 export const passingStep = (text: string): Step => ({ text, breaks: false });
 export const brokenStep = (text: string): Step => ({ text, breaks: true });
+export const brokenPath = (text: string): TracePath => ({ steps: [brokenStep(text)], targets: [] });
 
 /** Traces this node's part of a connection from one of its tasks. */
 export function traceFrom(connection: Connection, context: TraceContext): Trace {
@@ -81,16 +81,21 @@ export function traceFrom(connection: Connection, context: TraceContext): Trace 
   const { step, found } = resolve(connection, context);
   return {
     steps: [...driftWarning(context), step],
-    ways: found.map((one) => pathTo(one, connection, context)),
+    ways: found.map((one) => ({ address: one.address, ...pathTo(one, connection, context) })),
   };
 }
 
+/** Describes the operations of the next reconciliation, one per line. */
+export function difference({ desired, actual, options, proxied }: TraceContext): string[] {
+  return [
+    ...planDataPlane(desired, actual, options).flatMap(describeOperation),
+    ...proxyDifference(proxiedPortsOfMesh(desired, options.nodeId), proxied),
+  ];
+}
+
 /** Returns a warning step when the actual state differs from the desired state. */
-export function driftWarning({ desired, actual, options, proxied }: TraceContext): Step[] {
-  const isLacking =
-    planDataPlane(desired, actual, options).length > 0 ||
-    proxyDifference(proxiedPortsOfMesh(desired, options.nodeId), proxied).length > 0;
-  return isLacking
+export function driftWarning(context: TraceContext): Step[] {
+  return difference(context).length > 0
     ? [passingStep('the kernel differs from the desired state: "shoal network diff" shows what is missing')]
     : [];
 }
@@ -168,38 +173,26 @@ export function endpointAt(
 }
 
 function pathTo(found: Found, connection: Connection, context: TraceContext): TracePath {
-  const { address, network } = found;
+  const { address, network, serviceName } = found;
+  const { desired, actual } = context;
   const bridge = bridgeName(network);
-  if (!context.actual.bridges.has(bridge)) {
-    return {
-      address,
-      steps: [brokenStep(`the bridge ${bridge} of network ${network.name} is missing`)],
-      targets: [],
-    };
-  }
-  if (found.serviceName === undefined) {
-    return { address, steps: [], targets: [targetOf(address, true, found, connection, context)] };
-  }
-  const { steps, addresses } = destinationsFor(found, context);
-  const targets = addresses.map((one) => targetOf(one, false, found, connection, context));
-  return { address, steps, targets };
-}
-
-/** Returns the destinations to which the rules send connections for a virtual address. */
-function destinationsFor(
-  { address, network, serviceName = '' }: Found,
-  { desired, actual }: TraceContext,
-): { steps: Step[]; addresses: string[] } {
-  const broken = (text: string) => ({ steps: [brokenStep(text)], addresses: [] });
+  if (!actual.bridges.has(bridge))
+    return brokenPath(`the bridge ${bridge} of network ${network.name} is missing`);
+  const targetAt = (one: string) =>
+    targetOf(one, network, endpointAt(desired.services, network.id, one), (endpoint) =>
+      stepsToward(one, endpoint, found, connection, context),
+    );
+  if (serviceName === undefined) return { steps: [], targets: [targetAt(address)] };
   const six = isIpv6(address);
-  const bridge = bridgeName(network);
   const passes = `net/bridge/bridge-nf-call-${six ? 'ip6tables' : 'iptables'}`;
   const value = actual.settings.get(passes);
   if (value !== undefined && value !== '1') {
-    return broken(`packets on bridges bypass the rules: sysctl ${passes.replaceAll('/', '.')} is ${value}`);
+    return brokenPath(
+      `packets on bridges bypass the rules: sysctl ${passes.replaceAll('/', '.')} is ${value}`,
+    );
   }
   const isAnswered = (six ? actual.links.addresses : actual.links.routes).has(`${address} dev ${bridge}`);
-  if (!isAnswered) return broken(`this node does not answer for ${address} on bridge ${bridge}`);
+  if (!isAnswered) return brokenPath(`this node does not answer for ${address} on bridge ${bridge}`);
   const table = actual.ruleset.get(inetTable);
   const map = six ? 'shoal_vips6' : 'shoal_vips4';
   const serves = desired.services
@@ -213,7 +206,7 @@ function destinationsFor(
         !isDraining && (addresses[network.id] ?? []).some((one) => isIpv6(one) === six),
     );
   if (!isLookedUp(table, map)) {
-    return broken(
+    return brokenPath(
       'the rules for virtual addresses are missing in the kernel (chain shoal_pre of table inet shoal)',
     );
   }
@@ -221,7 +214,7 @@ function destinationsFor(
     table?.collections.get(map)?.elements.get(`"${bridge}" . ${address}`) ?? '',
   )?.[1];
   if (chain === undefined) {
-    return broken(
+    return brokenPath(
       serves
         ? `no rule in the kernel forwards ${address}`
         : `service ${serviceName} has no healthy task on network ${network.name}: the connection is refused`,
@@ -229,16 +222,18 @@ function destinationsFor(
   }
   const rules = table?.chains.get(chain)?.rules ?? [];
   const addresses = destinationsOf(rules);
-  if (addresses.length === 0) return broken(`chain ${chain} of table inet shoal is empty`);
-  return { steps: [passingStep(sentOnTo(addresses, rules, chain))], addresses };
+  if (addresses.length === 0) return brokenPath(`chain ${chain} of table inet shoal is empty`);
+  return { steps: [passingStep(sentOnTo(addresses, rules, chain))], targets: addresses.map(targetAt) };
 }
 
 /** Describes where a chain's rules send connections. */
 export function sentOnTo(destinations: readonly string[], rules: readonly string[], chain: string): string {
   const isByLot = rules.some((rule) => rule.includes('numgen random'));
-  const turns = isByLot ? 'chosen by weight' : 'chosen in turn';
-  const destination = destinations.length === 1 ? 'a task' : `one of ${destinations.length} tasks, ${turns}`;
-  return `nftables forwards the connection to ${destination} (chain ${chain})`;
+  return `nftables forwards the connection to ${choiceAmong(destinations.length, isByLot)} (chain ${chain})`;
+}
+
+export function choiceAmong(count: number, isByWeight: boolean): string {
+  return count === 1 ? 'a task' : `one of ${count} tasks, chosen ${isByWeight ? 'by weight' : 'in turn'}`;
 }
 
 /**
@@ -253,45 +248,33 @@ export function destinationsOf(rules: readonly string[]): string[] {
   });
 }
 
-function targetOf(
+/** `endpoint` is undefined if the address belongs to no known task, which happens when a rule is outdated. */
+export function targetOf(
   address: string,
-  isDirect: boolean,
-  { network }: Found,
-  connection: Connection,
-  context: TraceContext,
+  network: DesiredNetwork,
+  endpoint: Endpoint | undefined,
+  stepsTo: (endpoint: Endpoint) => Step[],
 ): Target {
-  const endpoint = endpointAt(context.desired.services, network.id, address);
-  if (endpoint === undefined) return unknownTarget(address, network);
-  const { taskId, name, nodeId } = endpoint;
-  const steps = stepsToward(address, isDirect, endpoint, network, connection, context);
-  return { address, networkId: network.id, taskId, name, nodeId, steps };
-}
-
-/** Returns the target for an address that belongs to no known task, which happens when a rule is outdated. */
-export function unknownTarget(address: string, network: DesiredNetwork): Target {
-  const steps = [
-    brokenStep(`the managers have sent this node no task with the address ${address}: the rule is outdated`),
-  ];
-  return { address, networkId: network.id, taskId: '', name: '', nodeId: '', steps };
+  const outdated = `the managers have sent this node no task with the address ${address}: the rule is outdated`;
+  const { taskId = '', name = '', nodeId = '' } = endpoint ?? {};
+  const steps = endpoint ? stepsTo(endpoint) : [brokenStep(outdated)];
+  return { address, network_id: network.id, task_id: taskId, name, node_id: nodeId, steps };
 }
 
 function stepsToward(
   address: string,
-  isDirect: boolean,
   endpoint: Endpoint,
-  network: DesiredNetwork,
+  { network, serviceName }: Found,
   { addresses }: Connection,
   context: TraceContext,
 ): Step[] {
   const bridge = bridgeName(network);
   const table = context.actual.ruleset.get(inetTable);
   const elements = (name: string) => table?.collections.get(name)?.elements;
+  const isDirect = serviceName === undefined;
   const isSelf = addresses.get(network.id)?.includes(address) === true;
-  if (
-    isSelf &&
-    !isDirect &&
-    !elements(isIpv6(address) ? 'shoal_self6' : 'shoal_self4')?.has(`${address} . ${address}`)
-  ) {
+  const rewritten = elements(isIpv6(address) ? 'shoal_self6' : 'shoal_self4');
+  if (isSelf && !isDirect && !rewritten?.has(`${address} . ${address}`)) {
     return [
       brokenStep(
         'the target is the source task itself, and no rule rewrites the source address, so the task would drop the packets',
@@ -305,20 +288,14 @@ function stepsToward(
   return stepsToNode(endpoint, network, context);
 }
 
-/** The steps from this node to an endpoint's node. */
 export function stepsToNode(endpoint: Endpoint, network: DesiredNetwork, context: TraceContext): Step[] {
-  const draining = endpoint.isDraining
-    ? [
-        passingStep(
-          'the task is stopping, or does not answer this node: it gets no new connections once the rules are updated',
-        ),
-      ]
-    : [];
+  const draining =
+    'the task is stopping, or does not answer this node: it gets no new connections once the rules are updated';
   const rest =
     endpoint.nodeId === context.options.nodeId
       ? passingStep(`stays on this node, on bridge ${bridgeName(network)}`)
       : stepToPeer(network, endpoint.nodeId, context);
-  return [...draining, rest];
+  return endpoint.isDraining ? [passingStep(draining), rest] : [rest];
 }
 
 /** Returns the step that describes how this node sends a network's frames to another node. */

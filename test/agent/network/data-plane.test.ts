@@ -10,7 +10,7 @@ import { staleNetworkDetail } from '../../../agent/network/bridge/bridge-plan.ts
 import { DataPlane } from '../../../agent/network/data-plane.ts';
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
 import type { EngineNetworks } from '../../../agent/network/reconciler.ts';
-import { difference } from '../../../agent/network/trace/diagnostics.ts';
+import { difference } from '../../../agent/network/trace/task-trace.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../../proto/generated/shoal/v1/EndpointsReport.ts';

@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { DataPlane } from '../../../agent/network/data-plane.ts';
 import { bridgeName } from '../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
-import { difference } from '../../../agent/network/trace/diagnostics.ts';
+import { difference } from '../../../agent/network/trace/task-trace.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';

@@ -10,9 +10,8 @@ import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
 import { planLinks } from '../../../../agent/network/overlay/vxlan-links.ts';
 import { bothFamilies, proxiedPortsOfMesh } from '../../../../agent/network/proxy/proxied-ports.ts';
 import { settingsOf } from '../../../../agent/network/reconcile-plan.ts';
-import { difference } from '../../../../agent/network/trace/diagnostics.ts';
 import { traceFromOutside } from '../../../../agent/network/trace/ingress-trace.ts';
-import type { Trace, TraceContext } from '../../../../agent/network/trace/task-trace.ts';
+import { difference, type Trace, type TraceContext } from '../../../../agent/network/trace/task-trace.ts';
 import { desired, endpoint, here, network, service } from '../desired-objects.ts';
 
 const options = { nodeId: here, local: '192.0.2.1' };
@@ -117,7 +116,7 @@ describe('a connection trace from outside the cluster', () => {
     for (const isIpv6 of [false, true]) {
       const [way] = traceFromOutside({ ...asked, isIpv6 }, held(state({ endpoints: only }))).ways;
       assert.deepEqual(
-        way?.targets.map(({ taskId, address }) => [taskId, address]),
+        way?.targets.map(({ task_id, address }) => [task_id, address]),
         [['w1', isIpv6 ? 'fd00:60:1::10' : '10.60.1.10']],
       );
     }
@@ -281,7 +280,7 @@ describe('a connection trace from outside the cluster', () => {
         const wants = isLocal ? { 'shoal.ingress': 'local' } : {};
         const trace = traceFromOutside({ ...asked, isIpv6 }, held(state({ endpoints, options: wants })));
         const ended = trace.ways.flatMap(({ targets }) =>
-          targets.filter(({ steps }) => !steps.some((step) => step.breaks)).map(({ taskId }) => taskId),
+          targets.filter(({ steps }) => !steps.some((step) => step.breaks)).map(({ task_id }) => task_id),
         );
         const serving = endpoints
           .filter(({ isDraining, nodeId }) => !isDraining && (!isLocal || nodeId === here))

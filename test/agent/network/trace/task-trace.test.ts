@@ -112,7 +112,7 @@ describe('a connection trace from a task', () => {
       'by vx4097 to h2 (192.0.2.2), UDP port 4789',
     ]);
     assert.deepEqual(
-      trace.ways[0]?.targets.map(({ taskId, nodeId, address }) => [taskId, nodeId, address]),
+      trace.ways[0]?.targets.map(({ task_id, node_id, address }) => [task_id, node_id, address]),
       [
         ['w1', here, '10.60.1.10'],
         ['w2', 'node-2', '10.60.1.11'],
@@ -122,7 +122,8 @@ describe('a connection trace from a task', () => {
 
   it('follows aliases, tasks’ own names, IPv6 and encrypted networks', () => {
     const sight = held(state());
-    const endsOf = (trace: Trace) => trace.ways.flatMap(({ targets }) => targets.map(({ taskId }) => taskId));
+    const endsOf = (trace: Trace) =>
+      trace.ways.flatMap(({ targets }) => targets.map(({ task_id }) => task_id));
     assert.deepEqual(endsOf(traceFrom(asks('www'), sight)), ['w1', 'w2']);
     assert.deepEqual(endsOf(traceFrom(asks('web.2'), sight)), ['w2']);
     assert.deepEqual(endsOf(traceFrom(asks('db'), sight)), ['d1']);
@@ -322,7 +323,7 @@ describe('a connection trace from a task', () => {
         const ended = trace.ways.flatMap(({ targets }) =>
           targets
             .filter(({ steps }) => !steps.some(({ breaks: isEnd }) => isEnd))
-            .map(({ taskId }) => taskId),
+            .map(({ task_id }) => task_id),
         );
         const serving = endpoints.filter(({ isDraining }) => !isDraining).map(({ taskId }) => taskId);
         assert.deepEqual(ended.sort(), serving.sort());
