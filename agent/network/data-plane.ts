@@ -17,6 +17,7 @@ import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
+import { restoreEngineChains } from './bridge/iptables-chains.ts';
 import type { KernelRules } from './capability-probe.ts';
 import {
   type DesiredDataPlane,
@@ -26,15 +27,15 @@ import {
   withUpdate,
 } from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
-import { HostGuard } from './host/host-guard.ts';
+import { HostGuard, type HostGuardOptions } from './host/host-guard.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { type ContainerFinder, endConnections } from './lost/end-connections.ts';
 import { LostConnections } from './lost/lost-connections.ts';
-import { NetworkReadiness, type Problem, whyNotReady } from './network-readiness.ts';
+import { NetworkReadiness, type Problem } from './network-readiness.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
-import { PeerAddresses } from './overlay/peer-addresses.ts';
+import { PeerAddresses, type PeerAddressesOptions } from './overlay/peer-addresses.ts';
 import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
@@ -55,17 +56,9 @@ const retryMs = 1_000;
 /** How long to wait until all nodes have reported the ports that they can't publish and the managers have sent back the result. */
 const portReportsMs = 3_000;
 
-/** Sends a report to the managers. */
 export type SendReport = (report: EndpointsReport) => void;
 
-export interface DataPlaneOptions extends ReconcilerOptions {
-  /** The directory of the state file (network.json): <data-dir>/agent. */
-  readonly folder: string;
-  readonly nodeId: () => string;
-  /** The source address of this node's vxlan packets. When it is empty, the host chooses an address for each peer. */
-  readonly local: string;
-  /** Returns the managers' addresses as host:port. A network's subnet must not contain any of these addresses. */
-  readonly managers?: () => readonly string[];
+export interface DataPlaneOptions extends ReconcilerOptions, HostGuardOptions, PeerAddressesOptions {
   /** Called with the time from an update's arrival until its rules were programmed. */
   readonly onProgrammed?: ((tookMs: number) => void) | undefined;
   /** The kind of encryption and the key rotation interval. When absent, encrypted networks don't reach other hosts. */
@@ -138,8 +131,8 @@ export class DataPlane {
     this.#lost = new LostConnections(options, (lost) => this.#endConnections(lost));
     this.#readiness = new NetworkReadiness(
       options.clock,
-      (id) => this.#desired.networks.find((network) => network.id === id),
-      (id) => whyNotReady(id, this.#desired, this.#allProblems()),
+      () => this.#desired,
+      () => this.#allProblems(),
     );
     this.#rules = new RuleSync(options.kernel, options.clock, () => this.#planOptions());
     this.#latency = new ProgrammingLatency(options.clock, (tookMs) => options.onProgrammed?.(tookMs));
@@ -193,13 +186,8 @@ export class DataPlane {
 
   /** Stops the data plane, but keeps the kernel's configuration. DNS keeps running if any container is still attached. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#updates.stop();
-    this.#monitor.stop();
+    this.#stopReconciling();
     this.#guard.stop();
-    this.#addresses.stop();
-    this.#tasks.stop();
     this.#lost.follow([]);
     this.#keyring?.stop();
     await this.#running;
@@ -216,12 +204,7 @@ export class DataPlane {
    */
   async leave(): Promise<string[]> {
     // The removals below must not trigger a reconciliation.
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#updates.stop();
-    this.#monitor.stop();
-    this.#addresses.stop();
-    this.#tasks.stop();
+    this.#stopReconciling();
     await this.#running;
     this.#received = emptyDataPlane;
     this.#desired = emptyDataPlane;
@@ -233,6 +216,12 @@ export class DataPlane {
     return this.#reconciler.leave();
   }
 
+  #stopReconciling(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    for (const part of [this.#updates, this.#monitor, this.#addresses, this.#tasks]) part.stop();
+  }
+
   /** Sets the function that sends reports, and sends a report immediately. Pass undefined when no manager is connected. */
   connect(send: SendReport | undefined): void {
     this.#send = send;
@@ -241,7 +230,6 @@ export class DataPlane {
     this.#report();
   }
 
-  /** Applies an update from a manager. */
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
     if (update.entry || update.complete) this.#options.entry?.follow(update.entry);
@@ -337,10 +325,6 @@ export class DataPlane {
     return ready;
   }
 
-  /**
-   * Resolves once the programs in the network namespace of process `pid` have accepted all pending
-   * connections, or on a timeout.
-   */
   waitForEmptyBacklog(pid: number): Promise<void> {
     return waitForEmptyBacklog(this.#options.kernel, this.#options.clock, pid);
   }
@@ -374,7 +358,6 @@ export class DataPlane {
     return this.#rules.figures();
   }
 
-  /** Returns the desired state and the current actual state. */
   async look(): Promise<TraceContext> {
     const actual = await this.#reconciler.look(this.#desired);
     const desired = this.#rules.allowed(this.#desired);
@@ -439,12 +422,8 @@ export class DataPlane {
     return this.#guard.updateBridges();
   }
 
-  /**
-   * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
-   * case the engine's request can be retried.
-   */
   restoreEngineChains(message: string): Promise<boolean> {
-    return this.#reconciler.restoreEngineChains(message);
+    return restoreEngineChains(this.#options.kernel, message, this.#options.log);
   }
 
   #planOptions(): PlanOptions {

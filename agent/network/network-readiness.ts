@@ -4,13 +4,7 @@
  */
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
-import {
-  bridgeName,
-  type DesiredDataPlane,
-  type DesiredNetwork,
-  nameserversOf,
-  type ReadyNetwork,
-} from './desired-state.ts';
+import { bridgeName, type DesiredDataPlane, nameserversOf, type ReadyNetwork } from './desired-state.ts';
 
 /** How long a task waits for its network, which the managers may not have sent yet. */
 const networkTimeoutMs = 15_000;
@@ -37,23 +31,18 @@ interface Waiting {
 
 export class NetworkReadiness {
   readonly #clock: Clock;
-  readonly #reasonOf: (id: string) => ShoalError;
+  readonly #desired: () => DesiredDataPlane;
+  readonly #problems: () => readonly Problem[];
   readonly #waiting = new Map<string, Set<Waiting>>();
   readonly #ready = new Map<string, ReadyNetwork>();
-  readonly #desired: (id: string) => DesiredNetwork | undefined;
 
-  /** `desired` looks up a network by id in the newest state. `reasonOf` explains why a network is not ready yet. */
-  constructor(
-    clock: Clock,
-    desired: (id: string) => DesiredNetwork | undefined,
-    reasonOf: (id: string) => ShoalError,
-  ) {
+  constructor(clock: Clock, desired: () => DesiredDataPlane, problems: () => readonly Problem[]) {
     this.#clock = clock;
     this.#desired = desired;
-    this.#reasonOf = reasonOf;
+    this.#problems = problems;
   }
 
-  /** Resolves with the network once it is ready. Rejects with the error from `reasonOf`. */
+  /** Resolves with the network once it is ready. Rejects with the error of `whyNotReady`. */
   wait(id: string): Promise<ReadyNetwork> {
     const ready = this.#currentNetwork(id);
     if (ready !== undefined) return Promise.resolve(ready);
@@ -62,7 +51,7 @@ export class NetworkReadiness {
       this.#waiting.set(id, set);
       const timer = this.#clock.after(networkTimeoutMs, () => {
         set.delete(waiting);
-        reject(this.#reasonOf(id));
+        reject(whyNotReady(id, this.#desired(), this.#problems()));
       });
       const waiting: Waiting = { resolve, reject, timer };
       set.add(waiting);
@@ -111,7 +100,7 @@ export class NetworkReadiness {
    */
   #currentNetwork(id: string): ReadyNetwork | undefined {
     const ready = this.#ready.get(id);
-    const desired = this.#desired(id);
+    const desired = this.#desired().networks.find((network) => network.id === id);
     if (ready === undefined || desired === undefined) return undefined;
     return ready.gateways.join() === desired.gateways.join() ? ready : undefined;
   }
@@ -121,7 +110,6 @@ export class NetworkReadiness {
     this.#ready.clear();
   }
 
-  /** Rejects all pending waits with `error`. */
   refuse(error: ShoalError): void {
     for (const set of this.#waiting.values()) {
       for (const { reject, timer } of set) {
@@ -141,7 +129,7 @@ function concerns({ networkId }: Problem, id: string): boolean {
  * Returns the error that explains why a network is not ready. The code is 'failed-precondition' when the network is refused or
  * keeps failing, so that waiting on this node won't help, and otherwise 'unavailable'. The error's details name the network.
  */
-export function whyNotReady(id: string, desired: DesiredDataPlane, problems: readonly Problem[]): ShoalError {
+function whyNotReady(id: string, desired: DesiredDataPlane, problems: readonly Problem[]): ShoalError {
   const details = { network: id };
   const refusals = problems.filter((one) => concerns(one, id) && (one.isRefused || one.blocksTasks));
   if (refusals.length > 0) {

@@ -4,10 +4,16 @@ import type { DesiredDataPlane } from './desired-state.ts';
 import type { Kernel, Tool } from './kernel/kernel.ts';
 import { bridgesClosedByEngine, parseRuleset } from './nftables/nft-syntax.ts';
 import { listRuleset } from './nftables/rule-sync.ts';
-import { parseLinks } from './overlay/vxlan-links.ts';
+import { parseLinks, parseListing } from './overlay/vxlan-links.ts';
 import { parseTunnels } from './overlay/wireguard.ts';
 import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
-import { type ActualDataPlane, type Operation, planFirewalls, settingPaths } from './reconcile-plan.ts';
+import {
+  type ActualDataPlane,
+  type Operation,
+  planFirewalls,
+  type StateWithoutRules,
+  settingsOf,
+} from './reconcile-plan.ts';
 
 /** Reads the actual state. `prior` holds the host's settings from before the data plane changed them. */
 export async function readActual(
@@ -22,12 +28,11 @@ export async function readActual(
   return { ...rest, ruleset: parseRuleset(rules), closedByEngine: bridgesClosedByEngine(rules) };
 }
 
-/** Reads the actual state, except for the nftables rules. */
 export async function readActualWithoutRules(
   kernel: Kernel,
   desired: DesiredDataPlane,
-  prior: ReadonlyMap<string, string> = new Map(),
-): Promise<Omit<ActualDataPlane, 'ruleset'>> {
+  prior: ReadonlyMap<string, string>,
+): Promise<StateWithoutRules> {
   const [links, neighbours, routes, addresses, ports, tunnels, ipv4, ipv6] = await Promise.all([
     kernel.run('ip', ['-json', '-details', 'link']),
     kernel.run('bridge', ['-json', 'fdb']),
@@ -46,12 +51,9 @@ export async function readActualWithoutRules(
     bridges,
     holders,
     hairpins: parseHairpins(ports, bridges),
-    settings: await kernel.settings(settingPaths(desired, bridges, prior)),
+    settings: await kernel.settings([...new Set([...settingsOf(desired, bridges).keys(), ...prior.keys()])]),
     priorSettings: prior,
-    firewalls: {
-      ...(ipv4 === undefined ? {} : { ipv4 }),
-      ...(ipv6 === undefined ? {} : { ipv6 }),
-    },
+    firewalls: { ipv4, ipv6 },
   };
 }
 
@@ -76,9 +78,8 @@ interface ListedPort {
 }
 
 function parseHairpins(listing: string, bridges: ReadonlySet<string>): Map<string, boolean> {
-  const ports = listing.trim() === '' ? [] : (JSON.parse(listing) as ListedPort[]);
   return new Map(
-    ports
+    parseListing<ListedPort>(listing)
       .filter(({ ifname = '', master = '' }) => bridges.has(master) && ifname.startsWith('veth'))
       .map(({ ifname = '', hairpin }) => [ifname, hairpin === true]),
   );
@@ -118,8 +119,6 @@ async function executeOperation(
       return executeBridgeCommands(kernel, operation.commands);
     case 'tunnel':
       return keyring?.apply(operation);
-    case 'tunnel-removal':
-      return kernel.ip([`link delete ${operation.name}`]);
     case 'coalescing':
       return coalesceSegments(kernel, operation.names);
     case 'settings':

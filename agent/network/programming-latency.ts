@@ -18,7 +18,7 @@ export class ProgrammingLatency {
     this.#onProgrammed = onProgrammed;
   }
 
-  /** Records the arrival of an update. A complete update replaces all earlier updates. */
+  /** A complete update replaces all earlier updates. */
   received(revision: string, isComplete: boolean): void {
     if (isComplete) this.#waiting = [];
     if (this.#waiting.length < maxWaiting) {

@@ -8,9 +8,9 @@ import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/Endpoints
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
 import { SharedRequest } from '../../proto/runtime/shared-request.ts';
-import type { SendReport } from './data-plane.ts';
+import type { DataPlaneOptions, SendReport } from './data-plane.ts';
 import { type DesiredDataPlane, emptyDataPlane, portKey, withUpdate } from './desired-state.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
@@ -21,13 +21,7 @@ import { StateFile } from './state-file.ts';
 /** How often to retry a port that another program uses, or that is bound to an address that the host lacks. */
 const periodMs = 30_000;
 
-export interface ProxyDataPlaneOptions extends ClockAndLog {
-  /** The directory of the state file; see StateFile. */
-  readonly folder: string;
-  readonly nodeId: () => string;
-  /** Called with the time from an update's arrival until the proxy used it. */
-  readonly onProgrammed?: ((tookMs: number) => void) | undefined;
-}
+type ProxyDataPlaneOptions = Pick<DataPlaneOptions, 'clock' | 'log' | 'folder' | 'nodeId' | 'onProgrammed'>;
 
 export class ProxyDataPlane {
   readonly #options: ProxyDataPlaneOptions;
@@ -79,7 +73,6 @@ export class ProxyDataPlane {
     this.#report();
   }
 
-  /** Applies an update from a manager. */
   follow(update: EndpointsUpdate): void {
     this.#desired = withUpdate(this.#desired, update);
     this.#latency.received(this.#desired.revision, update.complete === true);

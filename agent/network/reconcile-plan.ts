@@ -23,7 +23,6 @@ import {
   type TunnelOperation,
   type Tunnels,
   tunnelOperations,
-  tunnelRemovals,
 } from './overlay/wireguard.ts';
 
 /** The parts of the kernel's state that may belong to the data plane. */
@@ -46,15 +45,15 @@ export interface ActualDataPlane {
   /** Settings of the host that the data plane changed: path → the former value. */
   readonly priorSettings?: ReadonlyMap<string, string>;
   /** The output of `iptables -S` and `ip6tables -S` for the filter table. Undefined when the program is not installed. */
-  readonly firewalls: { readonly ipv4?: string; readonly ipv6?: string };
+  readonly firewalls: { readonly ipv4?: string | undefined; readonly ipv6?: string | undefined };
 }
 
+export type StateWithoutRules = Omit<ActualDataPlane, 'ruleset'>;
+
 export type Operation =
-  | { readonly kind: 'nft'; readonly commands: readonly string[] }
-  | { readonly kind: 'ip'; readonly commands: readonly string[] }
+  | { readonly kind: 'nft' | 'ip' | 'bridge'; readonly commands: readonly string[] }
   | TunnelOperation
   | { readonly kind: 'coalescing'; readonly names: readonly string[] }
-  | { readonly kind: 'bridge'; readonly commands: readonly string[] }
   | { readonly kind: 'settings'; readonly settings: ReadonlyMap<string, string> }
   | { readonly kind: 'firewall'; readonly family: 'ipv4' | 'ipv6'; readonly commands: readonly string[] };
 
@@ -87,15 +86,6 @@ export function settingsOf(desired: DesiredDataPlane, bridges: ReadonlySet<strin
   return settings;
 }
 
-/** Returns the paths of the settings that a plan for `desired` compares. `prior` is ActualDataPlane.priorSettings. */
-export function settingPaths(
-  desired: DesiredDataPlane,
-  bridges: ReadonlySet<string>,
-  prior: ReadonlyMap<string, string>,
-): string[] {
-  return [...new Set([...settingsOf(desired, bridges).keys(), ...prior.keys()])];
-}
-
 /** Returns the operations that turn `actual` into `desired`, in the order of execution. */
 export function planDataPlane(
   desired: DesiredDataPlane,
@@ -122,40 +112,39 @@ export function ruleChanges(
     before.dataPathPort === after.dataPathPort &&
     before.networks.length > 0;
   if (!areNetworksSame) return rulesetCommands(buildRuleset(before, options), buildRuleset(after, options));
-  const had = new Set(before.services);
-  const has = new Set(after.services);
-  const only = (state: DesiredDataPlane, others: ReadonlySet<unknown>): DesiredDataPlane => ({
-    ...state,
-    services: state.services.filter((service) => !others.has(service)),
-  });
-  return rulesetCommands(buildRuleset(only(before, has), options), buildRuleset(only(after, had), options));
+  return rulesetCommands(
+    buildRuleset({ ...before, services: servicesOnlyIn(before, after) }, options),
+    buildRuleset({ ...after, services: servicesOnlyIn(after, before) }, options),
+  );
+}
+
+/** Services are compared by identity, so the result includes the changed ones. */
+function servicesOnlyIn(state: DesiredDataPlane, other: DesiredDataPlane): DesiredDataPlane['services'] {
+  const others = new Set(other.services);
+  return state.services.filter((service) => !others.has(service));
 }
 
 /** Returns the addresses that accept new connections in `before` but not in `after`. Only changed services are compared. */
 export function drainedAddresses(before: DesiredDataPlane, after: DesiredDataPlane): string[] {
-  const had = new Set(before.services);
-  const has = new Set(after.services);
   const serving = (services: DesiredDataPlane['services']) =>
     services.flatMap(({ endpoints }) =>
       endpoints
         .filter(({ isDraining }) => !isDraining)
         .flatMap(({ addresses }) => Object.values(addresses).flat()),
     );
-  const remaining = new Set(serving(after.services.filter((service) => !had.has(service))));
-  return serving(before.services.filter((service) => !has.has(service))).filter(
-    (address) => !remaining.has(address),
-  );
+  const remaining = new Set(serving(servicesOnlyIn(after, before)));
+  return serving(servicesOnlyIn(before, after)).filter((address) => !remaining.has(address));
 }
 
 /**
  * Adds the orphan bridges to `actual`. If the engine fails while creating a network, it leaves the bridge behind. It then treats that bridge as foreign,
  * and keeps it when the network is removed. `engineBridges` are the bridges of the engine's networks, or undefined when they are not known.
  */
-export function withOrphanBridges<T extends Pick<ActualDataPlane, 'bridges'>>(
+export function withOrphanBridges<T extends StateWithoutRules>(
   actual: T,
   desired: DesiredDataPlane,
   engineBridges: ReadonlySet<string> | undefined,
-): T & Pick<ActualDataPlane, 'orphans'> {
+): T {
   const needed = new Set([...desired.networks.map(bridgeName), ...(engineBridges ?? actual.bridges)]);
   return { ...actual, orphans: new Set([...actual.bridges].filter((bridge) => !needed.has(bridge))) };
 }
@@ -172,15 +161,13 @@ export function hasNoOther(
   return engineBridges !== undefined && [...engineBridges].every((bridge) => wanted.has(bridge));
 }
 
-/** Like planDataPlane, but without the nftables rules. */
 export function planWithoutRules(
   desired: DesiredDataPlane,
-  actual: Omit<ActualDataPlane, 'ruleset'>,
+  actual: StateWithoutRules,
   options: PlanOptions,
 ): Operation[] {
-  const operations: Operation[] = [];
   const tunnels = planTunnels(desired, options.keys ?? []);
-  operations.push(...tunnelOperations(actual.tunnels, tunnels, options.givenEndpoints));
+  const operations: Operation[] = tunnelOperations(actual.tunnels, tunnels, options.givenEndpoints);
   const wantedLinks = planLinks(desired, actual.bridges, options);
   const links = linkCommands(actual.links, wantedLinks);
   // Keep placeholder interfaces while the node has networks. Without them, the engine would recreate its stale bridges at each start.
@@ -197,7 +184,10 @@ export function planWithoutRules(
   }
   const names = newTunnelledLinks(actual.links, wantedLinks);
   if (names.length > 0) operations.push({ kind: 'coalescing', names });
-  operations.push(...tunnelRemovals(actual.tunnels, tunnels));
+  // Tunnels are removed once no vxlan interface is bound to them.
+  for (const name of actual.tunnels.keys()) {
+    if (!tunnels.has(name)) operations.push({ kind: 'ip', commands: [`link delete ${name}`] });
+  }
   const wanted = settingsOf(desired, actual.bridges);
   const prior = [...(actual.priorSettings ?? [])].filter(([path]) => !wanted.has(path));
   const settings = new Map(
@@ -227,7 +217,6 @@ export function describeOperation(operation: Operation): string[] {
     case 'bridge':
       return operation.commands.map((command) => `${operation.kind} ${command}`);
     case 'tunnel':
-    case 'tunnel-removal':
       return describeTunnelOperation(operation);
     case 'coalescing':
       return operation.names.map((name) => `set gro_flush_timeout of ${name}`);

@@ -7,7 +7,6 @@
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { isIpv6, macAddressOf } from '../../proto/syntax/ip-address.ts';
-import { restoreEngineChains } from './bridge/iptables-chains.ts';
 import { refusalMessage, StaleNetworks } from './bridge/stale-networks.ts';
 import { bridgeName, type DesiredDataPlane, type DesiredNetwork, vxlanName } from './desired-state.ts';
 import type { Kernel } from './kernel/kernel.ts';
@@ -24,6 +23,7 @@ import {
   hostSettingsOf,
   type PlanOptions,
   planWithoutRules,
+  type StateWithoutRules,
   settingsOf,
   withOrphanBridges,
 } from './reconcile-plan.ts';
@@ -51,12 +51,10 @@ export interface EngineNetworks {
   pruneOverlays(ids: ReadonlySet<string>): Promise<ReadonlySet<string>>;
 }
 
-type StateWithoutRules = Omit<ActualDataPlane, 'ruleset'>;
-
 export interface ReconcilerOptions extends ClockAndLog {
   readonly kernel: Kernel;
   readonly networks: EngineNetworks;
-  /** The directory where the host's former settings and the engine's stale networks are recorded. */
+  /** The directory of the data plane's files: <data-dir>/agent. */
   readonly folder: string;
 }
 
@@ -83,7 +81,6 @@ export class DataPlaneReconciler {
   readonly #parts: ReconcilerParts;
   readonly #sysctlBackup: SysctlBackup;
   readonly #staleNetworks: StaleNetworks;
-  /** Network id → the engine's name for the network. */
   readonly #engineNames = new Map<string, string>();
   /** The cached state of the kernel, without its rules. Undefined when the state must be read again. */
   #cached: StateWithoutRules | undefined;
@@ -91,7 +88,6 @@ export class DataPlaneReconciler {
   #invalidations = 0;
   /** The bridges of the engine's networks for this cluster. Undefined until they have been read. */
   #engineBridges: ReadonlySet<string> | undefined;
-  /** The bridges that existed when the kernel's state was last read. */
   #presentBridges: ReadonlySet<string> = new Set();
   /** Whether the rules must be read from the kernel: the engine may have restarted, or something failed. */
   #mustReadRules = true;
@@ -147,26 +143,20 @@ export class DataPlaneReconciler {
     const { kernel, clock } = this.#options;
     const invalidations = this.#invalidations;
     const problems: Problem[] = [];
-    const attempt = async (what: () => Promise<void>): Promise<void> => {
-      try {
-        await what();
-      } catch (error) {
-        problems.push({ message: messageOf(error) });
-      }
-    };
-    const isDue = (lastMs: number) => clock.monotonicMs() - lastMs >= periodMs;
-    const readsRules = this.#mustReadRules || isDue(this.#rulesReadAtMs);
+    const readsRules = this.#mustReadRules || clock.monotonicMs() - this.#rulesReadAtMs >= periodMs;
     if (readsRules) this.#rulesReadAtMs = clock.monotonicMs();
     this.#mustReadRules = false;
-    if (this.isStale) this.#cached = undefined;
-    if (this.#cached === undefined) {
+    if (this.isStale) {
+      this.#cached = undefined;
       this.#readAtMs = clock.monotonicMs();
       this.#engineBridges = undefined;
-      await attempt(async () => {
+      try {
         const paths = hostSettingsOf(desired).keys();
         await this.#sysctlBackup.save(paths, (unknown) => kernel.settings(unknown));
         await this.#reconcileBridges(desired, problems);
-      });
+      } catch (error) {
+        problems.push({ message: messageOf(error) });
+      }
     }
     await syncRules(readsRules).catch((error: unknown) => {
       problems.push({
@@ -186,14 +176,6 @@ export class DataPlaneReconciler {
   async look(desired: DesiredDataPlane): Promise<ActualDataPlane> {
     const found = await readActual(this.#options.kernel, desired, this.#sysctlBackup.values);
     return withOrphanBridges(found, desired, this.#engineBridges);
-  }
-
-  /**
-   * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
-   * case the engine's request can be retried.
-   */
-  restoreEngineChains(message: string): Promise<boolean> {
-    return restoreEngineChains(this.#options.kernel, message, this.#options.log);
   }
 
   async #reconcileWithoutRules(

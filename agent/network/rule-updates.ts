@@ -32,7 +32,6 @@ export class RuleUpdates {
   synced: Promise<unknown> = Promise.resolve();
   /** Whether the last queued change of rules failed, and no change has succeeded since. */
   hasFailed = false;
-  /** The state whose rules were programmed last. */
   programmedState: DesiredDataPlane = emptyDataPlane;
   /** Addresses that rules no longer forward to, and whose conntrack entries must still be deleted. */
   #drained: readonly string[] = [];

@@ -77,7 +77,6 @@ export class StateFile {
     return this.#inTurn(() => this.#write());
   }
 
-  /** Deletes the state file. */
   async forget(): Promise<void> {
     this.#latest = undefined;
     await this.flush();

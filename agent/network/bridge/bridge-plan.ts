@@ -22,13 +22,14 @@ const modes: Readonly<Record<string, string>> = {
 };
 /** Labels that Docker's tools set on networks and search for. */
 const copiedLabels = /^com\.docker\.(stack|compose)\./;
+/** The options that apply to a bridge network, without the options of the overlay driver. */
+const bridgeOptions = /^com\.docker\.network\.(bridge\.|driver\.mtu$)/;
 
 export interface ExistingNetwork {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** The networks or the network mode that a task's spec requests. */
 export type WantedAttachment =
   | { readonly kind: 'mode'; readonly mode: string }
   | { readonly kind: 'networks'; readonly attachments: readonly WireAttachment[] };
@@ -95,10 +96,7 @@ export function engineNetwork(
   const id = network.id ?? '';
   const name = network.spec?.annotations?.name || id;
   const own = existing.find(({ labels }) => labels[networkIdLabel] === id);
-  const labels: Record<string, string> = { [networkIdLabel]: id };
-  for (const [key, value] of Object.entries(network.spec?.annotations?.labels ?? {})) {
-    if (copiedLabels.test(key)) labels[key] = value;
-  }
+  const labels = { [networkIdLabel]: id, ...matching(copiedLabels, network.spec?.annotations?.labels) };
   return {
     name: engineName(id, name, existing),
     labels: own?.labels ?? labels,
@@ -110,19 +108,12 @@ export function engineNetwork(
         ...(range ? { ipRange: range } : {}),
       })),
     internal: network.spec?.internal === true,
-    options: bridgeOptions(network),
+    options: matching(bridgeOptions, network.spec?.driver_config?.options),
   };
 }
 
-/** Returns the options that apply to a bridge network, without the options of the overlay driver. */
-function bridgeOptions(network: WireNetwork): Record<string, string> {
-  const options: Record<string, string> = {};
-  for (const [key, value] of Object.entries(network.spec?.driver_config?.options ?? {})) {
-    if (key.startsWith('com.docker.network.bridge.') || key === 'com.docker.network.driver.mtu') {
-      options[key] = value;
-    }
-  }
-  return options;
+function matching(keys: RegExp, all: Readonly<Record<string, string>> | undefined): Record<string, string> {
+  return Object.fromEntries(Object.entries(all ?? {}).filter(([key]) => keys.test(key)));
 }
 
 /**
@@ -181,10 +172,8 @@ export function overlayEngineNetwork(
     [bridgeLabel]: bridgeName(network),
     [gatewayLabel]: network.gateways.join(','),
     ...(needsGatewayMode ? { [gatewayModeLabel]: unprotected } : {}),
+    ...matching(copiedLabels, network.labels),
   };
-  for (const [key, value] of Object.entries(network.labels)) {
-    if (copiedLabels.test(key)) labels[key] = value;
-  }
   const gateways = network.gateways.map(hostOf);
   return {
     name: engineName(network.id, network.name, existing),

@@ -43,7 +43,7 @@ interface Pending {
   readonly sinceMs: number;
   addresses: readonly string[];
   isSeen: boolean;
-  respond: ((response: Attachment) => void) | undefined;
+  respond?: ((response: Attachment) => void) | undefined;
 }
 
 export class AttachmentRequests {
@@ -90,12 +90,8 @@ export class AttachmentRequests {
     const response = await new Promise<Attachment>((resolve, reject) => {
       const timer = clock.after(answerTimeoutMs, () => {
         this.#release(id);
-        reject(
-          new ShoalError(
-            'unavailable',
-            `no manager assigned an address to the container on network ${network} within ${answerTimeoutMs / 1000} s`,
-          ),
-        );
+        const message = `no manager assigned an address to the container on network ${network} within ${answerTimeoutMs / 1000} s`;
+        reject(new ShoalError('unavailable', message));
       });
       const respond = (response: Attachment): void => {
         timer.cancel();
@@ -132,14 +128,7 @@ export class AttachmentRequests {
       if (!this.#isRestored && !this.#pending.has(id) && addresses.length > 0) {
         const sinceMs = this.#options.clock.monotonicMs();
         const request = { id, network, names: [] };
-        this.#pending.set(id, {
-          request,
-          networkId: network,
-          sinceMs,
-          addresses,
-          isSeen: true,
-          respond: undefined,
-        });
+        this.#pending.set(id, { request, networkId: network, sinceMs, addresses, isSeen: true });
       }
       const pending = this.#pending.get(id);
       if (pending === undefined) continue;

@@ -13,7 +13,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
-import type { Clock, ClockAndLog, Log } from '../../../proto/runtime/runtime.ts';
+import { type Clock, type ClockAndLog, delay, type Log } from '../../../proto/runtime/runtime.ts';
 import { placeholderIn } from '../../engine/network-refusals.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { holderAlias } from '../overlay/vxlan-links.ts';
@@ -90,14 +90,11 @@ export class StaleNetworks {
     return restoreEngineChains(this.#kernel, messageOf(error), this.#log);
   }
 
-  async #record(bridge: string): Promise<void> {
-    if (this.#staleBridges.includes(bridge)) return;
-    this.#staleBridges = [...this.#staleBridges, bridge];
-    await writeJsonFile(this.#file, this.#staleBridges);
-  }
-
   async #addPlaceholder(bridge: string): Promise<void> {
-    await this.#record(bridge);
+    if (!this.#staleBridges.includes(bridge)) {
+      this.#staleBridges = [...this.#staleBridges, bridge];
+      await writeJsonFile(this.#file, this.#staleBridges);
+    }
     this.#placeholderSinceMs.set(bridge, this.#clock.monotonicMs());
     await this.#kernel.run('ip', ['link', 'delete', bridge]).catch(() => {}); // It may not exist.
     const id = bridge.replace(/\D/g, '');
@@ -154,7 +151,7 @@ async function removeStaleVeths(kernel: Kernel, clock: Clock): Promise<void> {
   };
   const before = await findStale();
   if (before.length === 0) return;
-  await new Promise<void>((resolve) => void clock.after(settleMs, resolve));
+  await delay(clock, settleMs);
   const remaining = (await findStale()).filter((name) => before.includes(name));
   await kernel.ip(remaining.map((name) => `link delete ${name}`));
 }

@@ -10,7 +10,7 @@ import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/erro
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { ManagerKind } from '../../dispatcher-client.ts';
 import type { Attachment } from '../../engine/container-spec.ts';
-import type { ContainerState, Engine, EngineNetworkRequest } from '../../engine/engine.ts';
+import type { ContainerState, Engine } from '../../engine/engine.ts';
 import type { WireNetwork, WireTask } from '../../message-conversion.ts';
 import type { DesiredNetwork, ReadyNetwork } from '../desired-state.ts';
 import type { TaskResolvers } from '../dns/task-resolvers.ts';
@@ -59,11 +59,6 @@ export interface OverlayNetworks {
   waitForEmptyBacklog(pid: number): Promise<void>;
 }
 
-interface CachedNetwork {
-  readonly name: string;
-  readonly atMs: number;
-}
-
 export class TaskNetworks {
   readonly #engine: Engine;
   readonly #clock: Clock;
@@ -74,7 +69,7 @@ export class TaskNetworks {
   #namespaces: ContainerNamespaces | undefined;
   /** Task id → the commands to run in the task's network namespace once its container has started. */
   readonly #replyCommands = new Map<string, readonly string[]>();
-  readonly #cache = new Map<string, CachedNetwork>();
+  readonly #cache = new Map<string, { readonly name: string; readonly atMs: number }>();
   readonly #creating = new Map<string, Promise<string>>();
   #pruneTimer: Timer | undefined;
   #isStopped = false;
@@ -102,7 +97,6 @@ export class TaskNetworks {
     this.#dataPlane = dataPlane;
   }
 
-  /** Sets whether the tasks come from Shoal managers or from Docker managers. */
   managersAre(kind: ManagerKind): void {
     this.#managers = kind;
   }
@@ -179,7 +173,6 @@ export class TaskNetworks {
     if (pid > 0 && (this.#uses.get(taskId)?.length ?? 0) > 0) await this.#dataPlane?.waitForEmptyBacklog(pid);
   }
 
-  /** Schedules `prune`. */
   pruneSoon(): void {
     if (this.#isStopped) return;
     this.#pruneTimer ??= this.#clock.after(lingerMs, () => {
@@ -238,7 +231,9 @@ export class TaskNetworks {
     }
     const unsuitable = networkWithoutGatewayMode(request, existing);
     if (unsuitable !== undefined && !(await this.#engine.removeNetwork(unsuitable, taskIdLabel))) {
-      onProblem(gatewayModeMessage(unsuitable));
+      onProblem(
+        `published ports can't be reached from outside through this node: the engine's network ${unsuitable} was created before the engine used nftables, and its rules drop the packets. Drain this node, wait until it has no tasks and no other containers on that network, then make it active again`,
+      );
       return unsuitable;
     }
     const removed = [...outdated, unsuitable];
@@ -287,7 +282,7 @@ export class TaskNetworks {
 
   async #create(network: WireNetwork): Promise<string> {
     for (let attempt = 1; ; attempt += 1) {
-      const request: EngineNetworkRequest = engineNetwork(network, await this.#engine.listNetworks({}));
+      const request = engineNetwork(network, await this.#engine.listNetworks({}));
       try {
         await this.#engine.ensureNetwork(request);
         this.#cache.set(network.id ?? '', { name: request.name, atMs: this.#clock.monotonicMs() });
@@ -299,8 +294,4 @@ export class TaskNetworks {
       }
     }
   }
-}
-
-function gatewayModeMessage(network: string): string {
-  return `published ports can't be reached from outside through this node: the engine's network ${network} was created before the engine used nftables, and its rules drop the packets. Drain this node, wait until it has no tasks and no other containers on that network, then make it active again`;
 }

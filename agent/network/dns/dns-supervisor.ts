@@ -9,7 +9,7 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { connected, startDetached } from '../../../proto/runtime/detached-process.ts';
+import { connected, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
@@ -194,8 +194,11 @@ export class DnsSupervisor implements DnsResponder {
     const socket = await connected(path);
     if (socket === undefined) return undefined;
     const link = new Link(socket, this.#options.clock, this.#options.log);
-    const ended = link.closed.then(() => 'ended' as const);
-    const outcome = await within(this.#options.clock, helloTimeoutMs, Promise.race([link.ready, ended]));
+    const outcome = await within(
+      this.#options.clock,
+      helloTimeoutMs,
+      Promise.race([link.ready, link.closed]),
+    );
     // The process was already exiting when the connection was opened.
     if (outcome === 'ended') return undefined;
     if (outcome === undefined) {
@@ -210,20 +213,22 @@ export class DnsSupervisor implements DnsResponder {
 class Link {
   version = '';
   pid = 0;
-  /** The last state that was sent. */
   sentState: DesiredDataPlane | undefined;
   readonly ready: Promise<'ready'>;
-  readonly closed: Promise<void>;
+  readonly closed: Promise<'ended'>;
   readonly #socket: Socket;
   readonly #clock: Clock;
-  readonly #pending = new Map<number, PromiseWithResolversOf<readonly string[]>>();
+  readonly #pending = new Map<
+    number,
+    { resolve(problems: readonly string[]): void; reject(error: Error): void }
+  >();
   #lastId = 0;
 
   constructor(socket: Socket, clock: Clock, log: Log) {
     this.#socket = socket;
     this.#clock = clock;
     // The connection must not keep the daemon running.
-    this.closed = new Promise((resolve) => socket.once('close', () => resolve()));
+    this.closed = new Promise((resolve) => socket.once('close', () => resolve('ended')));
     socket.on('error', () => socket.destroy());
     void this.closed.then(() => {
       const error = new ShoalError('unavailable', 'the DNS process has exited');
@@ -268,26 +273,13 @@ class Link {
   /** Stops the process, with a signal if it does not respond. Resolves when it no longer answers queries. */
   async end(): Promise<void> {
     sendLine(this.#socket, { kind: 'end' });
-    const isClosed = await within(
-      this.#clock,
-      endTimeoutMs,
-      this.closed.then(() => true),
-    );
-    if (isClosed === true || this.pid === 0) return;
-    try {
-      process.kill(this.pid, 'SIGKILL');
-    } catch {
-      // The process has already exited.
-    }
+    const isClosed = await within(this.#clock, endTimeoutMs, this.closed);
+    if (isClosed || this.pid === 0) return;
+    sendSignal(this.pid, 'SIGKILL');
     await within(this.#clock, endTimeoutMs, this.closed);
   }
 
   close(): void {
     this.#socket.destroy();
   }
-}
-
-interface PromiseWithResolversOf<T> {
-  readonly resolve: (value: T) => void;
-  readonly reject: (error: Error) => void;
 }

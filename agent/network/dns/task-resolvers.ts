@@ -23,23 +23,18 @@ import { overridden, ownResolvConf, resolvConfPath } from './resolver-settings.t
 const shortIdLength = 12;
 
 export class TaskResolvers {
-  readonly #dns: Pick<DnsResponder, 'setContainers'>;
-  readonly #host: Pick<HostResolver, 'settings'>;
-  readonly #namespaces: Pick<ContainerNamespaces, 'run'>;
+  readonly #dns: DnsResponder;
+  readonly #host: HostResolver;
+  readonly #namespaces: ContainerNamespaces;
   readonly #containers = new Map<string, LocalContainer>();
   /**
    * Task id → the commands that enable direct queries, kept until the container runs. Containers that an earlier process started
    * are not changed.
    */
   readonly #directPaths = new Map<string, readonly string[]>();
-  /** Sends the list of containers to the DNS server. */
   readonly #list = new SharedRequest(() => this.#dns.setContainers('tasks', [...this.#containers.values()]));
 
-  constructor(
-    dns: Pick<DnsResponder, 'setContainers'>,
-    host: Pick<HostResolver, 'settings'>,
-    namespaces: Pick<ContainerNamespaces, 'run'>,
-  ) {
+  constructor(dns: DnsResponder, host: HostResolver, namespaces: ContainerNamespaces) {
     this.#dns = dns;
     this.#host = host;
     this.#namespaces = namespaces;

@@ -16,7 +16,7 @@ const gatherMs = 1_000;
 
 export interface HostGuardOptions extends ClockAndLog {
   readonly kernel: Kernel;
-  /** The managers' addresses as host:port. */
+  /** Returns the managers' addresses as host:port. A network's subnet must not contain any of these addresses. */
   readonly managers?: (() => readonly string[]) | undefined;
 }
 
@@ -78,7 +78,6 @@ export class HostGuard {
     }
   }
 
-  /** A problem for each refused network. */
   get refusals(): Problem[] {
     return [...this.#refusals].map(([networkId, message]) => ({ networkId, message, blocksTasks: true }));
   }

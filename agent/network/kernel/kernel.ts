@@ -83,8 +83,8 @@ export class Kernel {
     child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
       errors = `${errors}${chunk}`.slice(0, shownCharacters);
     });
-    child.on('error', (error) =>
-      onEnded(isMissing(error) ? 'the program is not installed' : messageOf(error)),
+    child.on('error', (error: NodeJS.ErrnoException) =>
+      onEnded(error.code === 'ENOENT' ? 'the program is not installed' : messageOf(error)),
     );
     child.on('close', (code) => onEnded(`${errors.trim()} (exit ${code})`));
     return () => {
@@ -164,11 +164,6 @@ export class Kernel {
   }
 }
 
-function isMissing(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException).code === 'ENOENT';
-}
-
-/** Whether `error` says that a program is not installed. */
 export function isNotInstalled(error: unknown): boolean {
   return isShoalError(error) && error.details.missing !== undefined;
 }

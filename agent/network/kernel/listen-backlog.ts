@@ -6,7 +6,7 @@
  * New connections may still arrive (delayed packets, nodes with outdated rules). They are dropped silently, because a reset would end the client's
  * attempt. The client then retransmits its packet, which goes to another task.
  */
-import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { type Clock, delay } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from './kernel.ts';
 
 /** How long new connections are dropped silently. Later connections are refused, so that clients don't keep waiting when the service has no other task. */
@@ -24,7 +24,6 @@ table inet shoal {
 /** The longest wait for the backlog to empty. A program that accepts no connections is stopped anyway. */
 export const backlogTimeoutMs = 2_000;
 const checkEveryMs = 50;
-/** The files of /proc/PID/net that are read. */
 const files = ['tcp', 'tcp6'] as const;
 const listenState = '0A';
 const halfOpenState = '03';
@@ -52,6 +51,6 @@ export async function waitForEmptyBacklog(kernel: Kernel, clock: Clock, pid: num
   while (clock.monotonicMs() < endMs) {
     const texts = await kernel.processFiles(pid, files).catch(() => undefined);
     if (texts === undefined || pendingConnections(texts.values()) === 0) return;
-    await new Promise<void>((resolve) => clock.after(checkEveryMs, resolve));
+    await delay(clock, checkEveryMs);
   }
 }

@@ -66,7 +66,6 @@ function untilMark(stream: Socket): Promise<{ text: string; code: number }> {
   });
 }
 
-/** Quotes `word` for the shell. */
 function quoted(word: string): string {
   return `'${word.replaceAll("'", `'\\''`).replaceAll('\n', `'"$newline"'`)}'`;
 }

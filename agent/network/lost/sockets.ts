@@ -1,14 +1,11 @@
 /** Chooses the TCP sockets that lead to lost addresses. Pure. In: the listings of `ss` and `conntrack`. Out: filters for `ss`. */
+
 import { joinHostPort, splitHostPort } from '../../../proto/syntax/host-port.ts';
 import { formatAddress, parseUnmapped } from '../../../proto/syntax/ip-address.ts';
+import type { Side } from '../proxy/proxy-protocol.ts';
 
 /** The kernel limits a filter's size. */
 const conditionsPerFilter = 100;
-
-interface Side {
-  readonly address: string;
-  readonly port: number;
-}
 
 /** A connection as its client's socket names it. */
 export interface Flow {

@@ -39,7 +39,6 @@ export class RuleSync {
   readonly #options: () => RulesetOptions;
   readonly #ports = new PortReservations();
   readonly #proxy: TcpProxy;
-  /** The state whose rules are programmed, or undefined when that is not known. */
   #programmedState: DesiredDataPlane | undefined;
   #closed: ClosedPorts = new Map();
   #refused: ReadonlyMap<string, string> = new Map();
@@ -58,7 +57,6 @@ export class RuleSync {
     return this.#programmedState;
   }
 
-  /** The published ports that the proxy listens on. */
   get proxied(): ReadonlyMap<string, ListeningPort> {
     return this.#proxy.listening;
   }

@@ -118,7 +118,6 @@ const toDnsServer = ['udp', 'tcp'].map(
 interface Draft {
   /** Virtual addresses, keyed by incoming bridge and address, so that clients on other networks can't use them. */
   readonly vips: readonly [Map<string, string>, Map<string, string>];
-  /** All virtual addresses. */
   readonly allVips: readonly [Map<string, string>, Map<string, string>];
   readonly ports: Map<string, string>;
   /** All published ports, including those without a task. */
@@ -277,25 +276,21 @@ function rewrite(family: 0 | 1, all: readonly Backend[], port?: number): string 
 function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOptions): Table {
   const { lacksBridgeFilter, tcpTimeouts } = options;
   const timeouts = timeoutsOf(tcpTimeouts);
-  const tunnelled = timeouts.vxlan.map((words) => `udp dport ${desired.dataPathPort} ${words}`);
+  const port = desired.dataPathPort;
+  const tunnelled = timeouts.vxlan.map((words) => `udp dport ${port} ${words}`);
   const underlays = desired.networks.flatMap(({ peers }) =>
     peers.flatMap((peer) => peer.addresses ?? peer.underlay),
   );
   const probes = addressProbeRules(desired);
-  const peersOf = (family: 0 | 1) =>
-    new Map(underlays.filter((address) => familyOf(address) === family).map((address) => [address, '']));
+  const peersOf = (family: 0 | 1) => underlays.filter((address) => familyOf(address) === family);
   const ingress = desired.networks.find(({ isIngress }) => isIngress);
   const bridges = desired.networks.map((network) => `"${bridgeName(network)}"`);
-  const encryptedIds = new Map(
-    desired.networks.flatMap(({ isEncrypted, vxlanId }) =>
-      isEncrypted ? [[`0x${vxlanId.toString(16)}`, ''] as const] : [],
-    ),
-  );
-  const ownPairs = new Map(bridges.map((bridge) => [`${bridge} . ${bridge}`, '']));
-  const nameservers = new Map(
-    desired.networks.flatMap((network) =>
-      nameserversOf(network).map((address) => [`"${bridgeName(network)}" . ${address}`, ''] as const),
-    ),
+  const encryptedIds = desired.networks
+    .filter(({ isEncrypted }) => isEncrypted)
+    .map(({ vxlanId }) => `0x${vxlanId.toString(16)}`);
+  const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
+  const nameservers = desired.networks.flatMap((network) =>
+    nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
   );
   const collections = new Map<string, NftObject>([
     ['shoal_vips4', { kind: 'map', type: 'type ifname . ipv4_addr : verdict', elements: draft.vips[0] }],
@@ -311,11 +306,11 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
     ['shoal_locals4', { kind: 'set', type: 'type ipv4_addr', elements: draft.locals[0] }],
     ['shoal_locals6', { kind: 'set', type: 'type ipv6_addr', elements: draft.locals[1] }],
-    ['shoal_peers4', { kind: 'set', type: 'type ipv4_addr', elements: peersOf(0) }],
-    ['shoal_peers6', { kind: 'set', type: 'type ipv6_addr', elements: peersOf(1) }],
-    ['shoal_secret', { kind: 'set', type: `typeof ${vxlanIdField}`, elements: encryptedIds }],
-    ['shoal_same', { kind: 'set', type: 'type ifname . ifname', elements: ownPairs }],
-    ['shoal_dns', { kind: 'set', type: 'type ifname . ipv4_addr', elements: nameservers }],
+    ['shoal_peers4', setOf('type ipv4_addr', peersOf(0))],
+    ['shoal_peers6', setOf('type ipv6_addr', peersOf(1))],
+    ['shoal_secret', setOf(`typeof ${vxlanIdField}`, encryptedIds)],
+    ['shoal_same', setOf('type ifname . ifname', ownPairs)],
+    ['shoal_dns', setOf('type ifname . ipv4_addr', nameservers)],
     ...Object.values(counters).map(
       (name) => [name, { kind: 'counter', type: '', elements: new Map() }] as const,
     ),
@@ -338,19 +333,11 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
+  const leaving = [dropUnencrypted('oifname', port), ...retried];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
-    [
-      'shoal_guard',
-      { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort, probes.guard) },
-    ],
-    [
-      'shoal_leave',
-      {
-        hook: hook('filter', 'output', -300),
-        rules: [dropUnencrypted('oifname', desired.dataPathPort), ...retried],
-      },
-    ],
+    ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(port, probes.guard) }],
+    ['shoal_leave', { hook: hook('filter', 'output', -300), rules: leaving }],
     ['shoal_pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
     ['shoal_pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
     ['shoal_out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
@@ -361,6 +348,10 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...draft.chains,
   ]);
   return { collections, chains };
+}
+
+function setOf(type: string, keys: readonly string[]): NftObject {
+  return { kind: 'set', type, elements: new Map(keys.map((key) => [key, ''])) };
 }
 
 export function hook(type: string, point: string, priority: number): string {
@@ -477,23 +468,11 @@ function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
   );
   if (clamps.length > 0)
     chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
-  return {
-    collections: new Map<string, NftObject>([
-      [
-        'shoal_vips4',
-        { kind: 'set', type: 'type ipv4_addr', elements: new Map(all(0).map((address) => [address, ''])) },
-      ],
-      [
-        'shoal_vips6',
-        {
-          kind: 'set',
-          type: 'typeof @th,64,128',
-          elements: new Map(all(1).map((address) => [formatHexadecimal(address), ''])),
-        },
-      ],
-    ]),
-    chains,
-  };
+  const collections = new Map([
+    ['shoal_vips4', setOf('type ipv4_addr', all(0))],
+    ['shoal_vips6', setOf('typeof @th,64,128', all(1).map(formatHexadecimal))],
+  ]);
+  return { collections, chains };
 }
 
 const vxlanPattern = `${vxlanName({ vxlanId: 0 }).slice(0, -1)}*`;

@@ -18,7 +18,7 @@ const longestPauseMs = 30_000;
 
 export interface PeerAddressesOptions extends ClockAndLog {
   readonly nodeId: () => string;
-  /** The source address of this node's vxlan packets, or empty. */
+  /** The source address of this node's vxlan packets. When it is empty, the host chooses an address for each peer. */
   readonly local: string;
 }
 

@@ -85,11 +85,10 @@ function vxlanOf(network: DesiredNetwork, port: number, options: LinkOptions): V
   const route = network.isEncrypted ? encryptedRoute(network, options) : unencryptedRoute(network, options);
   return (
     route && {
+      ...route,
       name: vxlanName(network),
       vxlanId: network.vxlanId,
       bridge: bridgeName(network),
-      device: route.device,
-      local: route.local,
       port,
       mtu: network.mtu,
       peers: [...new Set(route.peers)].sort(),
@@ -249,7 +248,6 @@ export interface Listings {
 
 const bridgePattern = /^shoal\d+$/;
 
-/** Parses our links and bridges from the kernel's listings. */
 export function parseLinks(listings: Listings): {
   readonly links: Links;
   readonly bridges: Set<string>;
@@ -258,19 +256,17 @@ export function parseLinks(listings: Listings): {
   /** Interface → its first global IPv6 address. */
   readonly addressOf: ReadonlyMap<string, GivenAddress>;
 } {
-  const links = parse<ListedLink>(listings.links);
-  const named = links.filter(({ ifname = '' }) => bridgePattern.test(ifname));
-  const bridges = new Set(
-    named.flatMap(({ ifname = '', linkinfo }) => (linkinfo?.info_kind === 'bridge' ? [ifname] : [])),
-  );
-  const holders = new Set(
-    named.flatMap(({ ifname = '', linkinfo, ifalias }) =>
-      linkinfo?.info_kind !== 'bridge' && ifalias === holderAlias ? [ifname] : [],
-    ),
-  );
+  const links = parseListing<ListedLink>(listings.links);
+  const bridges = new Set<string>();
+  const holders = new Set<string>();
+  for (const { ifname = '', linkinfo, ifalias } of links) {
+    if (!bridgePattern.test(ifname)) continue;
+    if (linkinfo?.info_kind === 'bridge') bridges.add(ifname);
+    else if (ifalias === holderAlias) holders.add(ifname);
+  }
   const peers = new Map<string, string[]>();
   const learned = new Set<string>();
-  for (const { mac, ifname = '', dst } of parse<ListedNeighbour>(listings.neighbours)) {
+  for (const { mac, ifname = '', dst } of parseListing<ListedNeighbour>(listings.neighbours)) {
     if (dst === undefined) continue;
     if (mac === '00:00:00:00:00:00') peers.set(ifname, [...(peers.get(ifname) ?? []), dst]);
     else learned.add(`${mac} dev ${ifname} dst ${dst}`);
@@ -291,34 +287,23 @@ export function parseLinks(listings: Listings): {
       peers: (peers.get(ifname) ?? []).sort(),
     });
   }
-  const routes = parse<ListedRoute>(listings.routes)
+  const routes = parseListing<ListedRoute>(listings.routes)
     .filter(({ dev = '', protocol }) => bridges.has(dev) && protocol !== 'kernel')
     .map(({ dst, dev }) => `${dst} dev ${dev}`);
-  const addresses = parse<ListedAddress>(listings.addresses)
-    .filter(({ ifname = '' }) => bridges.has(ifname))
-    .flatMap(({ ifname, addr_info }) =>
-      (addr_info ?? [])
-        .filter(
-          ({ family, prefixlen, local }) => family === 'inet6' && prefixlen === 128 && local !== undefined,
-        )
-        .map(({ local }) => `${local} dev ${ifname}`),
-    );
-  const addressOf = new Map(
-    parse<ListedAddress>(listings.addresses).flatMap(({ ifname = '', mtu, addr_info }) => {
-      const one = addr_info?.find(({ family, scope }) => family === 'inet6' && scope === 'global');
-      return one?.local === undefined
-        ? []
-        : [[ifname, { address: one.local, metric: one.metric, mtu }] as const];
-    }),
-  );
-  return {
-    links: { vxlans, learned, routes: new Set(routes), addresses: new Set(addresses) },
-    bridges,
-    holders,
-    addressOf,
-  };
+  const addresses = new Set<string>();
+  const addressOf = new Map<string, GivenAddress>();
+  for (const { ifname = '', mtu, addr_info } of parseListing<ListedAddress>(listings.addresses)) {
+    const ofIpv6 = (addr_info ?? []).filter(({ family }) => family === 'inet6');
+    for (const { prefixlen, local } of bridges.has(ifname) ? ofIpv6 : []) {
+      if (prefixlen === 128 && local !== undefined) addresses.add(`${local} dev ${ifname}`);
+    }
+    const first = ofIpv6.find(({ scope }) => scope === 'global');
+    if (first?.local !== undefined)
+      addressOf.set(ifname, { address: first.local, metric: first.metric, mtu });
+  }
+  return { links: { vxlans, learned, routes: new Set(routes), addresses }, bridges, holders, addressOf };
 }
 
-function parse<T>(text: string): T[] {
+export function parseListing<T>(text: string): T[] {
   return text.trim() === '' ? [] : (JSON.parse(text) as T[]);
 }

@@ -180,9 +180,8 @@ export class WireguardKeyring {
   }
 
   /** Creates or changes an interface. Throws 'unavailable' with the tool's message. */
-  async apply(operation: Extract<TunnelOperation, { kind: 'tunnel' }>): Promise<void> {
+  async apply({ tunnel, isNew, replaces, learned }: TunnelOperation): Promise<void> {
     const { kernel, kind } = this.#options;
-    const { tunnel, isNew, replaces, learned } = operation;
     const pair = [...this.#pairs.values()].find(({ publicKey }) => publicKey === tunnel.publicKey);
     if (pair === undefined) throw new ShoalError('unavailable', `the key of ${tunnel.name} has changed`);
     if (replaces) await kernel.ip([`link delete ${tunnel.name}`]);

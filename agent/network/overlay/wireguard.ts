@@ -67,16 +67,14 @@ export interface GivenAddress {
 /** Tunnels by interface name. */
 export type Tunnels = ReadonlyMap<string, Tunnel>;
 
-export type TunnelOperation =
-  | {
-      readonly kind: 'tunnel';
-      readonly tunnel: Tunnel;
-      readonly isNew: boolean;
-      readonly replaces: boolean;
-      /** The keys of the peers that keep their endpoint, because only WireGuard knows the port that a router has chosen. */
-      readonly learned?: ReadonlySet<string>;
-    }
-  | { readonly kind: 'tunnel-removal'; readonly name: string };
+export interface TunnelOperation {
+  readonly kind: 'tunnel';
+  readonly tunnel: Tunnel;
+  readonly isNew: boolean;
+  readonly replaces: boolean;
+  /** The keys of the peers that keep their endpoint, because only WireGuard knows the port that a router has chosen. */
+  readonly learned?: ReadonlySet<string>;
+}
 
 /** WireGuard's headers and an IPv4 header take 60 of Ethernet's 1500 bytes. A tunnel with a higher MTU sends its largest packets as fragments. */
 const tunnelMtu = 1440;
@@ -102,10 +100,6 @@ const keepaliveField = 8;
 
 export function tunnelName(slot: KeySlot): string {
   return `shwg${slot}`;
-}
-
-function tunnelPort(slot: KeySlot): number {
-  return wireguardPorts[slot];
 }
 
 /** Encodes keys as nodes announce them: `0:KEY,1:KEY`. The key to send to comes first. */
@@ -139,22 +133,20 @@ export function planTunnels(desired: DesiredDataPlane, keys: PublicKeys): Tunnel
   const peers = encrypted
     .flatMap((network) => network.peers)
     .flatMap(({ underlay, wireguardPublicKey, isRemote = false }) =>
-      decodePublicKeys(wireguardPublicKey).map(({ slot, key }, at, { length }) => {
-        return {
-          key,
-          endpoint: endpointOf(underlay, slot),
-          address: tunnelAddress(key),
-          isNew: at === 0 && length > 1,
-          isRemote,
-        };
-      }),
+      decodePublicKeys(wireguardPublicKey).map(({ slot, key }, at, { length }) => ({
+        key,
+        endpoint: joinHostPort(underlay, wireguardPorts[slot]),
+        address: tunnelAddress(key),
+        isNew: at === 0 && length > 1,
+        isRemote,
+      })),
     );
   return new Map(
     keys.map((own, at) => [
       tunnelName(own.slot),
       {
         name: tunnelName(own.slot),
-        port: tunnelPort(own.slot),
+        port: wireguardPorts[own.slot],
         publicKey: own.key,
         address: tunnelAddress(own.key),
         mtu: Math.max(tunnelMtu, ...encrypted.map(({ mtu }) => mtu + vxlanBytes)),
@@ -172,10 +164,6 @@ export function planTunnels(desired: DesiredDataPlane, keys: PublicKeys): Tunnel
       },
     ]),
   );
-}
-
-function endpointOf(underlay: string, slot: KeySlot): string {
-  return joinHostPort(underlay, tunnelPort(slot));
 }
 
 /** The operations that create or change tunnels; they run before vxlan interfaces are bound to them. */
@@ -205,12 +193,6 @@ export function tunnelOperations(
   });
 }
 
-/** The operations that remove tunnels; they run once no vxlan interface is bound to the tunnels. */
-export function tunnelRemovals(actual: Tunnels, desired: Tunnels): TunnelOperation[] {
-  const gone = [...actual.keys()].filter((name) => !desired.has(name));
-  return gone.map((name) => ({ kind: 'tunnel-removal', name }));
-}
-
 /** Peers' endpoints are not compared, because WireGuard updates them from received packets. */
 function isSame(a: Tunnel, b: Tunnel): boolean {
   return (
@@ -223,8 +205,7 @@ function isSame(a: Tunnel, b: Tunnel): boolean {
     [...b.peers].every(([key, peer]) => {
       const before = a.peers.get(key);
       return (
-        before !== undefined &&
-        before.address === peer.address &&
+        before?.address === peer.address &&
         before.keepaliveSeconds === peer.keepaliveSeconds &&
         before.endpoint !== ''
       );
@@ -266,7 +247,6 @@ export function parseTunnels(dump: string, addresses: ReadonlyMap<string, GivenA
   return tunnels;
 }
 
-/** The handshakes of one slot's interface. */
 export interface Handshakes {
   /** The numbers of peer keys with and without a completed handshake. */
   readonly count: number;
@@ -307,9 +287,7 @@ export function formatTunnelConfig(
   return `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${tunnel.port}\n${peers.join('')}`;
 }
 
-export function describeTunnelOperation(operation: TunnelOperation): string[] {
-  if (operation.kind === 'tunnel-removal') return [`ip link delete ${operation.name}`];
-  const { tunnel, isNew, replaces } = operation;
+export function describeTunnelOperation({ tunnel, isNew, replaces }: TunnelOperation): string[] {
   return [
     `wg ${isNew ? 'make' : replaces ? 'replace' : 'set'} ${tunnel.name} address ${tunnel.address} port ${tunnel.port}`,
     ...[...tunnel.peers].map(

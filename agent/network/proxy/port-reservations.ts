@@ -27,7 +27,6 @@ export class PortReservations {
     return this.#failed;
   }
 
-  /** Releases the reserved ports that are not in `ports`. */
   keepOnly(ports: readonly HostPort[]): void {
     const kept = new Set(ports.map(portKey));
     for (const [key, sockets] of this.#reserved) {
@@ -46,10 +45,8 @@ export class PortReservations {
     return this.#failed.size < missing.length;
   }
 
-  /** Releases all ports. */
   stop(): void {
-    for (const socket of [...this.#reserved.values()].flat()) socket.close();
-    this.#reserved.clear();
+    this.keepOnly([]);
   }
 }
 
@@ -115,7 +112,6 @@ export function lacksAddress(error: unknown): boolean {
   return ['EAFNOSUPPORT', 'EADDRNOTAVAIL'].includes((error as NodeJS.ErrnoException).code ?? '');
 }
 
-/** Returns a message that says why a port can't be listened on. */
 function bindErrorMessage(error: unknown, port: HostPort): string {
   const { code, message } = error as NodeJS.ErrnoException;
   return code === 'EADDRINUSE'

@@ -3,6 +3,7 @@
  * with a mesh, it serves ports on ::1 and ports of services with `shoal.ingress=proxy-protocol`. Pure. In: the desired state.
  * Out: the targets of each port, and messages about ports that can't be served.
  */
+
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
@@ -13,6 +14,7 @@ import {
   portKey,
   portName,
 } from '../desired-state.ts';
+import type { Side } from './proxy-protocol.ts';
 
 /**
  * The service option for published ports. With `local`, a node sends connections only to its own tasks. With `proxy-protocol`, tasks get the client's
@@ -20,10 +22,8 @@ import {
  */
 export const ingressOption = 'shoal.ingress';
 
-export interface ProxyTarget {
+export interface ProxyTarget extends Side {
   readonly taskId: string;
-  readonly address: string;
-  readonly port: number;
   /** The target's share of new connections, relative to the other targets. Defaults to 1. */
   readonly weight?: number;
 }
@@ -102,11 +102,7 @@ function portsOf(
   services: readonly DesiredService[],
   nodeId: string,
   isAnswered: (service: DesiredService, port: HostPort) => boolean,
-  destinationOf: (
-    service: DesiredService,
-    endpoint: Endpoint,
-    targetPort: number,
-  ) => Pick<ProxyTarget, 'address' | 'port'> | undefined,
+  destinationOf: (service: DesiredService, endpoint: Endpoint, targetPort: number) => Side | undefined,
 ): Map<string, ProxiedPort> {
   return new Map(
     services.flatMap((service) =>
@@ -134,10 +130,7 @@ function portsOf(
 }
 
 /** Returns the host address and port at which the task is reachable. */
-function hostPortOf(
-  { host }: Endpoint,
-  targetPort: number,
-): Pick<ProxyTarget, 'address' | 'port'> | undefined {
+function hostPortOf({ host }: Endpoint, targetPort: number): Side | undefined {
   const port = host?.ports[String(targetPort)];
   return host === undefined || port === undefined ? undefined : { address: host.address, port };
 }

@@ -7,7 +7,7 @@
  */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import type { LostAddress } from '../../../proto/generated/shoal/v1/LostAddress.ts';
-import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { type Clock, within } from '../../../proto/runtime/runtime.ts';
 import { portKey } from '../desired-state.ts';
 import { type ClosedPorts, lacksAddress, openEach } from './port-reservations.ts';
 import { bothFamilies, type ListeningPort, type ProxiedPort, type ProxyTarget } from './proxied-ports.ts';
@@ -29,7 +29,6 @@ interface Listener {
   readonly credits: Map<string, number>;
 }
 
-/** An attempt to connect to a target. */
 interface Attempt {
   readonly listener: Listener;
   readonly taskId: string;
@@ -105,13 +104,7 @@ export class TcpProxy {
       ({ listener, taskId }) => !listener.port.targets.some((target) => target.taskId === taskId),
     );
     if (others.length === 0) return;
-    await new Promise<void>((resolve) => {
-      const timer = this.#clock.after(attemptTimeoutMs, resolve);
-      void Promise.all(others.map(({ done }) => done)).then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
+    await within(this.#clock, attemptTimeoutMs, Promise.all(others.map(({ done }) => done)));
   }
 
   /** Resets both sides of the connections to lost tasks. */
@@ -121,7 +114,6 @@ export class TcpProxy {
       if (taskId && taskIds.has(taskId)) socket.destroy(new Error('the task was lost with its node'));
   }
 
-  /** Ends all connections and closes all listeners. */
   stop(): void {
     for (const { server } of this.#listeners.values()) server.close();
     this.#listeners.clear();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { DesiredDataPlane } from '../../../agent/network/desired-state.ts';
 import { bridgeName } from '../../../agent/network/desired-state.ts';
-import { NetworkReadiness, whyNotReady } from '../../../agent/network/network-readiness.ts';
+import { NetworkReadiness } from '../../../agent/network/network-readiness.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { desired, network } from './desired-objects.ts';
@@ -21,8 +21,8 @@ describe('networks that tasks wait for', () => {
     wanted = desired([first], []);
     ready = new NetworkReadiness(
       clock,
-      (id) => wanted.networks.find((one) => one.id === id),
-      (id) => whyNotReady(id, wanted, []),
+      () => wanted,
+      () => [],
     );
     ready.settle(wanted, names, bridges);
   });
