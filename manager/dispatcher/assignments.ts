@@ -10,7 +10,7 @@ import type { AssignmentChange__Output as WireChange } from '../../proto/generat
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import { obeysAddresses } from '../../proto/networks/node-addresses.ts';
 import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
-import type { Task } from '../../proto/objects/objects.ts';
+import type { ClusterNode, ContainerSpec, Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
@@ -117,14 +117,13 @@ export class AssignmentSet {
     if (before !== undefined) this.#release(before, id, changes, dependencies);
     if (before !== undefined && !matters(before.task, task)) return;
     const node = view.get('node', this.#nodeId);
-    const checksVolumes = node !== undefined && reportsVolumes(node);
     const message = wireTask({
       task,
       revision,
       service: view.get('service', task.ServiceID),
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
-      volumes: checksVolumes ? volumesToCheck(view, task) : [],
+      volumes: node && reportsVolumes(node) ? volumesToCheck(view, task, node) : [],
       obeysAddresses: node !== undefined && obeysAddresses(node),
     });
     const sent = node !== undefined && isStockEngine(node) ? forStockEngine(message) : message;
@@ -161,12 +160,9 @@ export class AssignmentSet {
 }
 
 /** Volume records are read when the task is sent, because they may have changed since the scheduler placed the task. */
-function volumesToCheck(view: View, task: Task): TaskVolume[] {
-  const node = view.get('node', task.NodeID);
+function volumesToCheck(view: View, task: Task, node: ClusterNode): TaskVolume[] {
   return volumesOfTask(view, task)
-    .filter(
-      (volume) => !isSlotPin(volume.Spec.Name) && (!volume.Path || (node && reportsCopiesOf(node, volume))),
-    )
+    .filter((volume) => !isSlotPin(volume.Spec.Name) && (!volume.Path || reportsCopiesOf(node, volume)))
     .map((volume) => {
       const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
       const refusal = refusalOn(view, volume, task.NodeID);
@@ -212,10 +208,7 @@ function matters(before: Task, after: Task): boolean {
   );
 }
 
-function dependenciesOf(container: {
-  Secrets?: { SecretID: SecretId }[];
-  Configs?: { ConfigID: ConfigId }[];
-}): Dependency[] {
+function dependenciesOf(container: ContainerSpec): Dependency[] {
   return [
     ...(container.Secrets ?? []).map(({ SecretID: id }) => ({ kind: 'secret', id }) as const),
     ...(container.Configs ?? []).map(({ ConfigID: id }) => ({ kind: 'config', id }) as const),

@@ -25,5 +25,5 @@ export interface Connection {
   hasLeft: boolean;
   /** Whether the session message is outdated and must be built again. */
   isStale: boolean;
-  assignments: AssignmentStream | undefined;
+  assignments?: AssignmentStream | undefined;
 }

@@ -40,9 +40,8 @@ import {
 } from './liveness/session-heartbeats.ts';
 import { SlowDaemons } from './liveness/slow-daemons.ts';
 import { wireDuration } from './messages/container-spec.ts';
-import { isShoalAgent, isStockEngine } from './messages/node-messages.ts';
+import { isShoalAgent, isStockEngine, sessionMessage } from './messages/node-messages.ts';
 import { Registrar } from './registrar.ts';
-import { sessionMessage } from './registration.ts';
 import { SendQueue } from './send-queue.ts';
 import { nodeNotFound, notLeader, stockManager } from './session-errors.ts';
 import { changeForReport, type Report, StatusBatch } from './status-batch.ts';
@@ -53,7 +52,6 @@ const nanosPerMillisecond = 1_000_000;
  * and waits 5 s for a manager that does not respond. SwarmKit's managers allow the same time.
  */
 const stockReturnMs = 15_000;
-/** Retry delay when marking a node as down fails. */
 const retryDownMs = 1_000;
 
 export interface DispatcherOptions extends ComponentOptions<WatchedView> {
@@ -65,7 +63,6 @@ export interface DispatcherOptions extends ComponentOptions<WatchedView> {
   readonly isHostUp?: ((nodeId: NodeId, probed?: Probed) => Promise<boolean>) | undefined;
 }
 
-/** An open session. */
 export interface SessionHandle extends StreamHandle {
   readonly sessionId: string;
 }
@@ -151,7 +148,6 @@ export class Dispatcher {
     return timeoutFactorOf(this.#store);
   }
 
-  /** The number of nodes with a session. */
   get sessionCount(): number {
     return this.#connections.size;
   }
@@ -230,7 +226,7 @@ export class Dispatcher {
       nodeId,
       sink,
       queue: this.#sendQueue,
-      isWithheld: (id) => this.isWithheld(id),
+      isWithheld: (id) => this.endpoints.isWithheld(id),
       onError: (error) => this.#onStreamError(nodeId, sink, error),
     });
     connection.assignments = stream;
@@ -271,11 +267,6 @@ export class Dispatcher {
     this.#table.forget(nodeId);
   }
 
-  /** Whether the request to stop the task must be delayed, because a node may still send connections to the task. */
-  isWithheld(taskId: TaskId): boolean {
-    return this.endpoints.isWithheld(taskId);
-  }
-
   #connect({ nodeId, address }: Agent, sink: Sink<WireSession>): Connection {
     const connection: Connection = {
       nodeId,
@@ -284,7 +275,6 @@ export class Dispatcher {
       claims: new SessionClaims(address),
       hasLeft: false,
       isStale: false,
-      assignments: undefined,
       coalescer: new Coalescer(
         () => {
           connection.isStale = false;

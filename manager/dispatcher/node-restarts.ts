@@ -65,17 +65,9 @@ export class NodeRestarts {
     const { store, propose, dispatcher, clock, log } = this.#options;
     const graceMs = hostStops ? 0 : restartGraceMsOf(store.cluster()?.Spec);
     if (!hostStops && graceMs === 0) return 0;
-    const Message = leaves ? 'it has left the swarm' : 'its host was shut down';
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
-      const Status = hostStops
-        ? ({
-            State: 'down',
-            Message,
-            Addr,
-            ...(leaves ? { HasLeft: true as const } : { HasShutDown: true as const }),
-          } as const)
-        : restartingStatus(Addr, clock.now() + graceMs);
+      const Status = hostStops ? stoppedStatus(Addr, leaves) : restartingStatus(Addr, clock.now() + graceMs);
       return propose([{ op: 'merge', kind: 'node', id: nodeId, fields: { Status } }]);
     });
     const event = hostStops ? 'the node’s host is shutting down' : 'the node’s daemon is restarting';
@@ -128,6 +120,12 @@ export class NodeRestarts {
     this.#restarting.get(nodeId)?.graceEnd.cancel();
     this.#restarting.delete(nodeId);
   }
+}
+
+function stoppedStatus(Addr: string, leaves: boolean): ClusterNode['Status'] {
+  return leaves
+    ? { State: 'down', Message: 'it has left the swarm', Addr, HasLeft: true }
+    : { State: 'down', Message: 'its host was shut down', Addr, HasShutDown: true };
 }
 
 function restartingStatus(Addr: string, untilMs: number): ClusterNode['Status'] {

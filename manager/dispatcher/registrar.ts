@@ -1,13 +1,15 @@
 /** Admits agents that open a session. In: their requests. Out: their nodes' descriptions in the store, or refusals. */
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
+import { hasDataPlane } from '../../proto/networks/data-plane.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { duplicateNode } from '../../proto/rpc/duplicate-node.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
 import { peerAddress } from '../../proto/syntax/host-port.ts';
 import type { Agent, Connection } from './connection.ts';
-import { readyFields } from './registration.ts';
+import { dockerDescription } from './messages/node-messages.ts';
 import type { StatusBatch } from './status-batch.ts';
 
 /** The minimum interval between stored refusals, because stock engines and older agents keep retrying after a refusal. */
@@ -70,4 +72,33 @@ export class Registrar {
       );
     });
   }
+}
+
+/** Returns the fields to store for a node whose agent connected from `address`, and whether they are already stored. */
+function readyFields(
+  node: ClusterNode,
+  address: string,
+  request: WireSessionRequest,
+): { fields: Pick<ClusterNode, 'Description' | 'Status' | 'Problems'>; isStored: boolean } {
+  const Description = dockerDescription(request.description);
+  const unavailable = Description.Engine.Labels[engineUnavailableLabel];
+  const Status: ClusterNode['Status'] = {
+    State: 'ready',
+    ...(unavailable !== undefined && { Message: `the container engine does not answer: ${unavailable}` }),
+    Addr: addressOf(node, address),
+  };
+  // Clears the node's problems, because the data plane that reported them is gone.
+  if ((node.Problems ?? []).length > 0 && !hasDataPlane({ ...node, Description })) {
+    return { fields: { Description, Status, Problems: [] }, isStored: false };
+  }
+  const isStored = JSON.stringify([node.Description, node.Status]) === JSON.stringify([Description, Status]);
+  return { fields: { Description, Status }, isStored };
+}
+
+/** Returns a node's address. For a manager it is the address of the cluster port, because its agent connects over loopback. */
+function addressOf(node: ClusterNode, source: string): string {
+  const address = peerAddress(source);
+  const isLoopback = address === '::1' || address.startsWith('127.');
+  const ownPort = node.ManagerStatus?.Addr;
+  return isLoopback && ownPort ? ownPort.slice(0, ownPort.lastIndexOf(':')) : address;
 }

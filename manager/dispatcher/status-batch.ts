@@ -15,7 +15,6 @@ import type { Change, ChangeOf, Propose } from '../model/change.ts';
 import type { View } from '../model/view.ts';
 import { dockerTaskStatus } from './messages/task-messages.ts';
 
-/** The maximum number of changes in a proposal. */
 const maxChangesPerProposal = 2_000;
 
 /** The changes that the dispatcher proposes. They affect only the task and node fields that the dispatcher owns. */

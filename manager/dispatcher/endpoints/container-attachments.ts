@@ -3,25 +3,24 @@
  * their addresses are claimed like tasks' addresses. In: an agent's complete list of requests, whenever it changes. Out: changes
  * of the node, one at a time, and the addresses or an error for each request.
  */
+
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
-import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { ClusterNode, ContainerAttachment } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { networkOfTarget } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
-import type { StatusChange } from '../status-batch.ts';
+import type { NodeProblemsOptions } from './node-problems.ts';
 
 /** Limits on the data stored per node, however much its agent sends. */
 const maxAttachments = 1_000;
 const maxNames = 20;
 const maxNameCharacters = 255;
 
-export interface ContainerAttachmentsOptions {
-  readonly store: View;
-  /** Resolves when the change is committed. */
-  readonly commit: (change: StatusChange) => Promise<void>;
+export interface ContainerAttachmentsOptions extends Pick<NodeProblemsOptions, 'store' | 'commit'> {
   /** Called when a request is refused. Refusals are not stored, so no commit would trigger an update to the node. */
   readonly onRefused: (nodeId: NodeId) => void;
 }
@@ -43,7 +42,6 @@ export class AttachmentRecords {
     if (!this.#processing.has(nodeId)) void this.#process(nodeId);
   }
 
-  /** Stops storing requests. */
   stop(): void {
     this.#requested.clear();
     this.#refused.clear();
@@ -113,19 +111,25 @@ export class AttachmentRecords {
 /** Creates an attachment without addresses; the allocator assigns them later. Errors are worded for the user. */
 function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest): ContainerAttachment {
   const asked = request.network ?? '';
-  const network = view.get('network', asId<NetworkId>(asked)) ?? view.find('network', 'name', asked)[0];
+  const network = networkOfTarget(view, asked);
   if (network === undefined) throw new ShoalError('not-found', `network ${asked} not found`);
   const { Name } = network.Spec;
+  const denied = (message: string) => new ShoalError('permission-denied', message);
   if (!network.Spec.Attachable) {
     const reason = `rpc error: code = PermissionDenied desc = network ${Name} not manually attachable`;
-    throw new ShoalError('permission-denied', `Could not attach to network ${Name}: ${reason}`);
+    throw denied(`Could not attach to network ${Name}: ${reason}`);
   }
-  requireCapabilities(view, node, network);
-  return {
-    ID: request.id ?? '',
-    NetworkID: network.ID,
-    Names: namesOf(request),
-  };
+  const plane = dataPlaneOf(node);
+  const host = node.Description.Hostname;
+  if (plane.kind !== 'vxlan') {
+    throw denied(
+      `node ${host} has no overlay networks: its containers can't join network ${Name}; "node inspect" shows what is missing`,
+    );
+  }
+  if (isEncryptedIn(view.cluster(), network) && !canEncrypt(node, plane)) {
+    throw denied(`node ${host} can't encrypt, which network ${Name} requires`);
+  }
+  return { ID: request.id ?? '', NetworkID: network.ID, Names: namesOf(request) };
 }
 
 function namesOf({ names = [] }: AttachmentRequest): string[] {
@@ -135,21 +139,4 @@ function namesOf({ names = [] }: AttachmentRequest): string[] {
 /** Updates the DNS names, because a container gains names when it is created. Ignores the empty list of a restarted agent. */
 function withNames(stored: ContainerAttachment, Names: string[]): ContainerAttachment {
   return Names.length === 0 || Names.join() === stored.Names.join() ? stored : { ...stored, Names };
-}
-
-function requireCapabilities(view: View, node: ClusterNode, { Spec }: Network): void {
-  const plane = dataPlaneOf(node);
-  const host = node.Description.Hostname;
-  if (plane.kind !== 'vxlan') {
-    throw new ShoalError(
-      'permission-denied',
-      `node ${host} has no overlay networks: its containers can't join network ${Spec.Name}; "node inspect" shows what is missing`,
-    );
-  }
-  if (isEncryptedIn(view.cluster(), { Spec }) && !canEncrypt(node, plane)) {
-    throw new ShoalError(
-      'permission-denied',
-      `node ${host} can't encrypt, which network ${Spec.Name} requires`,
-    );
-  }
 }

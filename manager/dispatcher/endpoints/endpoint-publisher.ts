@@ -56,7 +56,7 @@ export interface EndpointPublisherOptions extends EndpointDrainsOptions, NodePro
 interface Watcher extends NodeProgress, NodeStream<EndpointsUpdate> {
   readonly coalescer: Coalescer;
   /** The time of the first change since the last update. */
-  changedAtMs: number | undefined;
+  changedAtMs?: number | undefined;
   /** Sent updates that are not confirmed yet, with the times of their changes. */
   unconfirmed: { readonly revision: number; readonly atMs: number }[];
   /** The node's last `busy_addresses` and `connected_addresses`. */
@@ -115,12 +115,10 @@ export class EndpointPublisher {
       services: new Map(),
       dirtyNetworks: 'all',
       dirtyServices: new Set(),
-      attachments: '',
-      lost: '[]',
+      parts: { lost: '[]' },
       isFirst: true,
       sent: 0,
       confirmed: 0,
-      changedAtMs: undefined,
       unconfirmed: [],
       coalescer: new Coalescer(
         () => this.#sendUpdate(watcher),
@@ -138,7 +136,6 @@ export class EndpointPublisher {
     return { report: (report) => this.#onReport(watcher, report), close };
   }
 
-  /** Ends every watch. */
   stop(error: ShoalError): void {
     this.#flush?.cancel();
     this.#drains.stop();
@@ -212,15 +209,12 @@ export class EndpointPublisher {
     const { store } = this.#options;
     switch (event.kind) {
       case 'task': {
-        const concernsLost = this.#lost.onTask(event.object, event.op === 'remove');
+        const { op, object: task, previous } = event;
+        const concernsLost = this.#lost.onTask(task, op === 'remove');
         if (isUnchangedEndpoint(event) && !concernsLost) return;
-        services.add(event.object.ServiceID);
-        const startsDraining =
-          event.op === 'update' &&
-          isDraining(event.object) &&
-          !!event.previous &&
-          !isDraining(event.previous);
-        if (startsDraining && isEndpoint(store, event.object)) this.#drain(event.object);
+        services.add(task.ServiceID);
+        const startsDraining = op === 'update' && isDraining(task) && previous && !isDraining(previous);
+        if (startsDraining && isEndpoint(store, task)) this.#drain(task);
         return;
       }
       case 'service':
@@ -239,12 +233,7 @@ export class EndpointPublisher {
       case 'node':
         if (changesRouteServers(event, store))
           for (const { ID } of store.find('service', 'routes', 'true')) services.add(ID);
-        if (
-          event.op === 'update' &&
-          event.previous !== undefined &&
-          hasSamePeerState(event.previous, event.object)
-        )
-          return;
+        if (event.op === 'update' && event.previous && hasSamePeerState(event.previous, event.object)) return;
         this.#lost.onNode(event);
         for (const node of [event.object, ...(event.previous ? [event.previous] : [])]) {
           for (const id of networkIdsOf(node)) networks.add(id);

@@ -8,7 +8,6 @@
 import type { OverlayContainer } from '../../../proto/generated/shoal/v1/OverlayContainer.ts';
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
-import type { OverlayPeer } from '../../../proto/generated/shoal/v1/OverlayPeer.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
@@ -113,7 +112,13 @@ export function buildNetworkState(
     peers: view
       .find('node', 'network', id)
       .filter((peer) => peer.ID !== node.ID && dataPlaneOf(peer).kind === 'vxlan')
-      .map((peer) => ({ ...peerOf(peer, id, publicKey), ...pathsTo(node, peer) })),
+      .map((peer) => ({
+        node_id: peer.ID,
+        hostname: peer.Description.Hostname,
+        gateways: addressesOn(peer, id).map(hostOf),
+        wireguard_public_key: publicKey(peer.ID),
+        ...pathsTo(node, peer),
+      })),
     containers: view.find('node', 'network', id).flatMap((one) => containersOn(one, id)),
   };
 }
@@ -126,15 +131,6 @@ function containersOn(node: ClusterNode, network: NetworkId): OverlayContainer[]
       ? []
       : [{ names: Names, addresses: addresses.map(hostOf) }];
   });
-}
-
-function peerOf(peer: ClusterNode, id: NetworkId, publicKey: (nodeId: string) => string): OverlayPeer {
-  return {
-    node_id: peer.ID,
-    hostname: peer.Description.Hostname,
-    gateways: addressesOn(peer, id).map(hostOf),
-    wireguard_public_key: publicKey(peer.ID),
-  };
 }
 
 function addressesOn(node: ClusterNode, id: NetworkId): string[] {

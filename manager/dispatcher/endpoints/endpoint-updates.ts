@@ -25,12 +25,10 @@ interface SentItem {
   readonly revision: number;
 }
 
-/** The items of an update. */
-interface Items {
-  readonly networks: OverlayNetwork[];
-  readonly removed_networks: string[];
-  readonly services: OverlayService[];
-  readonly removed_services: string[];
+/** An item's current state, which is undefined if the node must not have the item, and that state as JSON. */
+interface Item<State> {
+  readonly state: State | undefined;
+  readonly text: string;
 }
 
 /** Tracks what was sent to a node's data plane, what has changed since, and what the node has confirmed. */
@@ -41,12 +39,8 @@ export interface NodeProgress {
   readonly services: Map<ServiceId, SentItem>;
   dirtyNetworks: Set<NetworkId> | 'all';
   dirtyServices: Set<ServiceId>;
-  /** The last attachment responses that were sent to the node, serialized as text. */
-  attachments: string;
-  /** The last entry setting that was sent to the node, serialized as text. */
-  entry?: string | undefined;
-  /** The last list of lost addresses that was sent to the node, serialized as text. */
-  lost: string;
+  /** The other parts of an update, as they were last sent to the node, serialized as text. */
+  readonly parts: Partial<Record<'attachments' | 'entry' | 'lost', string>>;
   isFirst: boolean;
   /** Index of the last update that was sent. */
   sent: number;
@@ -61,10 +55,7 @@ export class EndpointUpdates {
   /** The WireGuard keys that the nodes have reported. */
   readonly publicKeys = new Map<string, string>();
   /** Cache of service states, shared by all nodes. An entry is dropped when its service changes. */
-  readonly #serviceStates = new Map<
-    ServiceId,
-    { readonly state: OverlayService | undefined; readonly text: string }
-  >();
+  readonly #serviceStates = new Map<ServiceId, Item<OverlayService>>();
   #entrySettings: ReadonlyMap<NodeId, EntrySetting> | undefined;
 
   constructor(store: View, attachments: AttachmentRecords, lost: LostAddresses) {
@@ -95,7 +86,7 @@ export class EndpointUpdates {
     const nodes = store.find('node', 'network', networkId).map((node): ProgrammedNode => {
       const watcher = watchers.get(node.ID);
       if (watcher === undefined || watcher.isFirst) return { node_id: node.ID, watches: false };
-      const network = JSON.stringify(this.#networkState(node, networkId));
+      const network = this.#networkState(node, networkId).text;
       return {
         node_id: node.ID,
         watches: true,
@@ -114,7 +105,7 @@ export class EndpointUpdates {
   }
 
   /** Builds the node's next update. Returns undefined when there is nothing to send. */
-  updateFor(watcher: NodeProgress): (Items & EndpointsUpdate) | undefined {
+  updateFor(watcher: NodeProgress): EndpointsUpdate | undefined {
     const store = this.#store;
     const node = store.get('node', watcher.nodeId);
     if (node === undefined) return undefined;
@@ -123,96 +114,87 @@ export class EndpointUpdates {
     const isComplete = watcher.dirtyNetworks === 'all';
     const dirty = watcher.dirtyNetworks === 'all' ? relevant : watcher.dirtyNetworks;
     watcher.dirtyNetworks = new Set();
-    const update: Items = { networks: [], removed_networks: [], services: [], removed_services: [] };
-    for (const id of new Set([...dirty, ...networksBefore])) {
-      if (!dirty.has(id) && relevant.has(id)) continue;
-      const state = relevant.has(id) ? this.#networkState(node, id) : undefined;
-      recordDifference(watcher.networks, id, state, update.networks, update.removed_networks, store.index);
-    }
-    const services = watcher.dirtyServices;
+    const stale = [...new Set([...dirty, ...networksBefore])].filter(
+      (id) => dirty.has(id) || !relevant.has(id),
+    );
+    const [networks, removed_networks] = recordChanges(watcher.networks, stale, store.index, (id) =>
+      relevant.has(id) ? this.#networkState(node, id) : undefined,
+    );
+    const serviceIds = watcher.dirtyServices;
     watcher.dirtyServices = new Set();
     // Adding or removing a network also adds or removes its services.
     const networksChanged =
       isComplete ||
       [...relevant].some((id) => (isProxy(node) ? dirty.has(id) : !networksBefore.has(id))) ||
-      update.removed_networks.length > 0;
+      removed_networks.length > 0;
     if (networksChanged)
-      for (const id of [...serviceIdsOn(store, relevant), ...watcher.services.keys()]) services.add(id);
-    for (const id of services) {
-      const { state, text } = this.#serviceState(id, node);
-      const isConcerned = state !== undefined && concerns(state, relevant);
-      recordDifference(
-        watcher.services,
-        id,
-        isConcerned ? state : undefined,
-        update.services,
-        update.removed_services,
-        store.index,
-        text,
-      );
-    }
-    const isFirst = watcher.isFirst;
+      for (const id of [...serviceIdsOn(store, relevant), ...watcher.services.keys()]) serviceIds.add(id);
+    const [services, removed_services] = recordChanges(watcher.services, serviceIds, store.index, (id) => {
+      const item = this.#serviceState(id, node);
+      return item.state && concerns(item.state, relevant) ? item : undefined;
+    });
+    const complete = watcher.isFirst;
     watcher.isFirst = false;
-    const attachments = this.#attachments.responses(node);
-    const text = JSON.stringify(attachments);
-    const sendsAttachments = isFirst || text !== watcher.attachments;
-    watcher.attachments = text;
     this.#entrySettings ??= entrySettings(store);
+    const attachments = this.#attachments.responses(node);
     const entry = this.#entrySettings.get(node.ID);
-    const entryText = entry && JSON.stringify(entry);
-    const sendsEntry = entryText !== watcher.entry;
-    watcher.entry = entryText;
     const lost = this.#lost.on(relevant);
-    const lostText = JSON.stringify(lost);
-    const sendsLost = lostText !== watcher.lost;
-    watcher.lost = lostText;
-    const isEmpty = Object.values(update).every((list: readonly unknown[]) => list.length === 0);
-    if (isEmpty && !sendsAttachments && !sendsEntry && !sendsLost) return undefined;
-    return {
-      ...update,
-      complete: isFirst,
-      ...(sendsEntry ? { entry: entry ?? {} } : {}),
-      ...(sendsLost ? { lost: { addresses: lost } } : {}),
-      ...(sendsAttachments ? { attachments, has_attachments: true } : {}),
+    const items = { networks, removed_networks, services, removed_services };
+    const parts = {
+      ...(recordPart(watcher, 'entry', entry) && { entry: entry ?? {} }),
+      ...(recordPart(watcher, 'lost', lost) && { lost: { addresses: lost } }),
+      ...(recordPart(watcher, 'attachments', attachments) && { attachments, has_attachments: true }),
     };
+    const isEmpty =
+      Object.values(items).every((list) => list.length === 0) && Object.keys(parts).length === 0;
+    return isEmpty ? undefined : { ...items, complete, ...parts };
   }
 
-  #networkState(node: ClusterNode, id: NetworkId): OverlayNetwork | undefined {
-    if (isProxy(node)) return undefined;
-    return buildNetworkState(this.#store, node, id, (nodeId) => this.publicKeys.get(nodeId) ?? '');
+  #networkState(node: ClusterNode, id: NetworkId): Item<OverlayNetwork> {
+    const publicKey = (nodeId: string) => this.publicKeys.get(nodeId) ?? '';
+    return itemOf(isProxy(node) ? undefined : buildNetworkState(this.#store, node, id, publicKey));
   }
 
   /** Returns a service's full state or, if `node` is given, the state to send to that node. */
-  #serviceState(id: ServiceId, node?: ClusterNode) {
-    let cached = this.#serviceStates.get(id);
-    if (cached === undefined) {
-      const state = buildServiceState(this.#store, id);
-      cached = { state, text: JSON.stringify(state) };
-      if (state !== undefined) this.#serviceStates.set(id, cached);
-    }
-    const state = cached.state && node ? stateForNode(this.#store, node, cached.state) : cached.state;
-    if (state !== cached.state) return { state, text: JSON.stringify(state) };
-    return cached;
+  #serviceState(id: ServiceId, node?: ClusterNode): Item<OverlayService> {
+    const cached = this.#serviceStates.get(id) ?? itemOf(buildServiceState(this.#store, id));
+    if (cached.state === undefined) return cached;
+    this.#serviceStates.set(id, cached);
+    const state = node ? stateForNode(this.#store, node, cached.state) : cached.state;
+    return state === cached.state ? cached : itemOf(state);
   }
 }
 
-/** Compares an item with what was sent: adds it to `changed` or `removed`, and records it in `sent`. */
-function recordDifference<Id extends string, Item extends object>(
+function itemOf<State>(state: State | undefined): Item<State> {
+  return { state, text: JSON.stringify(state) };
+}
+
+/** Compares the items `ids` with what was sent, and records their current states in `sent`. */
+function recordChanges<Id, State>(
   sent: Map<Id, SentItem>,
-  id: Id,
-  state: Item | undefined,
-  changed: Item[],
-  removed: string[],
+  ids: Iterable<Id>,
   revision: number,
-  text = JSON.stringify(state),
-): void {
-  if (state === undefined) {
-    if (sent.delete(id)) removed.push(id);
-    return;
+  current: (id: Id) => Item<State> | undefined,
+): [changed: State[], removed: Id[]] {
+  const changed: State[] = [];
+  const removed: Id[] = [];
+  for (const id of ids) {
+    const item = current(id);
+    if (item?.state === undefined) {
+      if (sent.delete(id)) removed.push(id);
+    } else if (sent.get(id)?.text !== item.text) {
+      sent.set(id, { text: item.text, revision });
+      changed.push(item.state);
+    }
   }
-  if (sent.get(id)?.text === text) return;
-  sent.set(id, { text, revision });
-  changed.push(state);
+  return [changed, removed];
+}
+
+/** Records `value` as sent, and returns whether it differs from the value that was sent before. */
+function recordPart({ parts }: NodeProgress, name: keyof NodeProgress['parts'], value: unknown): boolean {
+  const before = parts[name];
+  parts[name] = JSON.stringify(value);
+  return parts[name] !== before;
 }
 
 /** Returns the revision in which the item's current state was sent, or an empty string if that state has not been sent. */

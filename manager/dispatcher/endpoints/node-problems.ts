@@ -98,7 +98,6 @@ export class NodeProblems {
     if (!isStoring) void this.#store(nodeId, report);
   }
 
-  /** Stops storing reports. */
   stop(): void {
     this.#latest.clear();
   }

@@ -14,7 +14,6 @@ export const probeTimeoutMs = 600;
 /** A host counts as lost only after several failed probes, because single packets can be dropped. */
 const silentProbesOfLostHost = 4;
 
-/** Returns the host's probe results with one more result added. */
 export function withProbe({ hasAnswered, silentProbes }: HostSigns, isAnswered: boolean): HostSigns {
   return isAnswered
     ? { hasAnswered: true, silentProbes: 0 }

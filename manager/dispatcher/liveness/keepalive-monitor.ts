@@ -45,7 +45,7 @@ interface Watched {
   heardMs: number;
   isConnected: boolean;
   /** Set while a keepalive is overdue. */
-  probe: { checks: number; isHostUp: boolean } | undefined;
+  probe?: { checks: number; isHostUp: boolean } | undefined;
 }
 
 export class KeepaliveMonitor {
@@ -59,15 +59,7 @@ export class KeepaliveMonitor {
 
   watch(nodeId: NodeId): KeepaliveWatch {
     const { store, time, isHostUp } = this.#options;
-    const node: Watched = {
-      nodeId,
-      sessionId: '',
-      periodMs: 0,
-      afterMs: 0,
-      heardMs: 0,
-      isConnected: true,
-      probe: undefined,
-    };
+    const node: Watched = { nodeId, sessionId: '', periodMs: 0, afterMs: 0, heardMs: 0, isConnected: true };
     const onKeepalive = (): void => {
       node.heardMs = time.ms();
       node.probe = undefined;

@@ -70,7 +70,7 @@ interface Entry {
   afterMs: number;
   /** The node's deadline, in event loop time. */
   dueMs: number;
-  timer: Timer | undefined;
+  timer?: Timer;
   /** Set while the node's heartbeats are overdue. */
   isSlow?: SlownessCheck | undefined;
 }
@@ -125,7 +125,7 @@ export class SessionTable {
       if (this.#returned >= manyNodes) this.#returningUntilMs = this.#time.ms() + returnGapMs;
     }
     this.forget(nodeId);
-    this.#entries.set(nodeId, { sessionId, afterMs: 0, dueMs: Number.POSITIVE_INFINITY, timer: undefined });
+    this.#entries.set(nodeId, { sessionId, afterMs: 0, dueMs: Number.POSITIVE_INFINITY });
   }
 
   /**
@@ -135,7 +135,7 @@ export class SessionTable {
    */
   expect(nodeId: NodeId, afterMs: number): void {
     if (this.#entries.has(nodeId)) return;
-    const entry: Entry = { sessionId: undefined, afterMs, dueMs: 0, timer: undefined };
+    const entry: Entry = { sessionId: undefined, afterMs, dueMs: 0 };
     this.#entries.set(nodeId, entry);
     this.#extend(nodeId, entry, afterMs);
   }
@@ -148,12 +148,10 @@ export class SessionTable {
     }
   }
 
-  /** Whether `sessionId` is the node's current session. */
   isCurrent(nodeId: NodeId, sessionId: string): boolean {
     return sessionId !== '' && this.#entries.get(nodeId)?.sessionId === sessionId;
   }
 
-  /** Whether the node has a session. */
   isRegistered(nodeId: NodeId): boolean {
     return this.#entries.get(nodeId)?.sessionId !== undefined;
   }

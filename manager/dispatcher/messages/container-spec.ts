@@ -1,5 +1,4 @@
 /** Converts a service's container spec to the worker protocol's message, field by field. Pure. */
-import type { ConfigReference__Output as WireConfigReference } from '../../../proto/generated/docker/swarmkit/v1/ConfigReference.ts';
 import type {
   ContainerSpec__Output as WireContainerSpec,
   _docker_swarmkit_v1_ContainerSpec_Isolation__Output as WireIsolation,
@@ -14,7 +13,6 @@ import type {
   _docker_swarmkit_v1_Mount_BindOptions_Propagation__Output as WirePropagation,
 } from '../../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output as WirePrivileges } from '../../../proto/generated/docker/swarmkit/v1/Privileges.ts';
-import type { SecretReference__Output as WireSecretReference } from '../../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
 import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { Duration__Output as WireDuration } from '../../../proto/generated/google/protobuf/Duration.ts';
 import { paddedRegistryAuth } from '../../../proto/images/references.ts';
@@ -68,21 +66,17 @@ export function wireContainerSpec(spec: ContainerSpec, pidsLimit: number | undef
     stop_signal: spec.StopSignal,
     mounts: (spec.Mounts ?? []).map(wireMount),
     stop_grace_period: wireDuration(spec.StopGracePeriod),
-    secrets: (spec.Secrets ?? []).map(
-      (reference): WireSecretReference => ({
-        secret_id: reference.SecretID,
-        secret_name: reference.SecretName,
-        ...(reference.File && { file: wireFileTarget(reference.File), target: 'file' }),
-      }),
-    ),
-    configs: (spec.Configs ?? []).map(
-      (reference): WireConfigReference => ({
-        config_id: reference.ConfigID,
-        config_name: reference.ConfigName,
-        ...(reference.File && { file: wireFileTarget(reference.File), target: 'file' }),
-        ...(reference.Runtime && { runtime: {}, target: 'runtime' }),
-      }),
-    ),
+    secrets: (spec.Secrets ?? []).map((reference) => ({
+      secret_id: reference.SecretID,
+      secret_name: reference.SecretName,
+      ...(reference.File && { file: wireFileTarget(reference.File), target: 'file' }),
+    })),
+    configs: (spec.Configs ?? []).map((reference) => ({
+      config_id: reference.ConfigID,
+      config_name: reference.ConfigName,
+      ...(reference.File && { file: wireFileTarget(reference.File), target: 'file' }),
+      ...(reference.Runtime && { runtime: {}, target: 'runtime' }),
+    })),
     hosts: [...(spec.Hosts ?? [])],
     dns_config: spec.DNSConfig && {
       nameservers: [...(spec.DNSConfig.Nameservers ?? [])],
@@ -90,7 +84,7 @@ export function wireContainerSpec(spec: ContainerSpec, pidsLimit: number | undef
       options: [...(spec.DNSConfig.Options ?? [])],
     },
     healthcheck: spec.Healthcheck && wireHealthConfig(spec.Healthcheck),
-    isolation: wireIsolation(spec.Isolation),
+    isolation: spec.Isolation ? (`ISOLATION_${spec.Isolation.toUpperCase()}` as WireIsolation) : undefined,
     pidsLimit: wireInteger(pidsLimit),
     sysctls: { ...spec.Sysctls },
     capability_add: [...(spec.CapabilityAdd ?? [])],
@@ -118,11 +112,6 @@ function wireHealthConfig(health: HealthConfig): WireHealthConfig {
     start_interval: wireDuration(health.StartInterval),
     retries: health.Retries,
   };
-}
-
-function wireIsolation(isolation: string | undefined): WireIsolation | undefined {
-  if (isolation === undefined || isolation === '') return undefined;
-  return `ISOLATION_${isolation.toUpperCase()}` as WireIsolation;
 }
 
 function wireMount(mount: Mount): WireMount {

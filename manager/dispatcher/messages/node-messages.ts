@@ -1,10 +1,12 @@
 import type { EncryptionKey__Output as WireKey } from '../../../proto/generated/docker/swarmkit/v1/EncryptionKey.ts';
 import type { Node__Output as WireNode } from '../../../proto/generated/docker/swarmkit/v1/Node.ts';
 import type { NodeDescription__Output as WireNodeDescription } from '../../../proto/generated/docker/swarmkit/v1/NodeDescription.ts';
+import type { SessionMessage__Output as WireSession } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { WeightedPeer__Output as WirePeer } from '../../../proto/generated/docker/swarmkit/v1/WeightedPeer.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster, ClusterNode, NodeDescription, NodeRole } from '../../../proto/objects/objects.ts';
 import { dockerGenericResource, wireGenericResource, wireTlsInfo } from '../../../proto/rpc/wire-values.ts';
+import type { View } from '../../model/view.ts';
 import { type NetworkOf, wireAttachment, wireMeta } from './object-messages.ts';
 
 /** The weight that SwarmKit gives to managers. Workers use the weights to choose a manager. */
@@ -18,13 +20,22 @@ export function isShoalAgent(description: WireNodeDescription | undefined): bool
   return description?.engine?.labels?.[engineIdLabel] !== undefined;
 }
 
-/** Whether a stored node's agent is a stock Docker Engine. */
 export function isStockEngine(node: ClusterNode): boolean {
   return node.Description.Engine.Labels[engineIdLabel] === undefined;
 }
 
-function wireRole(role: NodeRole): 'MANAGER' | 'WORKER' {
-  return role === 'manager' ? 'MANAGER' : 'WORKER';
+export function sessionMessage(view: View, node: ClusterNode, sessionId: string): WireSession {
+  const cluster = view.cluster();
+  return {
+    session_id: sessionId,
+    node: {
+      ...wireNode(node, (id) => view.get('network', id)),
+      ...(cluster ? { VXLANUDPPort: cluster.DataPathPort } : {}),
+    },
+    managers: wireManagers(view.find('node', 'role', 'manager')),
+    network_bootstrap_keys: cluster === undefined ? [] : wireNetworkKeys(cluster),
+    RootCA: Buffer.from(cluster?.TLSInfo.TrustRoot ?? ''),
+  };
 }
 
 /**
@@ -33,7 +44,7 @@ function wireRole(role: NodeRole): 'MANAGER' | 'WORKER' {
  */
 export function wireNode(node: ClusterNode, network: NetworkOf): WireNode {
   const stock = isStockEngine(node);
-  const role = (wanted: NodeRole) => (stock ? 'WORKER' : wireRole(wanted));
+  const role = (wanted: NodeRole) => (wanted === 'manager' && !stock ? 'MANAGER' : 'WORKER');
   const certificate = node.Private.Certificate;
   return {
     id: node.ID,

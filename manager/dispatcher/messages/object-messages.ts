@@ -7,11 +7,7 @@ import type { Config, Network, NetworkAttachment, Secret } from '../../../proto/
 import { wireTimestamp } from '../../../proto/rpc/wire-values.ts';
 import { wireDriver } from './container-spec.ts';
 
-export function wireMeta(object: {
-  Version: { Index: number };
-  CreatedAt: string;
-  UpdatedAt: string;
-}): WireMeta {
+export function wireMeta(object: Pick<Network, 'Version' | 'CreatedAt' | 'UpdatedAt'>): WireMeta {
   return {
     version: { index: String(object.Version.Index) },
     created_at: wireTimestamp(object.CreatedAt),
@@ -59,7 +55,6 @@ export function wirePredefined(target: string): WireAttachment[] {
   ];
 }
 
-/** Converts a network for use in an attachment. */
 function wireNetwork(network: Network): WireNetwork {
   return {
     id: network.ID,

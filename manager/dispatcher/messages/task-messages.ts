@@ -186,7 +186,6 @@ function dockerPorts(ports: readonly WirePort[]): PortConfig[] {
   return [...unique.values()];
 }
 
-/** Converts a task's status to the message for its worker. */
 export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
   const container = status.ContainerStatus;
   return {

@@ -87,6 +87,6 @@ export class Harness extends TestBed {
   }
 
   isWithheld(id: string): boolean {
-    return this.dispatcher.isWithheld(asId(id));
+    return this.dispatcher.endpoints.isWithheld(asId(id));
   }
 }
