@@ -14,6 +14,17 @@ import {
 import { isRecent } from '../model/stored-time.ts';
 import { addressCooldownMs, type ClaimsView } from '../model/view.ts';
 
+/** Whether the address was released recently and has not been reassigned. */
+export function isCoolingDown(
+  claims: ClaimsView,
+  network: Network['ID'],
+  address: string,
+  now: number,
+): boolean {
+  const releasedAt = claims.releasedAddresses(network).get(address) ?? Number.NEGATIVE_INFINITY;
+  return isRecent(releasedAt, addressCooldownMs, now);
+}
+
 /** The free addresses of one network. Also tracks addresses that have been assigned but are not in the store yet. */
 export class AddressPool {
   readonly #network: Network;
@@ -73,12 +84,9 @@ export class AddressPool {
 
   /** Returns a message for users that says why take() found no address, and what to do. */
   describeExhaustion(family: Family): string {
-    const inUse = this.#claims.countAddresses(this.#network.ID) + this.#countNewlyAssigned();
-    return describeExhaustion(this.#network, family, inUse);
-  }
-
-  #countNewlyAssigned(): number {
-    return [...this.#assigned].filter((one) => !this.#claims.holderOfAddress(this.#network.ID, one)).length;
+    const { ID } = this.#network;
+    const added = [...this.#assigned].filter((one) => !this.#claims.holderOfAddress(ID, one));
+    return describeExhaustion(this.#network, family, this.#claims.countAddresses(ID) + added.length);
   }
 
   #isFree(address: string): boolean {
@@ -86,14 +94,6 @@ export class AddressPool {
       !this.#assigned.has(address) &&
       !this.#gateways.has(address) &&
       this.#claims.holderOfAddress(this.#network.ID, address) === undefined
-    );
-  }
-
-  #wasReleasedRecently(address: string): boolean {
-    return isRecent(
-      this.#claims.releasedAddresses(this.#network.ID).get(address) ?? Number.NEGATIVE_INFINITY,
-      addressCooldownMs,
-      this.#now,
     );
   }
 
@@ -116,7 +116,8 @@ export class AddressPool {
     for (const { first, end } of sections) {
       for (let value = first; value <= end; value += 1n) {
         const address = formatAddress({ family, value });
-        if (this.#isFree(address) && !this.#wasReleasedRecently(address)) return address;
+        if (this.#isFree(address) && !isCoolingDown(this.#claims, this.#network.ID, address, this.#now))
+          return address;
       }
     }
     return undefined;

@@ -18,15 +18,11 @@ import type {
   Task,
 } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { addTo } from '../../proto/runtime/grouping.ts';
 import { type Family, familyOf, hostOf, type Subnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 import type { Change } from '../model/change.ts';
 import { waitingHolders } from '../model/networks/address-supply.ts';
-import {
-  type Attachment,
-  clusterAttachments,
-  familiesOf,
-  hasAddresses,
-} from '../model/networks/network-attachment.ts';
+import { clusterAttachments, familiesOf, hasAddresses } from '../model/networks/network-attachment.ts';
 import { lacksVirtualAddress, wantsVirtualAddresses } from '../model/networks/service-addresses.ts';
 import type { IdOf, Kind, ObjectOf } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -75,12 +71,12 @@ export class AllocationBatch {
     const attached = (fields.NetworksAttachments ?? fields.Attachments) as NetworkAttachment[] | undefined;
     const containerAddresses = fields.ContainerAddresses as ContainerAddress[] | undefined;
     for (const { NetworkID, Addresses } of [...(attached ?? []), ...(containerAddresses ?? [])]) {
-      this.#addExisting(NetworkID, Addresses);
+      for (const address of Addresses) addTo(this.#existing, NetworkID, address);
     }
     if (isAssignment(change)) this.#assigned.add(change.id);
     if (change.kind === 'service') {
       const { VirtualIPs, Ports } = (fields as Partial<Service>).Endpoint ?? {};
-      for (const { NetworkID, Addr } of VirtualIPs ?? []) this.#addExisting(NetworkID, [Addr]);
+      for (const { NetworkID, Addr } of VirtualIPs ?? []) addTo(this.#existing, NetworkID, Addr);
       for (const port of Ports ?? []) this.#ports.add(portKey(port));
     }
     if (change.kind === 'network') {
@@ -91,10 +87,6 @@ export class AllocationBatch {
       if (merged) this.#created.set(merged.ID, merged);
       if (DriverState) for (const id of vxlanIdsOf({ DriverState } as Network)) this.#vxlanIds.add(id);
     }
-  }
-
-  #addExisting(network: NetworkId, addresses: readonly string[]): void {
-    this.#existing.set(network, [...(this.#existing.get(network) ?? []), ...addresses]);
   }
 
   get<K extends Kind>(kind: K, id: IdOf<K> | undefined): ObjectOf[K] | undefined {
@@ -202,32 +194,19 @@ export class AllocationBatch {
     if (hasAddresses(task, attachments)) return {};
     const problems: string[] = [];
     const service = this.get('service', task.ServiceID);
-    const NetworksAttachments = attachments.map((attachment) => {
-      const { ID } = attachment.network;
-      const had = (this.#reclaimed.get(task.ID) ?? task.NetworksAttachments)?.find(
-        (one) => one.NetworkID === ID,
-      );
-      if (service && lacksVirtualAddress(service, attachment.network)) {
-        problems.push(this.#describeNoVirtualAddress(service, attachment.network));
-        return had ?? { NetworkID: ID, Addresses: [] };
+    const NetworksAttachments = attachments.map(({ network, config: { Aliases } }): NetworkAttachment => {
+      const before = this.#reclaimed.get(task.ID) ?? task.NetworksAttachments;
+      const had = before?.find((one) => one.NetworkID === network.ID);
+      if (service && lacksVirtualAddress(service, network)) {
+        problems.push(this.#describeNoVirtualAddress(service, network));
+        return had ?? { NetworkID: network.ID, Addresses: [] };
       }
-      return this.#attachment(attachment, had?.Addresses ?? [], problems);
+      const Addresses = this.#addressesOn(network, had?.Addresses ?? [], problems);
+      return { NetworkID: network.ID, Addresses, ...(Aliases?.length ? { Aliases } : {}) };
     });
     const { Err: _, ...status } = task.Status;
     const Status = problems.length > 0 ? { ...status, Err: [...new Set(problems)].join('; ') } : status;
     return { NetworksAttachments, Status };
-  }
-
-  #attachment(
-    { network, config }: Attachment,
-    had: readonly string[],
-    problems: string[],
-  ): NetworkAttachment {
-    return {
-      NetworkID: network.ID,
-      Addresses: this.#addressesOn(network, had, problems),
-      ...(config.Aliases?.length ? { Aliases: config.Aliases } : {}),
-    };
   }
 
   /** Returns one address for each IP family of the network, IPv4 first, or an empty list when any family has no free address. */
@@ -293,9 +272,10 @@ export class AllocationBatch {
       .filter((network) => !had.some((one) => one.NetworkID === network))
       .flatMap((networkId) => {
         const network = this.get('network', networkId);
+        if (network === undefined) return [];
         const former = node?.FormerAttachments?.find((one) => one.NetworkID === networkId)?.Addresses ?? [];
-        const reassigned = network ? former.filter((address) => this.#poolOf(network).reassign(address)) : [];
-        const Addresses = network ? this.#addressesOn(network, reassigned, problems) : [];
+        const reassigned = former.filter((address) => this.#poolOf(network).reassign(address));
+        const Addresses = this.#addressesOn(network, reassigned, problems);
         return Addresses.length > 0 ? [{ NetworkID: networkId, Addresses }] : [];
       });
     return added.length > 0 ? [...had, ...added] : undefined;
@@ -412,14 +392,12 @@ function subnetsInUse(view: View): Subnet[] {
     );
   const ofTasks = view
     .list('task')
-    .flatMap((task) => (isTerminal(task.Status.State) ? [] : addressesOnRemoved(view, task)));
+    .flatMap(({ Status, NetworksAttachments }) =>
+      isTerminal(Status.State) ? [] : (NetworksAttachments ?? []),
+    )
+    .filter(({ NetworkID }) => !view.get('network', NetworkID))
+    .flatMap(({ Addresses }) => Addresses);
   return [...ofNetworks, ...subnetsOf(ofTasks.map((Subnet) => ({ Subnet })))];
-}
-
-/** The task's addresses (CIDR form) on removed networks. */
-function addressesOnRemoved(view: View, task: Task): string[] {
-  const gone = task.NetworksAttachments?.filter((one) => !view.get('network', one.NetworkID)) ?? [];
-  return gone.flatMap((one) => one.Addresses);
 }
 
 function describeNoSubnet(network: Network, view: View): string {

@@ -33,6 +33,7 @@ import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { Kind } from '../model/tables.ts';
 import { addressCooldownMs, type View } from '../model/view.ts';
+import { isCoolingDown } from './address-pool.ts';
 import { AllocationBatch, isAssignment } from './allocation-batch.ts';
 import { isAllocated } from './ipam.ts';
 
@@ -118,12 +119,10 @@ function isPartOfEverything(key: string): boolean {
 
 function keysFor(event: StoreEvent, view: View): string[] {
   switch (event.kind) {
-    case 'network': {
-      const { object, previous, op } = event;
-      if (op !== 'remove' && !isAllocated(object)) return [subnetsKey];
-      if (op === 'remove') return [subnetsKey, everythingKey];
-      return object.IPAMOptions === previous?.IPAMOptions ? [] : [everythingKey];
-    }
+    case 'network':
+      if (event.op === 'remove') return [subnetsKey, everythingKey];
+      if (!isAllocated(event.object)) return [subnetsKey];
+      return event.object.IPAMOptions === event.previous?.IPAMOptions ? [] : [everythingKey];
     case 'service': {
       if (event.op === 'remove') return event.object.Endpoint.VirtualIPs ? [waitingKey] : [];
       if (isFirstIngressService(event.object, event.previous, view)) return [everythingKey];
@@ -243,8 +242,9 @@ function allocateForWaiting(
   const tasks = waiting.flatMap((task): Change[] => {
     const { NetworksAttachments, Status } = batch.allocateAddresses(task);
     if (!NetworksAttachments || !Status) return [];
+    const storedOn = (id: NetworkId) => task.NetworksAttachments?.find((one) => one.NetworkID === id);
     const isNew = NetworksAttachments.some(
-      (one) => one.Addresses.length > 0 && !sameValue(one, attachmentOf(task, one.NetworkID)),
+      (one) => one.Addresses.length > 0 && !sameValue(one, storedOn(one.NetworkID)),
     );
     if (!isNew && (Status.Err === task.Status.Err || isExplainedByScheduler(view, batch, task))) return [];
     const fields = { NetworksAttachments, Status: { ...Status, Timestamp: new Date(now).toISOString() } };
@@ -264,10 +264,6 @@ function isExplainedByScheduler(
     view.get('service', ServiceID)?.Endpoint,
   );
   return isSame && haveSubnets(clusterAttachments(view, view.get('revision', RevisionID)!.Spec));
-}
-
-function attachmentOf(task: Task, network: NetworkId): NetworkAttachment | undefined {
-  return task.NetworksAttachments?.find((one) => one.NetworkID === network);
 }
 
 function endpointChange(batch: AllocationBatch, service: Service): Change[] {
@@ -309,7 +305,8 @@ function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, 
     return reconciliation([], wakeAt);
   const removed = had.filter((one) => !kept.includes(one) && view.get('network', one.NetworkID));
   const isRecentlyReleased = (one: NetworkAttachment) =>
-    !removed.some(({ NetworkID }) => NetworkID === one.NetworkID) && wasReleased(view, one, now);
+    !removed.some(({ NetworkID }) => NetworkID === one.NetworkID) &&
+    one.Addresses.every((address) => isCoolingDown(view.claims, one.NetworkID, hostOf(address), now));
   const fields = {
     Attachments: [...kept, ...added],
     ...(removed.length > 0
@@ -320,14 +317,6 @@ function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, 
   return reconciliation([{ op: 'merge', kind: 'node', id, fields }], wakeAt);
 }
 
-/** Whether the addresses were released recently and have not been reassigned. */
-function wasReleased(view: View, { NetworkID, Addresses }: NetworkAttachment, now: number): boolean {
-  const released = view.claims.releasedAddresses(NetworkID);
-  return Addresses.every((address) =>
-    isRecent(released.get(hostOf(address)) ?? Number.NEGATIVE_INFINITY, addressCooldownMs, now),
-  );
-}
-
 /**
  * Returns until when (ms since the epoch) a node needs its address on each network. It needs addresses on its tasks' networks, on
  * the ingress network, and on networks that it fails to program.
@@ -336,7 +325,8 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
   const needed = new Map<NetworkId, number>();
   const ingress = ingressNetwork(view);
   const isInMesh = ingress && hasRoutingMesh(dataPlaneOf(node));
-  if (isInMesh && (isOn(node, ingress.ID) || view.find('service', 'ingress', 'true').length > 0)) {
+  const isAttached = node.Attachments?.some(({ NetworkID }) => NetworkID === ingress?.ID);
+  if (isInMesh && (isAttached || view.find('service', 'ingress', 'true').length > 0)) {
     needed.set(ingress.ID, Number.POSITIVE_INFINITY);
   }
   for (const { NetworkID, Addresses } of node.ContainerAddresses ?? []) {
@@ -359,8 +349,4 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
     }
   }
   return needed;
-}
-
-function isOn(node: ClusterNode, network: NetworkId): boolean {
-  return node.Attachments?.some((one) => one.NetworkID === network) === true;
 }

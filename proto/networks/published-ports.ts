@@ -41,7 +41,6 @@ function withDefaults(port: PortConfig): PortConfig {
   return { ...port, Protocol: port.Protocol ?? 'tcp', PublishMode: port.PublishMode ?? 'ingress' };
 }
 
-/** Identifies the target of a port. */
 function targetKey({ TargetPort, Protocol, Name }: PortConfig): string {
   return `${TargetPort}/${Protocol} ${Name ?? ''}`;
 }
