@@ -5,7 +5,7 @@ import type { HostCheck, HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding } from './finding.ts';
 import { allowVrrpCommand } from './firewall-remedies.ts';
 
 interface Candidate extends Pick<HostCheck, 'Entry' | 'Firewall'> {
@@ -34,23 +34,23 @@ export function entryFindings(nodes: readonly ListedNode[], checks: HostChecks):
 }
 
 function holderFindings(address: string, nodes: readonly ListedNode[], candidates: Candidate[]): Finding[] {
-  const finding = (what: string, ...advice: Finding['advice']) => [
-    { where: 'cluster', what: `the entry address ${address} ${what}`, ...remedies(...advice) },
+  const ofAddress = (what: string, ...advice: Finding['advice']) => [
+    finding('cluster', `the entry address ${address} ${what}`, ...advice),
   ];
   const names = (some: readonly Candidate[]) => shortList(some.map(({ name }) => name));
   const use = otherUseOf(address, nodes);
   if (use)
-    return finding(`is used twice: ${use}`, {
+    return ofAddress(`is used twice: ${use}`, {
       Text: 'choose an unused address on the nodes’ LAN with shoal swarm update --entry-address ADDRESS',
     });
   const others = nodes.filter((node) => !candidates.some((one) => one.node === node));
   const enable = obstaclesOf(others, address).map((obstacle) => ({ Text: obstacle }));
-  if (candidates.length === 0) return finding('has no holder, because no node can hold it', ...enable);
+  if (candidates.length === 0) return ofAddress('has no holder, because no node can hold it', ...enable);
   const holders = candidates.filter(({ Entry }) => Entry?.Held.includes(address));
   if (holders.length === 1) {
     const isAlone = candidates.length === 1 && others.length > 0;
     return isAlone
-      ? finding(`would fail with ${names(holders)}, because no other node can hold it`, ...enable)
+      ? ofAddress(`would fail with ${names(holders)}, because no other node can hold it`, ...enable)
       : [];
   }
   if (holders.length > 1) {
@@ -60,7 +60,7 @@ function holderFindings(address: string, nodes: readonly ListedNode[], candidate
         .map((one) => lanOf(one.node, address)!.source);
       return { Text: 'to allow VRRP', Command: allowVrrpCommand(Firewall, peers), Host: name };
     });
-    return finding(
+    return ofAddress(
       `is held by ${names(holders)} at once, because VRRP (IP protocol 112) does not pass between them`,
       ...rules,
       { Text: 'allow it permanently in the firewalls of these hosts and between them' },
@@ -68,15 +68,15 @@ function holderFindings(address: string, nodes: readonly ListedNode[], candidate
   }
   const unchecked = candidates.filter(({ Entry }) => !Entry);
   if (unchecked.length > 0)
-    return finding(`has no holder, unless it is on ${names(unchecked)}, which could not be checked`, {
+    return ofAddress(`has no holder, unless it is on ${names(unchecked)}, which could not be checked`, {
       Text: `start shoald on ${names(unchecked)}`,
     });
   const running = candidates.find(({ Entry }) => Entry?.HasKeepalived && !Entry.Failure);
   if (!running)
-    return finding(`has no holder, because keepalived does not run on ${names(candidates)}`, {
+    return ofAddress(`has no holder, because keepalived does not run on ${names(candidates)}`, {
       Text: 'follow the advice for these nodes',
     });
-  return finding(
+  return ofAddress(
     'has no holder: the nodes are still electing one, or their interfaces on its LAN are down',
     { Text: 'run shoal doctor again in 5 s' },
     readOnly('if the problem persists', 'journalctl -t Keepalived_vrrp', running.name),
@@ -87,11 +87,9 @@ function keepalivedFindings({ name: where, Entry }: Candidate): Finding[] {
   if (!Entry) return [];
   if (!Entry.HasKeepalived) {
     const install = { Text: 'to install it', Command: 'apt-get install -y keepalived', Host: where };
-    return [
-      { where, what: 'it can’t hold the entry address: keepalived is not installed', ...remedies(install) },
-    ];
+    return [finding(where, 'it can’t hold the entry address: keepalived is not installed', install)];
   }
   if (!Entry.Failure) return [];
   const log = readOnly('to see why', 'journalctl -t shoald -t Keepalived -t Keepalived_vrrp', where);
-  return [{ where, what: `it can’t set up the entry address: ${Entry.Failure}`, ...remedies(log) }];
+  return [finding(where, `it can’t set up the entry address: ${Entry.Failure}`, log)];
 }

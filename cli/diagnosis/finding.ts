@@ -26,12 +26,14 @@ export function remedies(...advice: readonly Remedy[]): Pick<Finding, 'advice' |
   return { advice, remedy: advice.map((one) => remedyLine(one)).join('\n') };
 }
 
+export function finding(where: string, what: string, ...advice: readonly Remedy[]): Finding {
+  return { where, what, ...remedies(...advice) };
+}
+
 export function findingOf(problem: Problem): Finding {
   const { Cause, Kind, Since, IsPlanned, Fix } = problem;
   return {
-    where: objectText(problem.Object),
-    what: Cause,
-    ...remedies(...adviceOf(problem)),
+    ...finding(objectText(problem.Object), Cause, ...adviceOf(problem)),
     kind: Kind,
     since: Since,
     ...(IsPlanned && { planned: true }),

@@ -6,7 +6,7 @@ import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { type Finding, findingOf, remedies } from './finding.ts';
+import { type Finding, finding, findingOf } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
 import {
   movedManagerFindings,
@@ -61,11 +61,7 @@ export function uncheckedNote(nodes: readonly ListedNode[]): string | undefined 
 
 function failureFinding(reason: string): Finding {
   const what = `ports, clocks, disks and certificates could not be checked: ${reason}`;
-  return {
-    where: 'cluster',
-    what,
-    ...remedies({
-      Text: 'once all managers are up and upgraded, run shoal doctor as a user with access to all stacks',
-    }),
-  };
+  return finding('cluster', what, {
+    Text: 'once all managers are up and upgraded, run shoal doctor as a user with access to all stacks',
+  });
 }

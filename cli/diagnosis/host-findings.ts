@@ -18,7 +18,7 @@ import { formatSize } from '../../proto/syntax/quantity.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { entryFindings } from './entry-findings.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding, remedies } from './finding.ts';
 import { openPortCommand, senderRemedies } from './firewall-remedies.ts';
 import { natFindings } from './nat-findings.ts';
 import { probeFindings } from './probe-findings.ts';
@@ -66,7 +66,7 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
 function errorFindings(where: string, host: HostCheck): Finding[] {
   if (!host.Error) return [];
   const remedy = readOnly('run shoal doctor again; if the problem persists', 'journalctl -u shoald', where);
-  return [{ where, what: `its host could not be checked: ${host.Error}`, ...remedies(remedy) }];
+  return [finding(where, `its host could not be checked: ${host.Error}`, remedy)];
 }
 
 /** Returns the closed ports of WireGuard. Nodes that can't reach each other without encryption either don't count, because they lose nothing. */
@@ -93,15 +93,13 @@ function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<st
     const senders = shortList(paths.map(({ From }) => names.get(From) ?? From));
     const sources = [...new Set(paths.map(({ FromAddress }) => FromAddress))];
     const firewall = Hosts.find(({ NodeID }) => NodeID === To)?.Firewall;
-    return {
+    return finding(
       where,
-      what: `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
-      ...remedies(
-        { Text: 'to open the port', Command: openPortCommand(firewall, paths[0]!, sources), Host: where },
-        ...senderRemedies(paths, Hosts, names),
-        { Text: 'allow it permanently in the firewalls of these hosts and of your provider' },
-      ),
-    };
+      `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
+      { Text: 'to open the port', Command: openPortCommand(firewall, paths[0]!, sources), Host: where },
+      ...senderRemedies(paths, Hosts, names),
+      { Text: 'allow it permanently in the firewalls of these hosts and of your provider' },
+    );
   });
 }
 
@@ -113,21 +111,15 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
   if (!isByRules && isBehindNat(node)) {
     const what = `it serves routes, but is behind NAT, and another node can’t reach ${ports} at ${node.Status.Addr}`;
     const Text = `if clients should connect to it, forward ${ports} in its router, or allow that in its provider’s firewall`;
-    return [{ where, what, ...remedies({ Text }), note: true }];
+    return [{ ...finding(where, what, { Text }), note: true }];
   }
   const commands = ClosedRoutePorts.map((Port) =>
     openPortCommand(Firewall, { Address: node.Status.Addr, Port, Protocol: 'tcp' }),
   );
-  return [
-    {
-      where,
-      what: `it serves routes, but ${isByRules ? 'its firewall blocks' : 'another node can’t reach'} ${ports}`,
-      ...remedies(
-        { Text: `to open ${ports}`, Command: commands.join(' && '), Host: where },
-        { Text: 'allow it permanently in the firewalls of this host and of your provider' },
-      ),
-    },
-  ];
+  const what = `it serves routes, but ${isByRules ? 'its firewall blocks' : 'another node can’t reach'} ${ports}`;
+  const open = { Text: `to open ${ports}`, Command: commands.join(' && '), Host: where };
+  const Text = 'allow it permanently in the firewalls of this host and of your provider';
+  return [finding(where, what, open, { Text })];
 }
 
 type ClockReading = NonNullable<HostCheck['Clock']>;
@@ -147,14 +139,7 @@ function clockFindings(where: string, { Clock }: HostCheck, reference: ClockRead
   const aheadMs = Clock.AheadMs - reference.AheadMs;
   if (Math.abs(aheadMs) - Clock.WithinMs - reference.WithinMs <= toleratedSkewMs) return [];
   const what = `its clock is ${spanOf(aheadMs)} ${aheadMs > 0 ? 'ahead of' : 'behind'} the cluster’s`;
-  return [
-    {
-      where,
-      what,
-      kind: 'clock',
-      ...remedies(...clockRemedies('to synchronize it', where)),
-    },
-  ];
+  return [{ where, what, kind: 'clock', ...remedies(...clockRemedies('to synchronize it', where)) }];
 }
 
 function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): Finding[] {
@@ -192,7 +177,7 @@ function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostChe
   const what = `--cleanup-min-free has no effect: shoald can’t measure the disk of ${path}`;
   const mount = { Text: `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro` };
   const Command = 'shoal swarm update --cleanup-after 168h --cleanup-min-free 0%';
-  return [{ where, what, ...remedies(mount, { Text: 'otherwise clean up by age only', Command }) }];
+  return [finding(where, what, mount, { Text: 'otherwise clean up by age only', Command })];
 }
 
 function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
@@ -202,15 +187,9 @@ function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs
   const where = nodeName(node);
   const what = `its certificate ${expiryOf(ExpiresMs - nowMs)} and has not been renewed`;
   if (node.Status.State !== 'ready') {
-    return [
-      {
-        where,
-        what,
-        ...remedies({
-          Text: 'start the node, which renews the certificate; if the renewal is refused, join the node again',
-        }),
-      },
-    ];
+    const Text =
+      'start the node, which renews the certificate; if the renewal is refused, join the node again';
+    return [finding(where, what, { Text })];
   }
   const renew = remedies(
     { Text: 'to renew it', Command: 'shoal doctor --fix' },
@@ -222,7 +201,5 @@ function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs
 function rootFindings({ RootExpiresMs, NowMs }: HostChecks): Finding[] {
   if (RootExpiresMs - NowMs > rootWarningMs) return [];
   const what = `the root certificate ${expiryOf(RootExpiresMs - NowMs)}`;
-  return [
-    { where: 'cluster', what, ...remedies({ Text: 'to replace it', Command: 'shoal swarm ca --rotate' }) },
-  ];
+  return [finding('cluster', what, { Text: 'to replace it', Command: 'shoal swarm ca --rotate' })];
 }

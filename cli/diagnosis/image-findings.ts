@@ -2,7 +2,7 @@
 import type { ListedImage } from '../../proto/api/images.ts';
 import { pushAgain } from '../../proto/images/manifest.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding } from './finding.ts';
 
 /** Skips images that are kept only for rollbacks, because nobody can rebuild them. */
 export function imageFindings(images: readonly ListedImage[]): Finding[] {
@@ -15,16 +15,12 @@ export function imageFindings(images: readonly ListedImage[]): Finding[] {
       const what = `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`;
       const update = `if the image has changed since, also run \`shoal service update --image ${Name} ${Services[0]}\``;
       return [
-        {
-          where,
-          what,
-          ...remedies({ Text: pushAgain(Name) }, ...(Services.length > 0 ? [{ Text: update }] : [])),
-        },
+        finding(where, what, { Text: pushAgain(Name) }, ...(Services.length > 0 ? [{ Text: update }] : [])),
       ];
     }
     if (Complete > 1 || Incomplete === 0) return [];
     const Text =
       'a new manager needs some time to fetch the layers; if this persists, check shoald’s log on the other managers for a full disk';
-    return [{ where, what: 'only one manager has all its layers', ...remedies({ Text }) }];
+    return [finding(where, 'only one manager has all its layers', { Text })];
   });
 }

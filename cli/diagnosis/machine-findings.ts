@@ -6,7 +6,7 @@ import { ownAddresses } from '../../proto/networks/nat.ts';
 import type { HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { hasVote, nodeName } from '../../proto/objects/node.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding, remedies } from './finding.ts';
 
 /** A node connects within seconds after it got its certificate, or within this time on a busy host. */
 const joinGraceMs = 60_000;
@@ -20,15 +20,9 @@ export function movedManagerFindings(node: ListedNode, blockedPorts: readonly Po
   const advertised = advertisedHost(node);
   if (isIP(advertised) === 0 || advertised === Status.Addr) return [];
   const where = nodeName(node);
-  return [
-    {
-      where,
-      what: `it advertises ${advertised} to the other managers, but connects from ${Status.Addr}`,
-      ...remedies({
-        Text: `if its address has changed or it is behind NAT, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
-      }),
-    },
-  ];
+  const what = `it advertises ${advertised} to the other managers, but connects from ${Status.Addr}`;
+  const Text = `if its address has changed or it is behind NAT, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`;
+  return [finding(where, what, { Text })];
 }
 
 /** Leaves out the closed ports that a manager's wrong address explains. If the manager has both addresses, a firewall may still be the cause. */
@@ -86,7 +80,5 @@ export function ownAddressFindings(
   if (!asked?.AddressWarning) return [];
   const node = nodes.find(({ ID }) => ID === asked.NodeID);
   const { Cause: what = asked.AddressWarning, Remedies: steps = [] } = asked.AddressProblem ?? {};
-  return [
-    { where: node ? nodeName(node) : 'this node', what, ...remedies(...steps.map((Text) => ({ Text }))) },
-  ];
+  return [finding(node ? nodeName(node) : 'this node', what, ...steps.map((Text) => ({ Text })))];
 }

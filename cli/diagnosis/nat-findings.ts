@@ -9,7 +9,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding } from './finding.ts';
 
 const encrypt = 'shoal swarm update --encrypt';
 const vpn: Remedy = { Text: 'or connect the hosts with a VPN, and join them through its addresses' };
@@ -58,7 +58,7 @@ function managerFinding(node: ListedNode, others: string, { Address, Port }: Por
     ? `forward ${Port}/tcp at ${Address} to ${where}, and allow it in the firewalls of ${where} and of your provider`
     : `on ${where}: set "advertise-addr" in /etc/shoal/shoald.json to an address that all nodes can reach, then systemctl restart shoald`;
   const what = `it is a manager behind NAT, and ${Port}/tcp at ${Address} can’t be reached from ${others}`;
-  return { where, what, ...remedies({ Text }, vpn) };
+  return finding(where, what, { Text }, vpn);
 }
 
 function separatedFinding(node: ListedNode, others: string, { IsEncrypted }: HostChecks): Finding {
@@ -66,11 +66,12 @@ function separatedFinding(node: ListedNode, others: string, { IsEncrypted }: Hos
   const ports = `${wireguardPorts.join(' and ')}/udp`;
   const Text = `forward ${ports} to ${where} in its router (or allow them in its provider’s firewall)`;
   const forward = IsEncrypted ? { Text } : { Text: `${Text}, then encrypt the traffic`, Command: encrypt };
-  return {
+  return finding(
     where,
-    what: `it and ${others} are behind NAT and can’t reach each other in either direction, so connections between their tasks fail, even with encryption`,
-    ...remedies(forward, vpn),
-  };
+    `it and ${others} are behind NAT and can’t reach each other in either direction, so connections between their tasks fail, even with encryption`,
+    forward,
+    vpn,
+  );
 }
 
 /** A router can forward a port to only one host, so that remedy is left out for nodes that share an address. */
@@ -84,25 +85,21 @@ function hiddenFinding(
   const forward = {
     Text: `or forward ${Port}/udp to ${where} in its router (or allow it in its provider’s firewall)`,
   };
-  return {
+  return finding(
     where,
-    what: `it is behind NAT, and packets from ${others} to ${Port}/udp at ${Address} don’t reach its host, so unencrypted networks and published ports fail between them`,
-    ...remedies(
-      { Text: 'to send all traffic through WireGuard, which works behind NAT', Command: encrypt },
-      isBehindNat(node) && !isShared ? forward : vpn,
-    ),
-  };
+    `it is behind NAT, and packets from ${others} to ${Port}/udp at ${Address} don’t reach its host, so unencrypted networks and published ports fail between them`,
+    { Text: 'to send all traffic through WireGuard, which works behind NAT', Command: encrypt },
+    isBehindNat(node) && !isShared ? forward : vpn,
+  );
 }
 
 function unknownSourceFinding(node: ListedNode, others: string, { FromAddress }: PortPath): Finding {
-  return {
-    where: nodeName(node),
-    what: `it is known as ${dataPathAddress(node)}, but its packets arrive at ${others} from ${FromAddress}, through NAT or another interface, so unencrypted networks drop them`,
-    ...remedies(
-      { Text: 'to send all traffic through WireGuard, which accepts any address', Command: encrypt },
-      { Text: 'or make all its packets leave from the address that it is known by' },
-    ),
-  };
+  return finding(
+    nodeName(node),
+    `it is known as ${dataPathAddress(node)}, but its packets arrive at ${others} from ${FromAddress}, through NAT or another interface, so unencrypted networks drop them`,
+    { Text: 'to send all traffic through WireGuard, which accepts any address', Command: encrypt },
+    { Text: 'or make all its packets leave from the address that it is known by' },
+  );
 }
 
 export function unencryptedNotes(nodes: readonly ListedNode[], { IsEncrypted }: HostChecks): Finding[] {
@@ -110,12 +107,6 @@ export function unencryptedNotes(nodes: readonly ListedNode[], { IsEncrypted }: 
   const exposed = overlay.filter((node) => isPublicAddress(dataPathAddress(node)));
   if (IsEncrypted !== false || exposed.length === 0 || new Set(overlay.map(dataPathAddress)).size < 2)
     return [];
-  return [
-    {
-      where: 'cluster',
-      what: `traffic between nodes uses public addresses (${shortList(exposed.map(nodeName).sort())}), and that of published ports, routes and plain networks is not encrypted`,
-      ...remedies({ Text: 'to encrypt it', Command: encrypt }),
-      note: true,
-    },
-  ];
+  const what = `traffic between nodes uses public addresses (${shortList(exposed.map(nodeName).sort())}), and that of published ports, routes and plain networks is not encrypted`;
+  return [{ ...finding('cluster', what, { Text: 'to encrypt it', Command: encrypt }), note: true }];
 }

@@ -3,7 +3,7 @@ import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/o
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
-import { type Finding, remedies } from './finding.ts';
+import { type Finding, finding } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
 
 /** A group of probes that failed for the same cause on the same node. */
@@ -60,7 +60,7 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
       { Text: 'to allow this traffic', Command: cause.command, Host: where },
       ...(cause.permanently ? [{ Text: cause.permanently }] : []),
     ];
-    return { where, what: `${symptoms}, because ${cause.reason}`, ...remedies(...advice) };
+    return finding(where, `${symptoms}, because ${cause.reason}`, ...advice);
   }
   const search =
     probes[0]?.Kind === 'dns'
@@ -70,11 +70,7 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
     'to compare its network configuration with the desired state',
     `shoal network diff ${where}`,
   );
-  return {
-    where,
-    what: symptoms,
-    ...remedies(compare, readOnly(search, 'journalctl -u shoald; nft list ruleset', where)),
-  };
+  return finding(where, symptoms, compare, readOnly(search, 'journalctl -u shoald; nft list ruleset', where));
 }
 
 function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: NameOf): string[] {
@@ -97,23 +93,19 @@ function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: Name
 function masqueradeFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Finding[] {
   if (NetworksWithoutNat.length === 0) return [];
   return [
-    {
+    finding(
       where,
-      what: `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${shortList(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
-      ...remedies(
-        { Text: 'to create them again', Command: 'systemctl restart docker', Host: where },
-        {
-          Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
-        },
-      ),
-    },
+      `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${shortList(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
+      { Text: 'to create them again', Command: 'systemctl restart docker', Host: where },
+      {
+        Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+      },
+    ),
   ];
 }
 
 function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {
   if (!ProbeError) return [];
   const remedy = readOnly('run shoal doctor again; if the problem persists', 'journalctl -u shoald', where);
-  return [
-    { where, what: `not all networks of its tasks could be tested: ${ProbeError}`, ...remedies(remedy) },
-  ];
+  return [finding(where, `not all networks of its tasks could be tested: ${ProbeError}`, remedy)];
 }
