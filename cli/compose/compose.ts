@@ -15,11 +15,10 @@ import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env
 import { canonicalTree, mergeTrees } from './merge.ts';
 import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
 import { clusterOf } from './project-cluster.ts';
-import type { ComposeFile } from './schema.ts';
 import { checkSchema } from './schema-check.ts';
-import { ProblemList, type ReadFile, Scope } from './scope.ts';
+import { type ParsedCompose, type ReadFile, Scope } from './scope.ts';
 import { buildServiceSpec } from './service.ts';
-import { readTree, type Tree, toPlain } from './yaml/yaml-tree.ts';
+import { Problems, readTree, type Tree, toPlain } from './yaml/yaml-tree.ts';
 
 export interface ComposeInput {
   /** The compose files. Later files override earlier files. The paths are used in messages. */
@@ -35,19 +34,12 @@ export interface ComposeInput {
   readonly keeps?: KeepsData;
 }
 
-/** A compose file that matches the schema. */
-export interface ParsedCompose {
-  readonly file: ComposeFile;
-  readonly tree: Tree;
-  readonly problems: ProblemList;
-}
+type ParserInput = Pick<ComposeInput, 'files' | 'environment'> & Partial<ComposeInput>;
 
 /** Parses, merges and checks compose files. Throws ShoalError 'invalid-argument' with one line for each error. */
-export function parseCompose(
-  input: Pick<ComposeInput, 'files' | 'environment'> & Partial<ComposeInput>,
-): ParsedCompose {
+export function parseCompose(input: ParserInput): ParsedCompose {
   if (input.files.length === 0) throw new ShoalError('invalid-argument', 'a stack needs a compose file');
-  const problems = new ProblemList();
+  const problems = new Problems();
   const trees = input.files.map(({ path, content }) => {
     const tree = readTree(path, content, input.environment, problems);
     if (tree && tree.kind !== 'map')
@@ -66,10 +58,7 @@ export function parseCompose(
 }
 
 /** Returns the reader for `env_file` entries. If the input can't read files, the reader finds no variables. */
-function variablesReader(
-  input: Parameters<typeof parseCompose>[0],
-  problems: ProblemList,
-): VariableSources['readFile'] {
+function variablesReader(input: ParserInput, problems: Problems): VariableSources['readFile'] {
   const { readFile } = input;
   return (at, path, name) => {
     const place = resolvePath(input, name);
@@ -83,11 +72,8 @@ function variablesReader(
       return readEnvFile(name, bytes, (message) => problems.warn(at, path, message));
     } catch (error) {
       const isInvalid = isShoalError(error, 'invalid-argument');
-      problems.error(
-        at,
-        path,
-        isInvalid ? error.message : `file ${place} can't be read: ${messageOf(error)}`,
-      );
+      const message = isInvalid ? error.message : `file ${place} can't be read: ${messageOf(error)}`;
+      problems.error(at, path, message);
       return undefined;
     }
   };
@@ -104,7 +90,7 @@ export function compileTree(
   tree: Tree,
   input: Pick<ComposeInput, 'environment' | 'readFile'>,
   stackName: string,
-  problems: ProblemList,
+  problems: Problems,
 ): CompiledStack {
   checkStackName(stackName);
   const file = checkSchema(tree, problems);
@@ -113,7 +99,7 @@ export function compileTree(
 }
 
 function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: string): CompiledStack {
-  const scope = new Scope({ ...input, stackName, resolve: (name) => resolvePath(input, name) }, parsed);
+  const scope = new Scope(stackName, parsed, { ...input, resolve: (name) => resolvePath(input, name) });
   const entries = Object.entries(parsed.file.services ?? {});
   if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');
   if (parsed.file.name !== undefined && parsed.file.name !== stackName) {
@@ -123,14 +109,14 @@ function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: st
   const networks = buildNetworkSpecs(scope);
   const secrets = buildDataSpecs(scope, 'secrets', input.keeps).map(withoutEmptyData);
   const configs = buildDataSpecs(scope, 'configs', input.keeps);
-  throwErrors(scope.problems);
+  throwErrors(parsed.problems);
   return {
     services,
     networks,
     secrets,
     configs,
-    warnings: scope.problems.warnings,
-    refusals: scope.refusals.errors,
+    warnings: [...parsed.problems.warnings],
+    refusals: [...scope.refusals.errors],
     places: scope.places,
     source: sourceOf(parsed.tree),
     cluster: clusterOf(toPlain(parsed.tree) as object),
@@ -140,13 +126,13 @@ function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: st
 /** Errors are capped, because the same mistake may occur in every line of a file. */
 const maximumErrors = 50;
 
-function throwErrors({ errors }: ProblemList): void {
-  if (errors.length === 0) return;
-  throw new ShoalError('invalid-argument', firstItems(errors, maximumErrors, ' errors').join('\n'));
+function throwErrors({ errors }: Problems): void {
+  if (errors.size === 0) return;
+  throw new ShoalError('invalid-argument', firstItems([...errors], maximumErrors, ' errors').join('\n'));
 }
 
 /** Resolves a path relative to the compose file's directory. `~` is the user's home directory. */
-function resolvePath(input: Parameters<typeof parseCompose>[0], name: string): string {
+function resolvePath(input: ParserInput, name: string): string {
   const { paths = nodePath, folder = paths.dirname(input.files[0]!.path), environment } = input;
   const home = environment.HOME ?? environment.USERPROFILE;
   const joined = (rules: PlatformPath, ...parts: string[]) => rules.join(...parts).replace(/(?<=.)\/$/, '');

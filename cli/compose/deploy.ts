@@ -21,17 +21,12 @@ export function modeOf(scope: Scope, path: Path, deploy: ComposeDeploy | undefin
   if (replicas !== undefined && (mode === 'global' || mode === 'global-job')) {
     scope.error([...path, 'replicas'], 'replicas can only be used with replicated or replicated-job mode');
   }
-  switch (mode) {
-    case 'replicated':
-      // Without `replicas`, an existing service keeps its count, because somebody may have scaled it. A new service gets 1.
-      return { Replicated: replicas === undefined ? {} : { Replicas: replicas } };
-    case 'replicated-job':
-      return { ReplicatedJob: { MaxConcurrent: replicas ?? 1, TotalCompletions: replicas ?? 1 } };
-    case 'global':
-      return { Global: {} };
-    default:
-      return { GlobalJob: {} };
-  }
+  if (mode === 'global') return { Global: {} };
+  if (mode === 'global-job') return { GlobalJob: {} };
+  if (mode === 'replicated-job')
+    return { ReplicatedJob: { MaxConcurrent: replicas ?? 1, TotalCompletions: replicas ?? 1 } };
+  // Without `replicas`, an existing service keeps its count, because somebody may have scaled it. A new service gets 1.
+  return { Replicated: replicas === undefined ? {} : { Replicas: replicas } };
 }
 
 type Resources = NonNullable<TaskSpec['Resources']>;
@@ -50,17 +45,8 @@ export function resourcesOf(
     NanoCPUs: scope.given([...at, part, 'cpus'], deploy?.resources?.[part]?.cpus || undefined, parseCpus),
     MemoryBytes: scope.given([...at, part, 'memory'], deploy?.resources?.[part]?.memory, parseBytes),
   });
-  const generic = (reservations?.generic_resources ?? []).flatMap((resource) =>
-    resource.discrete_resource_spec
-      ? [
-          {
-            DiscreteResourceSpec: {
-              Kind: resource.discrete_resource_spec.kind,
-              Value: resource.discrete_resource_spec.value,
-            },
-          },
-        ]
-      : [],
+  const generic = (reservations?.generic_resources ?? []).flatMap(({ discrete_resource_spec: one }) =>
+    one ? [{ DiscreteResourceSpec: { Kind: one.kind, Value: one.value } }] : [],
   );
   if (reserved) generic.push({ DiscreteResourceSpec: reserved });
   return present<Resources>({
@@ -106,11 +92,7 @@ export function restartOf(scope: Scope, path: Path, service: ComposeService): Re
   });
 }
 
-export function placementOf(
-  scope: Scope,
-  path: Path,
-  deploy: ComposeDeploy | undefined,
-): Placement | undefined {
+export function placementOf(scope: Scope, path: Path, deploy?: ComposeDeploy): Placement | undefined {
   const placement = deploy?.placement;
   if (!placement) return undefined;
   placement.constraints?.forEach((constraint, index) => {

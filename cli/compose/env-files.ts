@@ -5,13 +5,13 @@
  * So a later file's variables always override an earlier file's variables. Pure.
  */
 import { parseEnvFile, type Variable } from '../../proto/syntax/env-file.ts';
-import type { Entry, Path, Place, Tree } from './yaml/yaml-tree.ts';
+import { type Variables, variableIn } from './interpolate.ts';
+import { type Entry, type MapTree, mapEntries, type Path, type Place, type Tree } from './yaml/yaml-tree.ts';
 
 export interface VariableSources {
   /** Returns the variables of the file `name`. When the file can't be read, reports an error and returns undefined. */
   readonly readFile: (at: Place, path: Path, name: string) => readonly Variable[] | undefined;
-  /** The user's environment. */
-  readonly environment: Readonly<Record<string, string>>;
+  readonly environment: Variables;
 }
 
 /** Parts of a value that a shell and docker compose strip, but `docker stack deploy` keeps. */
@@ -41,17 +41,14 @@ export function withEnvironmentOfFiles(trees: readonly Tree[], sources: Variable
   return trees.map((tree) => {
     const services = servicesOf(tree);
     if (tree.kind !== 'map' || !services) return tree;
-    const entries = new Map(services.entries);
-    for (const [name, entry] of entries) {
-      if (shared.has(name)) entries.set(name, { ...entry, value: withVariables(entry.value, name, sources) });
-    }
-    const top = new Map(tree.entries);
-    top.set('services', { ...top.get('services')!, value: { ...services, entries } });
-    return { ...tree, entries: top };
+    const resolved = mapEntries(services, (name, service) =>
+      shared.has(name) ? withVariables(service, name, sources) : service,
+    );
+    return mapEntries(tree, (name, section) => (name === 'services' ? resolved : section));
   });
 }
 
-function servicesOf(tree: Tree): Extract<Tree, { kind: 'map' }> | undefined {
+function servicesOf(tree: Tree): MapTree | undefined {
   const services = tree.kind === 'map' ? tree.entries.get('services')?.value : undefined;
   return services?.kind === 'map' ? services : undefined;
 }
@@ -72,21 +69,17 @@ function withVariables(service: Tree, name: string, sources: VariableSources): T
   for (const [index, item] of items.entries()) {
     const file = item.kind === 'scalar' ? String(item.value) : '';
     const read = sources.readFile(item.at, ['services', name, 'env_file', index], file) ?? [];
-    for (const [variable, value = userValue(sources, variable)] of read) {
+    for (const [variable, value = variableIn(sources.environment, variable)] of read) {
       if (value !== undefined) set(item.at, variable, value);
     }
   }
   const own = environment?.value.kind === 'map' ? environment.value.entries : [];
   for (const [variable, entry] of own) {
     const isEmpty = entry.value.kind === 'scalar' && entry.value.value === null;
-    const value = isEmpty ? userValue(sources, variable) : undefined;
+    const value = isEmpty ? variableIn(sources.environment, variable) : undefined;
     if (value === undefined) variables.set(variable, entry);
     else set(entry.at, variable, value);
   }
   const value: Tree = { kind: 'map', at, entries: variables };
   return { ...service, entries: new Map([...Object.entries(rest), ['environment', { at, value }]]) };
-}
-
-function userValue({ environment }: VariableSources, name: string): string | undefined {
-  return Object.hasOwn(environment, name) ? environment[name] : undefined;
 }

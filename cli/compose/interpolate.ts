@@ -5,10 +5,16 @@
  * is unless it names a variable that is set: `${HASH:-$apr1$x}`.
  */
 
-/** The text after substitution, or an error. */
+export type Variables = Readonly<Record<string, string>>;
+
 export type Interpolation =
   | { readonly ok: true; readonly text: string; readonly unset: readonly string[] }
   | { readonly ok: false; readonly message: string };
+
+/** Returns a variable's value. Names such as `constructor` must not find the prototype's fields. */
+export function variableIn(environment: Variables, name: string): string | undefined {
+  return Object.hasOwn(environment, name) ? environment[name] : undefined;
+}
 
 class Fault extends Error {}
 
@@ -19,7 +25,7 @@ const maximumDepth = 64;
  * Substitutes the variables in `text` from `environment`. `unset` lists variables without a value, which count as
  * empty.
  */
-export function interpolate(text: string, environment: Readonly<Record<string, string>>): Interpolation {
+export function interpolate(text: string, environment: Variables): Interpolation {
   if (!text.includes('$')) return { ok: true, text, unset: [] };
   const reader = new Reader(text, environment);
   try {
@@ -34,13 +40,13 @@ export function interpolate(text: string, environment: Readonly<Record<string, s
 class Reader {
   readonly unset = new Set<string>();
   readonly #text: string;
-  readonly #environment: Readonly<Record<string, string>>;
+  readonly #environment: Variables;
   #at = 0;
   /** Greater than 0 while the parser is inside the unused branch of an expression. */
   #skipping = 0;
   #depth = 0;
 
-  constructor(text: string, environment: Readonly<Record<string, string>>) {
+  constructor(text: string, environment: Variables) {
     this.#text = text;
     this.#environment = environment;
   }
@@ -72,7 +78,7 @@ class Reader {
     const name = /^[A-Za-z_]\w*/.exec(this.#text.slice(this.#at))?.[0];
     // Docker doesn't substitute variables in a default value, so people write password hashes there without escaping `$`.
     const isPlain = this.#depth > 0 && !isBraced;
-    if (isPlain && (name === undefined || this.#lookup(name) === undefined)) return '$';
+    if (isPlain && (name === undefined || variableIn(this.#environment, name) === undefined)) return '$';
     if (name === undefined) throw this.#invalid();
     this.#at += name.length;
     return isBraced ? this.#readExpression(name) : this.#valueOf(name);
@@ -86,19 +92,14 @@ class Reader {
     const operator = /^:?[-?+]/.exec(this.#text.slice(this.#at))?.[0];
     if (operator === undefined) throw this.#invalid();
     this.#at += operator.length;
-    const value = this.#lookup(name);
+    const value = variableIn(this.#environment, name);
     const isSet = value !== undefined && (value !== '' || !operator.startsWith(':'));
     const usesWord = operator.endsWith('+') ? isSet : !isSet;
     const word = this.#readWord(usesWord);
-    switch (operator.at(-1)) {
-      case '-':
-        return isSet ? value : word;
-      case '+':
-        return isSet ? word : '';
-      default:
-        if (isSet || this.#skipping > 0) return value ?? '';
-        throw new Fault(`required variable ${name} is missing a value${word === '' ? '' : `: ${word}`}`);
-    }
+    if (operator.endsWith('-')) return isSet ? value : word;
+    if (operator.endsWith('+')) return isSet ? word : '';
+    if (isSet || this.#skipping > 0) return value ?? '';
+    throw new Fault(`required variable ${name} is missing a value${word === '' ? '' : `: ${word}`}`);
   }
 
   #readWord(isUsed: boolean): string {
@@ -114,13 +115,9 @@ class Reader {
   }
 
   #valueOf(name: string): string {
-    const value = this.#lookup(name);
+    const value = variableIn(this.#environment, name);
     if (value === undefined && this.#skipping === 0) this.unset.add(name);
     return value ?? '';
-  }
-
-  #lookup(name: string): string | undefined {
-    return Object.hasOwn(this.#environment, name) ? this.#environment[name] : undefined;
   }
 
   #invalid(): Fault {

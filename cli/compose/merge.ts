@@ -6,12 +6,15 @@
 import { splitKeyValue } from '../../proto/syntax/key-value.ts';
 import { splitPort } from '../../proto/syntax/port-syntax.ts';
 import { mountTarget } from './mount.ts';
-import type { Entry, MapTree, Path, Tree } from './yaml/yaml-tree.ts';
+import {
+  type Entry,
+  type ListTree,
+  type MapTree,
+  mapEntries,
+  type Path,
+  type Tree,
+} from './yaml/yaml-tree.ts';
 
-/** Sections of a service that may be a list of `NAME=value` or a map. */
-const assignments = ['environment', 'labels', 'sysctls'];
-/** Sections that may be a string or a list of strings. */
-const stringLists = ['dns', 'dns_search', 'env_file', 'tmpfs'];
 /** Lists that a later file replaces. */
 const replacedLists = new Set(['command', 'entrypoint', 'healthcheck.test']);
 /** A later file appends to these lists, even if that creates duplicates. Docker does the same, so both clients deploy the same service. */
@@ -31,7 +34,7 @@ export function canonicalTree(tree: Tree): Tree {
   if (tree.kind !== 'map') return tree;
   return mapEntries(tree, (name, value) => {
     if (value.kind !== 'map') return value;
-    if (name === 'services') return mapEntries(value, (_, service) => canonicalService(service));
+    if (name === 'services') return mapEntries(value, (_, service) => canonicalParts(service, serviceParts));
     if (!['networks', 'volumes', 'secrets', 'configs'].includes(name)) return value;
     return mapEntries(value, (_, object) => canonicalParts(object, { labels: assignmentsToMap }));
   });
@@ -39,28 +42,23 @@ export function canonicalTree(tree: Tree): Tree {
 
 type Rewrite = (tree: Tree) => Tree;
 
-function canonicalService(service: Tree): Tree {
-  const rewrites: Record<string, Rewrite> = {
-    networks: namesToMap,
-    deploy: (deploy) => canonicalParts(deploy, { labels: assignmentsToMap }),
-  };
-  for (const name of assignments) rewrites[name] = assignmentsToMap;
-  for (const name of stringLists) rewrites[name] = stringToList;
-  rewrites.extra_hosts = hostsToList;
-  return canonicalParts(service, rewrites);
-}
+/** The sections of a service that have several syntaxes. */
+const serviceParts: Record<string, Rewrite> = {
+  deploy: (deploy) => canonicalParts(deploy, { labels: assignmentsToMap }),
+  dns: stringToList,
+  dns_search: stringToList,
+  env_file: stringToList,
+  environment: assignmentsToMap,
+  extra_hosts: hostsToList,
+  labels: assignmentsToMap,
+  networks: namesToMap,
+  sysctls: assignmentsToMap,
+  tmpfs: stringToList,
+};
 
 function canonicalParts(tree: Tree, rewrites: Record<string, Rewrite>): Tree {
   if (tree.kind !== 'map') return tree;
   return mapEntries(tree, (name, value) => (Object.hasOwn(rewrites, name) ? rewrites[name]!(value) : value));
-}
-
-function mapEntries(tree: MapTree, change: (name: string, value: Tree) => Tree): MapTree {
-  const entries = new Map<string, Entry>();
-  for (const [name, entry] of tree.entries) {
-    entries.set(name, { at: entry.at, value: change(name, entry.value) });
-  }
-  return { ...tree, entries };
 }
 
 /** Converts `[A=1, B]` to `{A: 1, B: null}`. Other forms are left for the schema to reject. */
@@ -91,18 +89,13 @@ function stringToList(tree: Tree): Tree {
 /** Converts `{a: ADDRESS}` to `[a:ADDRESS]`. */
 function hostsToList(tree: Tree): Tree {
   if (tree.kind !== 'map') return tree;
-  const items = [...tree.entries].flatMap(([name, { value }]): Tree[] =>
-    value.kind === 'scalar' && value.value === null
-      ? []
-      : [withText(value, (address) => `${name}:${address}`)],
-  );
+  const items = [...tree.entries].flatMap(([name, { value }]): Tree[] => {
+    // Other values are left for the schema to reject.
+    if (value.kind !== 'scalar') return [value];
+    return value.value === null ? [] : [{ ...value, value: `${name}:${value.value}` }];
+  });
   const textOf = (item: Tree) => (item.kind === 'scalar' ? String(item.value) : '');
   return { kind: 'list', at: tree.at, items: items.sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1)) };
-}
-
-/** Applies `change` to the text of a scalar. Other values are left for the schema to reject. */
-function withText(tree: Tree, change: (text: string) => string): Tree {
-  return tree.kind === 'scalar' ? { ...tree, value: change(String(tree.value)) } : tree;
 }
 
 /** Returns the section within a service that `path` points to, such as `deploy.labels`, or '' outside services. */
@@ -120,15 +113,13 @@ export function mergeTrees(base: Tree, over: Tree, path: Path = []): Tree {
     if (sectionOf(path) === 'logging' && hasOtherDriver(base, over)) return over;
     const entries = new Map(base.entries);
     for (const [name, entry] of over.entries) {
-      const existing = entries.get(name);
-      entries.set(
-        name,
-        existing ? { at: entry.at, value: mergeTrees(existing.value, entry.value, [...path, name]) } : entry,
-      );
+      const existing = entries.get(name)?.value;
+      const value = existing ? mergeTrees(existing, entry.value, [...path, name]) : entry.value;
+      entries.set(name, { at: entry.at, value });
     }
     return { ...base, entries };
   }
-  if (base.kind === 'list' && over.kind === 'list') return mergeLists(base, over, path);
+  if (base.kind === 'list' && over.kind === 'list') return mergeLists(base, over, sectionOf(path));
   return over;
 }
 
@@ -138,12 +129,7 @@ function hasOtherDriver(base: MapTree, over: MapTree): boolean {
   return Boolean(before && after) && before !== after;
 }
 
-function mergeLists(
-  base: Extract<Tree, { kind: 'list' }>,
-  over: Extract<Tree, { kind: 'list' }>,
-  path: Path,
-): Tree {
-  const section = sectionOf(path);
+function mergeLists(base: ListTree, over: ListTree, section: string): Tree {
   if (replacedLists.has(section)) return over;
   if (extendedLists.has(section)) return { ...base, items: [...base.items, ...over.items] };
   const keys = new Set(over.items.map((item) => keyOf(item, section)).filter((key) => key !== undefined));
@@ -156,17 +142,10 @@ function mergeLists(
 
 /** Returns the key by which a list's items are merged, or undefined when items are only appended. */
 function keyOf(item: Tree, section: string): string | undefined {
-  switch (section) {
-    case 'ports':
-      return portKey(item);
-    case 'volumes':
-      return mountTarget(item);
-    case 'secrets':
-    case 'configs':
-      return field(item, 'source');
-    default:
-      return item.kind === 'scalar' ? String(item.value) : undefined;
-  }
+  if (section === 'ports') return portKey(item);
+  if (section === 'volumes') return mountTarget(item);
+  if (section === 'secrets' || section === 'configs') return field(item, 'source');
+  return item.kind === 'scalar' ? String(item.value) : undefined;
 }
 
 function field(item: Tree, name: string): string | undefined {

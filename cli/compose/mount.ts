@@ -2,25 +2,11 @@
 import type { Mount } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { parseBytes } from '../../proto/syntax/quantity.ts';
+import type { ComposeService } from './schema.ts';
 import type { Tree } from './yaml/yaml-tree.ts';
 
 /** A mount in a compose file. `source` is a path or the key of a volume in the file. */
-export interface ComposeMount {
-  readonly type: Mount['Type'];
-  readonly source?: string | undefined;
-  readonly target: string;
-  readonly read_only?: boolean | undefined;
-  readonly consistency?: string | undefined;
-  readonly bind?:
-    | {
-        propagation?: string | undefined;
-        create_host_path?: boolean | undefined;
-        recursive?: 'enabled' | 'disabled' | 'writable' | 'readonly' | undefined;
-        selinux?: string | undefined;
-      }
-    | undefined;
-  readonly volume?: { nocopy?: boolean | undefined; subpath?: string | undefined } | undefined;
-  readonly tmpfs?: { size?: number | undefined; mode?: number | undefined } | undefined;
+export interface ComposeMount extends Exclude<NonNullable<ComposeService['volumes']>[number], string> {
   /** Options of the short form that have no effect. */
   readonly ignored?: readonly string[];
 }
@@ -28,7 +14,7 @@ export interface ComposeMount {
 const propagations = ['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave'];
 const consistencies = ['consistent', 'cached', 'delegated'];
 
-/** Converts the short form to the long one. Throws BadValue. */
+/** Converts the short form to the long one. */
 export function parseShortMount(text: string): ComposeMount {
   const parts = text.split(':');
   if (text === '' || parts.some((part) => part === '') || parts.length > 3) {
@@ -40,7 +26,7 @@ export function parseShortMount(text: string): ComposeMount {
   if (parts.length === 1) return { type: 'volume', target: parts[0]! };
   const [source, target, options] = parts;
   const type = /^[./~]/.test(source!) ? 'bind' : 'volume';
-  const mount: { -readonly [K in keyof ComposeMount]: ComposeMount[K] } = { type, source, target: target! };
+  const mount: ComposeMount = { type, source, target: target! };
   const ignored: string[] = [];
   for (const option of (options ?? '').split(',').filter((one) => one !== '')) {
     if (option === 'ro') mount.read_only = true;
@@ -56,7 +42,7 @@ export function parseShortMount(text: string): ComposeMount {
 /** The options that the engine sets on every tmpfs mount by default. */
 const tmpfsDefaults = ['rw', 'noexec', 'nosuid', 'nodev'];
 
-/** Parses an item of `tmpfs:`, such as `/run` or `/run:size=64m,mode=1770`. `ignored` lists options without effect. Throws BadValue. */
+/** Parses an item of `tmpfs:`, such as `/run` or `/run:size=64m,mode=1770`. `ignored` lists options without effect. */
 export function parseTmpfs(text: string): { mount: Mount; ignored: readonly string[] } {
   const [target, options = ''] = text.split(':');
   const TmpfsOptions: NonNullable<Mount['TmpfsOptions']> = {};

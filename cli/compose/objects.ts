@@ -1,5 +1,6 @@
 /** Compiles the top-level networks, secrets and configs of a compose file. */
 import type { ConfigSpec, IPAMConfig, NetworkSpec, SecretSpec } from '../../proto/objects/objects.ts';
+import { variableIn } from './interpolate.ts';
 import type { ComposeNetwork, ComposeSecret } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';
 import type { Path } from './yaml/yaml-tree.ts';
@@ -69,33 +70,28 @@ export type KeepsData = (
 
 /** Builds the specs of the stack's own secrets or configs, including their data. */
 export function buildDataSpecs(scope: Scope, kind: 'secrets' | 'configs', keeps?: KeepsData): DataSpec[] {
-  return Object.entries(scope.file[kind] ?? {}).flatMap(([key, object]) => {
+  return Object.entries<ComposeSecret>(scope.file[kind] ?? {}).flatMap(([key, object]) => {
     const path = [kind, key];
     const name = scope.nameOf(key, object);
     scope.remember(kind.slice(0, -1), name, path);
     if (object.external?.is || keeps?.(kind, key, name, object)) return [];
     scope.checkName(kind === 'secrets' ? 'secret' : 'config', path, name);
     const data = contentOf(scope, path, object);
-    const driver = (object as ComposeSecret).driver;
+    const { driver, driver_opts: Options } = object;
     if (data === undefined && driver === undefined) return [];
     return [
       present<DataSpec>({
         Name: name,
         Labels: scope.labels(object.labels),
         Data: Buffer.from(data ?? '').toString('base64'),
-        Driver:
-          driver === undefined
-            ? undefined
-            : present({ Name: driver, Options: (object as ComposeSecret).driver_opts }),
+        Driver: driver === undefined ? undefined : present({ Name: driver, Options }),
         Templating: object.template_driver ? { Name: object.template_driver } : undefined,
       }),
     ];
   });
 }
 
-type DataObject = Pick<ComposeSecret, 'file' | 'content' | 'environment' | 'driver'>;
-
-function contentOf(scope: Scope, path: Path, object: DataObject): Uint8Array | string | undefined {
+function contentOf(scope: Scope, path: Path, object: ComposeSecret): Uint8Array | string | undefined {
   const sources = (['file', 'content', 'environment', 'driver'] as const).filter(
     (name) => object[name] !== undefined,
   );
@@ -107,9 +103,7 @@ function contentOf(scope: Scope, path: Path, object: DataObject): Uint8Array | s
   if (object.file !== undefined) return scope.read([...path, 'file'], object.file);
   if (object.content !== undefined) return object.content;
   if (object.environment === undefined) return undefined;
-  const value = Object.hasOwn(scope.environment, object.environment)
-    ? scope.environment[object.environment]
-    : undefined;
+  const value = variableIn(scope.client.environment, object.environment);
   if (value === undefined)
     scope.error([...path, 'environment'], `the ${object.environment} variable is not set`);
   return value;

@@ -17,27 +17,17 @@ export function endpointOf(
   const at = [...path, 'ports'];
   const requested = (service.ports ?? []).flatMap((port, index) => portsOf(scope, [...at, index], port));
   const { Ports = [], Labels: labels = {} } = scope.attempt(at, () => splitAddresses(requested)) ?? {};
-  if (portAddressesLabel in labels && service.deploy?.labels?.[portAddressesLabel] !== undefined) {
-    scope.error(at, `duplicates the label ${portAddressesLabel} under deploy.labels: keep one of the two`);
-  }
+  if (portAddressesLabel in labels) scope.checkLabel(at, service, portAddressesLabel);
   const Mode = service.deploy?.endpoint_mode;
   if (Mode === undefined && Ports.length === 0) return { spec: undefined, labels };
   const sorted = Ports.sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0));
   return { spec: present<EndpointSpec>({ Mode, Ports: some(sorted) }), labels };
 }
 
-function portsOf(
-  scope: Scope,
-  path: Path,
-  port: NonNullable<ComposeService['ports']>[number],
-): AddressedPort[] {
-  if (typeof port !== 'string') return [longPort(scope, path, port)];
-  return scope.attempt(path, () => parsePorts(port, mostPorts)) ?? [];
-}
+type ComposePort = NonNullable<ComposeService['ports']>[number];
 
-type LongPort = Exclude<NonNullable<ComposeService['ports']>[number], string>;
-
-function longPort(scope: Scope, path: Path, port: LongPort): AddressedPort {
+function portsOf(scope: Scope, path: Path, port: ComposePort): AddressedPort | AddressedPort[] {
+  if (typeof port === 'string') return scope.attempt(path, () => parsePorts(port, mostPorts)) ?? [];
   for (const field of ['target', 'published'] as const) {
     const value = port[field];
     if (value !== undefined && (value > 65535 || (field === 'target' && value < 1))) {

@@ -9,13 +9,13 @@ import {
   refusedTopKeys,
 } from './schema.ts';
 import {
+  findIn,
+  type ListTree,
   type Path,
   type Place,
   type Problems,
-  placeIn,
   type Tree,
   toPlain,
-  treeAt,
 } from './yaml/yaml-tree.ts';
 
 /** Returns the parsed file. If it does not match the schema, reports the errors and returns undefined. */
@@ -45,18 +45,18 @@ function reportIssue(issue: z.core.$ZodIssue, tree: Tree, problems: Problems): v
   if (issue.code === 'unrecognized_keys') {
     for (const key of issue.keys) {
       const keyPath = [...path, key];
-      problems.error(placeIn(tree, keyPath), keyPath, unknownKey(path, key));
+      problems.error(findIn(tree, keyPath).at, keyPath, unknownKey(path, key));
     }
     return;
   }
-  const at = treeAt(tree, path);
+  const { at: place, value: at } = findIn(tree, path);
   const slip = at?.kind === 'list' && issue.code === 'invalid_type' ? mapInList(at) : undefined;
   if (slip) problems.error(slip.at, path, slip.message);
-  else problems.error(placeIn(tree, path), path, describe(issue, at, path));
+  else problems.error(place, path, describe(issue, at, path));
 }
 
 /** Detects the mistake `- NAME: value` in a list of assignments, which YAML reads as a map. */
-function mapInList({ items }: Extract<Tree, { kind: 'list' }>): { at: Place; message: string } | undefined {
+function mapInList({ items }: ListTree): { at: Place; message: string } | undefined {
   const map = items.find((item) => item.kind === 'map');
   if (map?.kind !== 'map') return undefined;
   const [name, entry] = [...map.entries][0] ?? [];
@@ -68,7 +68,7 @@ function describe(issue: z.core.$ZodIssue, at: Tree | undefined, path: Path): st
   if (!at) return `is missing: ${String(path.at(-1))} must be given`;
   switch (issue.code) {
     case 'invalid_type':
-      return `must be ${nameOfType(issue.expected)}, not ${nameOfTree(at)}`;
+      return `must be ${typeNames[issue.expected] ?? issue.expected}, not ${nameOfTree(at)}`;
     case 'invalid_value':
       return `must be one of ${issue.values.map(String).join(', ')}${at.kind === 'scalar' ? `, not ${JSON.stringify(at.value)}` : ''}`;
     case 'invalid_union':
@@ -87,10 +87,6 @@ const typeNames: Record<string, string> = {
   int: 'a whole number',
   boolean: 'true or false',
 };
-
-function nameOfType(expected: string): string {
-  return typeNames[expected] ?? expected;
-}
 
 function nameOfTree(tree: Tree): string {
   if (tree.kind === 'map') return 'a map';

@@ -88,11 +88,10 @@ function oneOf<const V extends readonly string[]>(...values: V) {
 /** A number of bytes or a size with a unit. */
 const size = textOrNumber;
 const textList = z.array(text);
+const notWords = { error: 'must be a string or a list of strings' };
 const command = z.union(
   [z.string(), z.null(), z.array(z.union([z.string(), z.number()]).transform(String))],
-  {
-    error: 'must be a string or a list of strings',
-  },
+  notWords,
 );
 const assignments = z.record(
   z.string(),
@@ -135,6 +134,8 @@ const deviceRequest = shape({
   driver: text.optional(),
 });
 
+const cpusAndMemory = { cpus: textOrNumber.optional(), memory: size.optional() };
+
 const deployShape = {
   mode: oneOf('replicated', 'global', 'replicated-job', 'global-job'),
   endpoint_mode: oneOf('vip', 'dnsrr'),
@@ -143,14 +144,9 @@ const deployShape = {
   update_config: shape(updateShape).optional(),
   rollback_config: shape(updateShape).optional(),
   resources: shape({
-    limits: shape({
-      cpus: textOrNumber.optional(),
-      memory: size.optional(),
-      pids: integer.optional(),
-    }).optional(),
+    limits: shape({ ...cpusAndMemory, pids: integer.optional() }).optional(),
     reservations: shape({
-      cpus: textOrNumber.optional(),
-      memory: size.optional(),
+      ...cpusAndMemory,
       generic_resources: z.array(genericResource).optional(),
       devices: z.array(deviceRequest).optional(),
     }).optional(),
@@ -326,7 +322,7 @@ const serviceShape = {
     retries: integer.optional(),
     start_interval: text.optional(),
     start_period: text.optional(),
-    test: z.union([text, textList], { error: 'must be a string or a list of strings' }).optional(),
+    test: z.union([text, textList], notWords).optional(),
     timeout: text.optional(),
   }).optional(),
   hostname: text.optional(),

@@ -1,99 +1,58 @@
 /** The state that all parts of the compiler share: the stack's name, the files, and the reported problems. */
 import { stackLabel } from '../../proto/objects/objects.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { ComposeFile } from './schema.ts';
-import {
-  formatPath,
-  nowhere,
-  type Path,
-  type Place,
-  type Problems,
-  placeIn,
-  type Tree,
-} from './yaml/yaml-tree.ts';
+import type { Variables } from './interpolate.ts';
+import type { ComposeFile, ComposeNetwork, ComposeService } from './schema.ts';
+import { findIn, located, type Path, Problems, type Tree } from './yaml/yaml-tree.ts';
 
 /** Reads a file that a compose file refers to, or returns undefined if it is missing. `path` is absolute when the compose file has an absolute path. */
 export type ReadFile = (path: string) => string | Uint8Array | undefined;
 
-/** Reported problems with their positions, as `file:line: path: message`. */
-export class ProblemList implements Problems {
-  readonly #errors = new Set<string>();
-  readonly #warnings = new Set<string>();
-
-  get errors(): readonly string[] {
-    return [...this.#errors];
-  }
-
-  get warnings(): readonly string[] {
-    return [...this.#warnings];
-  }
-
-  error(place: Place, path: Path, message: string): void {
-    this.#errors.add(formatProblem(place, path, message));
-  }
-
-  warn(place: Place, path: Path, message: string): void {
-    this.#warnings.add(formatProblem(place, path, message));
-  }
+/** A compose file that matches the schema. */
+export interface ParsedCompose {
+  readonly file: ComposeFile;
+  readonly tree: Tree;
+  readonly problems: Problems;
 }
 
-function formatProblem(place: Place, path: Path, message: string): string {
-  return [formatPlace(place, path), message].filter(Boolean).join(': ');
-}
-
-function formatPlace(place: Place, path: Path): string {
-  return [place === nowhere ? '' : `${place.file}:${place.line}`, formatPath(path)]
-    .filter(Boolean)
-    .join(': ');
+interface Client {
+  readonly environment: Variables;
+  readonly readFile: ReadFile;
+  /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
+  readonly resolve: (name: string) => string;
 }
 
 export class Scope {
   readonly stackName: string;
   readonly file: ComposeFile;
-  readonly environment: Readonly<Record<string, string>>;
-  readonly problems: ProblemList;
+  readonly client: Client;
   /** Unsupported features of valid files, which are reported when the stack is deployed. */
-  readonly refusals = new ProblemList();
+  readonly refusals = new Problems();
   /** The file position of each object, keyed by `kind name`, for reporting problems that are found later. */
   readonly places = new Map<string, string>();
-  readonly #tree: Tree;
-  readonly #readFile: ReadFile;
-  /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
-  readonly resolve: (name: string) => string;
+  readonly #parsed: ParsedCompose;
 
-  constructor(
-    input: {
-      stackName: string;
-      environment: Readonly<Record<string, string>>;
-      readFile: ReadFile;
-      resolve: (name: string) => string;
-    },
-    parsed: { file: ComposeFile; tree: Tree; problems: ProblemList },
-  ) {
-    this.stackName = input.stackName;
-    this.environment = input.environment;
-    this.#readFile = input.readFile;
-    this.resolve = input.resolve;
+  constructor(stackName: string, parsed: ParsedCompose, client: Client) {
+    this.stackName = stackName;
     this.file = parsed.file;
-    this.#tree = parsed.tree;
-    this.problems = parsed.problems;
+    this.client = client;
+    this.#parsed = parsed;
   }
 
   error(path: Path, message: string): void {
-    this.problems.error(placeIn(this.#tree, path), path, message);
+    this.#parsed.problems.error(findIn(this.#parsed.tree, path).at, path, message);
   }
 
   warn(path: Path, message: string): void {
-    this.problems.warn(placeIn(this.#tree, path), path, message);
+    this.#parsed.problems.warn(findIn(this.#parsed.tree, path).at, path, message);
   }
 
   refuse(path: Path, message: string): void {
-    this.refusals.error(placeIn(this.#tree, path), path, message);
+    this.refusals.error(findIn(this.#parsed.tree, path).at, path, message);
   }
 
-  /** Stores the position of an object. */
   remember(kind: string, name: string, path: Path): void {
-    this.places.set(`${kind} ${name}`, formatPlace(placeIn(this.#tree, path), path));
+    this.places.set(`${kind} ${name}`, located(findIn(this.#parsed.tree, path).at, path));
   }
 
   /** Returns the result of `read`. If `read` throws 'invalid-argument', reports the error at `path` and returns undefined. */
@@ -112,14 +71,9 @@ export class Scope {
     return value === undefined ? undefined : this.attempt(path, () => read(value));
   }
 
-  /** A variable of the user's environment. */
-  variable(name: string): string | undefined {
-    return Object.hasOwn(this.environment, name) ? this.environment[name] : undefined;
-  }
-
   has(name: string): boolean {
     try {
-      return this.#readFile(this.resolve(name)) !== undefined;
+      return this.client.readFile(this.client.resolve(name)) !== undefined;
     } catch {
       // The file exists. Reading it later will report why it is unreadable.
       return true;
@@ -128,32 +82,19 @@ export class Scope {
 
   /** Returns the contents of the file that the setting at `path` names. The file must exist. */
   read(path: Path, name: string): Uint8Array | undefined {
-    const content = this.#contentOf(path, name);
-    if (content === null) return undefined;
-    if (content === undefined) {
-      this.error(path, `file ${name} not found (looked for ${this.resolve(name)})`);
-      return undefined;
-    }
-    return typeof content === 'string' ? Buffer.from(content) : content;
-  }
-
-  /** Reports an error and returns null for a directory or an otherwise unreadable file. */
-  #contentOf(path: Path, name: string): ReturnType<ReadFile> | null {
+    const place = this.client.resolve(name);
     try {
-      return this.#readFile(this.resolve(name));
+      const content = this.client.readFile(place);
+      if (content === undefined) this.error(path, `file ${name} not found (looked for ${place})`);
+      return typeof content === 'string' ? Buffer.from(content) : content;
     } catch (error) {
-      this.error(path, `file ${this.resolve(name)} can't be read: ${messageOf(error)}`);
-      return null;
+      this.error(path, `file ${place} can't be read: ${messageOf(error)}`);
+      return undefined;
     }
   }
 
   /** Returns an object's name in the cluster: its explicit name, or else its key prefixed with the stack's name. */
-  nameOf(
-    key: string,
-    object:
-      | { name?: string | undefined; external?: { is: boolean; name: string | undefined } | undefined }
-      | undefined,
-  ): string {
+  nameOf(key: string, object: Pick<ComposeNetwork, 'name' | 'external'> | undefined): string {
     // An empty name, such as from an unset variable, counts as absent.
     if (object?.external?.is) return object.external.name || object.name || key;
     return object?.name || `${this.stackName}_${key}`;
@@ -173,6 +114,12 @@ export class Scope {
       const characters = `letters, digits, -${isData ? ', .' : ''} and _, starting and ending with a letter or digit`;
       this.error(path, `the ${kind}'s name ${name}${origin} is not valid: use ${characters}${otherwise}`);
     }
+  }
+
+  /** Reports the key at `path` if the service also sets the label that this key becomes. */
+  checkLabel(path: Path, { deploy }: ComposeService, label: string): void {
+    if (deploy?.labels?.[label] !== undefined)
+      this.error(path, `duplicates the label ${label} under deploy.labels: keep one of the two`);
   }
 
   labels(own: Record<string, string> | undefined): Record<string, string> {

@@ -22,6 +22,7 @@ import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { modeOf, placementOf, resourcesOf, restartOf, updateConfigOf } from './deploy.ts';
 import { readEnvFile } from './env-files.ts';
 import { gpusOf } from './gpu-reservation.ts';
+import { variableIn } from './interpolate.ts';
 import { type ComposeMount, parseShortMount, parseTmpfs } from './mount.ts';
 import { endpointOf } from './ports.ts';
 import { privilegeLabels } from './privileges.ts';
@@ -77,7 +78,6 @@ export function buildServiceSpec(scope: Scope, key: string, service: ComposeServ
   return spec;
 }
 
-/** Builds the label that lists the service's dependencies. */
 function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Record<string, string> {
   const at = [...path, 'depends_on'];
   const given = service.depends_on ?? [];
@@ -87,9 +87,7 @@ function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Rec
   );
   if (entries.length === 0) return {};
   const label = optionLabel('dependsOn');
-  if (service.deploy?.labels?.[label] !== undefined) {
-    scope.error(at, `duplicates the label ${label} under deploy.labels: keep one of the two`);
-  }
+  scope.checkLabel(at, service, label);
   const dependencies = entries.flatMap(([name, { condition = 'service_started', required, restart }]) => {
     const known = dependencyConditions.find((one) => one === condition);
     if (known === undefined) {
@@ -152,6 +150,8 @@ function ignoredMessage(key: IgnoredKey, name: string, service: ComposeService):
 
 function containerOf(scope: Scope, path: Path, service: ComposeService): ContainerSpec {
   const at = (...more: (string | number)[]) => [...path, ...more];
+  const files = (kind: 'secrets' | 'configs') => filesOf(scope, path, service, kind);
+  const added = capabilitiesOf(service.cap_add);
   return present<ContainerSpec>({
     Image: service.image ?? '',
     Labels: scope.labels(service.labels),
@@ -173,45 +173,24 @@ function containerOf(scope: Scope, path: Path, service: ComposeService): Contain
       service.dns || service.dns_search
         ? present({ Nameservers: some(service.dns), Search: some(service.dns_search) })
         : undefined,
-    Secrets: some(
-      filesOf(scope, path, service, 'secrets').map(({ File, name }) => ({
-        File,
-        SecretID: asId(''),
-        SecretName: name,
-      })),
-    ),
-    Configs: some(
-      filesOf(scope, path, service, 'configs').map(({ File, name }) => ({
-        File,
-        ConfigID: asId(''),
-        ConfigName: name,
-      })),
-    ),
+    Secrets: some(files('secrets').map(({ File, name }) => ({ File, SecretID: asId(''), SecretName: name }))),
+    Configs: some(files('configs').map(({ File, name }) => ({ File, ConfigID: asId(''), ConfigName: name }))),
     Isolation: service.isolation,
     Init: service.init,
     Sysctls: service.sysctls,
-    ...capabilitiesOf(service),
+    CapabilityAdd: some(added),
+    // An added capability is never dropped.
+    CapabilityDrop: some(capabilitiesOf(service.cap_drop).filter((name) => !added.includes(name))),
     Ulimits: some(ulimitsOf(service)),
     OomScoreAdj: service.oom_score_adj,
   });
 }
 
-/** Returns sorted lists without duplicates. ALL replaces all other capabilities, and an added capability is never dropped. */
-function capabilitiesOf(service: ComposeService): Pick<ContainerSpec, 'CapabilityAdd' | 'CapabilityDrop'> {
-  const normalized = (names: readonly string[] = []) => {
-    const all = new Set(names.map(capability));
-    return all.has('ALL') ? ['ALL'] : [...all].sort();
-  };
-  const added = normalized(service.cap_add);
-  return present<Pick<ContainerSpec, 'CapabilityAdd' | 'CapabilityDrop'>>({
-    CapabilityAdd: some(added),
-    CapabilityDrop: some(normalized(service.cap_drop).filter((name) => !added.includes(name))),
-  });
-}
-
-function capability(name: string): string {
-  const upper = name.trim().toUpperCase();
-  return upper === 'ALL' || upper.startsWith('CAP_') ? upper : `CAP_${upper}`;
+/** Returns a sorted list without duplicates. ALL replaces all other capabilities. */
+function capabilitiesOf(names: readonly string[] = []): string[] {
+  const upper = names.map((name) => name.trim().toUpperCase());
+  if (upper.includes('ALL')) return ['ALL'];
+  return [...new Set(upper.map((name) => (name.startsWith('CAP_') ? name : `CAP_${name}`)))].sort();
 }
 
 function wordsOf(scope: Scope, path: Path, command: ComposeService['command']): string[] | undefined {
@@ -232,7 +211,7 @@ function environmentOf(scope: Scope, path: Path, service: ComposeService): strin
     if (!content) return;
     const read = () => readEnvFile(name, content, (message) => scope.warn(at, message));
     for (const [key, value] of scope.attempt(at, read) ?? []) {
-      const known = value ?? scope.variable(key);
+      const known = value ?? variableIn(scope.client.environment, key);
       if (known !== undefined) values.set(key, known);
     }
   });
@@ -242,7 +221,7 @@ function environmentOf(scope: Scope, path: Path, service: ComposeService): strin
   return [...values]
     .sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
     .map(([key, value]) => {
-      const known = value ?? scope.variable(key);
+      const known = value ?? variableIn(scope.client.environment, key);
       return known === undefined ? key : `${key}=${known}`;
     });
 }
@@ -413,8 +392,11 @@ function mountOf(scope: Scope, path: Path, mount: ComposeMount): Mount {
         ...common,
         TmpfsOptions: mount.tmpfs && present({ SizeBytes: mount.tmpfs.size, Mode: mount.tmpfs.mode }),
       });
-    case 'volume':
-      return volumeMount(scope, path, mount, present<Mount>({ Type: 'volume', ...common }));
+    case 'volume': {
+      const [Source, options] = volumeOf(scope, path, mount);
+      const VolumeOptions = Object.keys(options).length > 0 ? options : undefined;
+      return present<Mount>({ Type: 'volume', ...common, Source, VolumeOptions });
+    }
     default:
       scope.refuse(path, `mounts of type ${mount.type} are not supported by Shoal`);
       return present<Mount>({ Type: mount.type, Source: mount.source, ...common });
@@ -426,7 +408,7 @@ function bindSource(scope: Scope, path: Path, mount: ComposeMount): string {
     scope.error(path, 'a mount of type bind needs a source');
     return '';
   }
-  const source = scope.resolve(mount.source);
+  const source = scope.client.resolve(mount.source);
   if (!source.startsWith('/')) {
     scope.error(
       path,
@@ -436,44 +418,26 @@ function bindSource(scope: Scope, path: Path, mount: ComposeMount): string {
   return source;
 }
 
-function volumeMount(scope: Scope, path: Path, mount: ComposeMount, base: Mount): Mount {
-  const own = present<NonNullable<Mount['VolumeOptions']>>({
-    NoCopy: mount.volume?.nocopy,
-    Subpath: mount.volume?.subpath,
-  });
-  const withOptions = (Source: string | undefined, options: NonNullable<Mount['VolumeOptions']>) =>
-    present<Mount>({ ...base, Source, VolumeOptions: Object.keys(options).length > 0 ? options : undefined });
-  if (!mount.source) return withOptions(undefined, own);
-  const volume = scope.file.volumes?.[mount.source];
+type VolumeOptions = NonNullable<Mount['VolumeOptions']>;
+
+function volumeOf(scope: Scope, path: Path, mount: ComposeMount): [name: string | undefined, VolumeOptions] {
+  const { source } = mount;
+  const own = present<VolumeOptions>({ NoCopy: mount.volume?.nocopy, Subpath: mount.volume?.subpath });
+  if (!source) return [undefined, own];
+  const volume = scope.file.volumes?.[source];
   if (!volume) {
-    scope.error(
-      path,
-      `undefined volume ${JSON.stringify(mount.source)}: define it under the top-level volumes`,
-    );
-    return withOptions(mount.source, own);
+    scope.error(path, `undefined volume ${JSON.stringify(source)}: define it under the top-level volumes`);
+    return [source, own];
   }
-  const name = scope.nameOf(mount.source, volume);
+  const name = scope.nameOf(source, volume);
   if (volume.external?.is) {
-    const ignored = (['driver', 'driver_opts', 'labels'] as const).filter(
-      (field) => volume[field] !== undefined,
-    );
-    for (const field of ignored)
-      scope.warn(['volumes', mount.source, field], 'ignored: the volume is external, so it is used as it is');
-    return withOptions(name, own);
+    for (const field of ['driver', 'driver_opts', 'labels'] as const) {
+      if (volume[field] !== undefined)
+        scope.warn(['volumes', source, field], 'ignored: the volume is external, so it is used as it is');
+    }
+    return [name, own];
   }
-  const driver =
-    volume.driver || volume.driver_opts
-      ? present<NonNullable<NonNullable<Mount['VolumeOptions']>['DriverConfig']>>({
-          Name: volume.driver ?? '',
-          Options: volume.driver_opts,
-        })
-      : undefined;
-  return withOptions(
-    name,
-    present<NonNullable<Mount['VolumeOptions']>>({
-      ...own,
-      Labels: scope.labels(volume.labels),
-      DriverConfig: driver,
-    }),
-  );
+  const { driver: Name = '', driver_opts: Options } = volume;
+  const DriverConfig = Name || Options ? { Name, ...(Options && { Options }) } : undefined;
+  return [name, present<VolumeOptions>({ ...own, Labels: scope.labels(volume.labels), DriverConfig })];
 }

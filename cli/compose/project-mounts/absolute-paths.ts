@@ -1,7 +1,7 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { directoryName, isDirectoryName } from '../../../proto/syntax/host-directory.ts';
-import { runsAnywhere } from './project.ts';
+import { runsAnywhere } from '../project/project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
 import {
   allowedHosts,

@@ -1,8 +1,7 @@
 /** Detects two conflicts over a project's data. The data may exist under another name after a rename, or another project may use the same volume name. */
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { copyCommand, isOfRelativePath, type KnownVolume } from '../project/other-volumes.ts';
-import { isAnonymousVolumeOf, isNamedAfter } from '../project/project.ts';
-import { runsAnywhere } from './project.ts';
+import { isAnonymousVolumeOf, isNamedAfter, runsAnywhere } from '../project/project.ts';
 import { localVolumesOf, nameFor, type Source } from './sources.ts';
 import {
   allowedHosts,

@@ -3,8 +3,13 @@
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { cdiName, missingDevice, type Privileges } from '../../../proto/options/privileges.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
-import { anonymousVolumePrefix, hashOf, type ProjectService } from '../project/project.ts';
-import { replicasOf, runsAnywhere } from './project.ts';
+import {
+  anonymousVolumePrefix,
+  hashOf,
+  type ProjectService,
+  replicasOf,
+  runsAnywhere,
+} from '../project/project.ts';
 import { type Use, usesOf } from './sources.ts';
 import {
   allowedHosts,

@@ -21,11 +21,12 @@ import {
   volumeTie,
 } from './placement.ts';
 import { decideProxies } from './proxies.ts';
-import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
+import { decideRelative, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source, usesOf } from './sources.ts';
 import {
   asFiles,
+  type Decided,
   type Decision,
   deployedNode,
   deployedSpec,
@@ -93,7 +94,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   };
   const { stackName } = survey;
   const decided = decideSources(survey, attempt);
-  const notes = decided.map(({ source, decision }) => `${subjectOf(source)} ${decision.note}`);
+  const notes = decided.map(({ source, note }) => `${subjectOf(source)} ${note}`);
   for (const [name, uses] of localVolumesOf(survey.project, stackName)) {
     attempt(`volume ${name}`, () => requireKnownVolume(survey, name, uses));
     const found = recordOf(survey, name) ? [] : hostsWithVolume(survey, name);
@@ -105,12 +106,11 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   for (const key of Object.keys(survey.project.services))
     attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
   attempt('the mounted files', () => requireFewFiles(decided));
-  const chosen = decided.map(({ source, decision }) => ({ source, choice: decision.choice }));
   const proxied = decideProxies(survey);
-  const project = withMounts(proxied.project, stackName, chosen);
+  const project = withMounts(proxied.project, stackName, decided);
   const ties: Tie[] = [
     ...proxied.ties,
-    ...decided.flatMap(({ decision }) => decision.tie ?? []),
+    ...decided.flatMap(({ tie }) => tie ?? []),
     ...[...localVolumesOf(project, stackName)].flatMap(
       ([name, uses]) => attempt(`volume ${name}`, () => volumeTie(survey, name, uses)) ?? [],
     ),
@@ -152,8 +152,8 @@ function socketNotes(project: Project, proxyTies: readonly Tie[]): string[] {
   return names.length > 0 ? [note] : [];
 }
 
-function requireFewFiles(decided: readonly Parent[]): void {
-  const files = decided.flatMap(({ decision: { choice } }) => (choice.kind === 'files' ? choice.files : []));
+function requireFewFiles(decided: readonly Decided[]): void {
+  const files = decided.flatMap(({ choice }) => (choice.kind === 'files' ? choice.files : []));
   const bytes = files.reduce((sum, file) => sum + (file.isDirectory ? 0 : file.bytes), 0);
   if (bytes > maxSentBytes)
     refuse(
@@ -165,8 +165,8 @@ function subjectOf({ form, path, relative, uses }: Source): string {
   return `${shortList(servicesOf(uses), 3)}: ${form === 'relative' ? relative : path}`;
 }
 
-function decideSources(survey: Survey, attempt: Attempt): Parent[] {
-  const decided: Parent[] = [];
+function decideSources(survey: Survey, attempt: Attempt): Decided[] {
+  const decided: Decided[] = [];
   const refused: Source[] = [];
   for (const source of survey.sources) {
     const contains = ({ form, path }: Source) =>
@@ -176,13 +176,13 @@ function decideSources(survey: Survey, attempt: Attempt): Parent[] {
       // Importing the enclosing directory will also import this source's data.
       if (refused.some(contains)) return asFiles(survey, source);
       const parents = decided.filter((one) => contains(one.source));
-      const withData = parents.findLast(({ decision: { choice } }) =>
+      const withData = parents.findLast(({ choice }) =>
         choice.kind === 'volume' ? !choice.isNew && !choice.subpath : choice.kind === 'in-place',
       );
       return decideRelative(survey, source, withData);
     };
     const decision = attempt(subjectOf(source), decide);
-    if (decision) decided.push({ source, decision });
+    if (decision) decided.push({ ...decision, source });
     else refused.push(source);
   }
   return decided;

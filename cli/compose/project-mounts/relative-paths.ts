@@ -1,13 +1,13 @@
 /** Decides what replaces a relative bind mount: files sent with the deploy, a volume, or a path on a node. */
 
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
-import { hashOf } from '../project/project.ts';
+import { hashOf, runsAnywhere } from '../project/project.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
-import { runsAnywhere } from './project.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
   asFiles,
   type Choice,
+  type Decided,
   type Decision,
   deployedMounts,
   deployedMountsOf,
@@ -41,12 +41,6 @@ interface Place {
   readonly state: PathState | undefined;
 }
 
-/** The nearest mounted parent directory of a source that has data. */
-export interface Parent {
-  readonly source: Source;
-  readonly decision: Decision;
-}
-
 /** The first Docker Engine version that supports a mount's `subpath`. Older engines would mount the whole volume. */
 const firstEngineWithSubpaths = 26;
 
@@ -56,7 +50,8 @@ function volumeNames({ stackName }: Survey, { relative }: Source) {
   return { name, fileName: `${name}.file`, inPlace: `${name}.at-` };
 }
 
-export function decideRelative(survey: Survey, source: Source, parent: Parent | undefined): Decision {
+/** `parent` is the nearest mounted directory above the source that has data. */
+export function decideRelative(survey: Survey, source: Source, parent: Decided | undefined): Decision {
   const { name } = volumeNames(survey, source);
   const local = survey.local.get(source.path);
   const decision =
@@ -205,8 +200,8 @@ function inPlaceDecision(
 }
 
 /** Returns undefined when the parent directory has no data yet. The source then gets its own volume, which needs no `subpath`. */
-function partOfParent(survey: Survey, source: Source, parent: Parent): Decision | undefined {
-  const { choice, tie } = parent.decision;
+function partOfParent(survey: Survey, source: Source, parent: Decided): Decision | undefined {
+  const { choice, tie } = parent;
   const rest = below(parent.source.path, source.path);
   const note = `is part of ${parent.source.relative}`;
   if (choice.kind === 'in-place') {

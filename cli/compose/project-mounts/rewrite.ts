@@ -1,50 +1,44 @@
 /** Writes the decisions about mounts and nodes into the project, in Compose's output format. */
 import { hostPathLabel, originLabel } from '../../../proto/volumes/host-paths.ts';
-import type {
-  FileReference,
-  Project,
-  ProjectMount,
-  ProjectService,
-  ProjectVolume,
+import {
+  escaped,
+  type FileReference,
+  mapValues,
+  type Project,
+  type ProjectMount,
+  type ProjectService,
+  type ProjectVolume,
+  stickyLabel,
 } from '../project/project.ts';
 import type { Pin } from './placement.ts';
-import { escaped, stickyLabel } from './project.ts';
 import { below, nameFor, normalized, type Source, splitPath, type Use, usesOf } from './sources.ts';
-import { type Choice, isPrivate, type LocalFile, pinConstraint } from './survey.ts';
-
-export interface Chosen {
-  readonly source: Source;
-  readonly choice: Choice;
-}
+import { type Choice, type Decided, isPrivate, type LocalFile, pinConstraint } from './survey.ts';
 
 /** A config can't be empty, but a template can render to an empty file. */
 const emptyFile = { content: '{{/* an empty file */}}', template_driver: 'golang' };
 
-export function withMounts(project: Project, stackName: string, chosen: readonly Chosen[]): Project {
+export function withMounts(project: Project, stackName: string, chosen: readonly Decided[]): Project {
   const rewrite = new Rewrite(project, stackName, chosen);
-  const services = Object.entries(project.services).map(([key, one]) => [key, rewrite.service(key, one)]);
+  const services = mapValues(project.services, (one, key) => rewrite.service(key, one));
   const added = (['volumes', 'configs', 'secrets'] as const)
     .filter((kind) => Object.keys(rewrite.objects[kind]).length > 0)
     .map((kind) => [kind, { ...project[kind], ...rewrite.objects[kind] }]);
-  return { ...project, services: Object.fromEntries(services), ...Object.fromEntries(added) };
+  return { ...project, services, ...Object.fromEntries(added) };
 }
 
 export function withPins(project: Project, pins: readonly Pin[]): Project {
-  const services = Object.entries(project.services).map(([key, service]) => {
+  const services = mapValues(project.services, (service, key) => {
     const pin = pins.find((one) => one.services.includes(key));
-    if (!pin) return [key, service];
+    if (!pin) return service;
     const { deploy } = service;
     const constraints = [
       ...(deploy?.placement?.constraints ?? []),
       ...(pin.host ? [pinConstraint(pin.host.id)] : []),
     ];
     const labels = pin.sticky.includes(key) ? { labels: { [stickyLabel]: 'true', ...deploy?.labels } } : {};
-    return [
-      key,
-      { ...service, deploy: { ...deploy, ...labels, placement: { ...deploy?.placement, constraints } } },
-    ];
+    return { ...service, deploy: { ...deploy, ...labels, placement: { ...deploy?.placement, constraints } } };
   });
-  return { ...project, services: Object.fromEntries(services) };
+  return { ...project, services };
 }
 
 /** The configs, secrets and volumes that replace a service's mounts. */
@@ -61,10 +55,10 @@ class Rewrite {
     secrets: {} as Record<string, object>,
   };
   readonly #stackName: string;
-  readonly #chosen: readonly Chosen[];
+  readonly #chosen: readonly Decided[];
   readonly #uses: readonly Use[];
 
-  constructor(project: Project, stackName: string, chosen: readonly Chosen[]) {
+  constructor(project: Project, stackName: string, chosen: readonly Decided[]) {
     this.#stackName = stackName;
     this.#chosen = chosen;
     this.#uses = usesOf(project);
@@ -87,16 +81,12 @@ class Rewrite {
       if (!chosen || use.mount.type !== 'bind') parts.volumes.push(use.mount);
       else this.#replace(parts, use, chosen, inner);
     }
-    return {
-      ...service,
-      ...Object.fromEntries(
-        Object.entries(parts).filter(([kind, list]) => list.length > 0 || kind in service),
-      ),
-    };
+    const lists = Object.entries(parts).filter(([kind, list]) => list.length > 0 || kind in service);
+    return { ...service, ...Object.fromEntries(lists) };
   }
 
   /** `inner` lists the service's other mount targets below the target of `use`. Those mounts hide the source's files at their paths. */
-  #replace(parts: Parts, use: Use, { source, choice }: Chosen, inner: readonly string[]): void {
+  #replace(parts: Parts, use: Use, { source, choice }: Decided, inner: readonly string[]): void {
     const { mount } = use;
     const isVisible = (target: string) => !inner.some((one) => one === target || below(one, target));
     if (choice.kind === 'bind') {
@@ -166,12 +156,8 @@ class Rewrite {
     };
     // Omit the file's owner where it doesn't affect access, because the owner differs between client machines.
     const hasOwner = isPrivate(file) || (file.mode & 0o101) === 0o100;
-    const reference = {
-      source: key,
-      target: escaped(target),
-      mode: `0${file.mode.toString(8)}`,
-      ...(hasOwner && { uid: String(file.uid), gid: String(file.gid) }),
-    };
+    const owner = hasOwner && { uid: String(file.uid), gid: String(file.gid) };
+    const reference = { source: key, target: escaped(target), mode: `0${file.mode.toString(8)}`, ...owner };
     parts[kind].push(reference);
   }
 

@@ -3,8 +3,7 @@
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isOfSystem } from '../../../proto/syntax/host-directory.ts';
-import { hashOf, type Project, type ProjectMount } from '../project/project.ts';
-import { unescaped } from './project.ts';
+import { hashOf, type Project, type ProjectMount, unescaped } from '../project/project.ts';
 
 export interface Use {
   readonly service: string;

@@ -1,5 +1,6 @@
 /** Describes a project's data on the client and in the cluster, with helpers that the decisions about mounts share. */
 
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { ClusterNode, Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
@@ -40,12 +41,8 @@ export interface Host {
 }
 
 /** A volume as GET /swarm/volumes lists it. */
-export interface VolumeRecord {
-  readonly Name: string;
-  readonly NodeID: string;
-  readonly Node: string;
+export interface VolumeRecord extends Pick<ListedVolume, 'Name' | 'NodeID' | 'Node' | 'Path'> {
   readonly State: string;
-  readonly Path?: string;
   readonly Generation?: number;
   readonly Users: readonly { readonly Service: string }[];
 }
@@ -107,6 +104,10 @@ export interface Decision {
   readonly tie?: Tie | undefined;
 }
 
+export interface Decided extends Decision {
+  readonly source: Source;
+}
+
 export function refuse(message: string): never {
   throw new ShoalError('failed-precondition', message);
 }
@@ -132,10 +133,8 @@ export function isEngineBefore({ node }: Host, major: number): boolean {
 }
 
 export function hostNames(hosts: readonly Host[]): string {
-  return nounWithNames(
-    'node',
-    hosts.map(({ name }) => name),
-  );
+  const names = hosts.map(({ name }) => name);
+  return nounWithNames('node', names);
 }
 
 /** Explains why these nodes could not be queried, such as "node h2 is down". */
@@ -143,9 +142,8 @@ export function describeUnaskedHosts(hosts: readonly Host[]): string {
   const shown = hosts
     .slice(0, 2)
     .map(({ name, report }) => `node ${name} ${report.Problem ?? 'has not answered'}`);
-  return [...shown, ...(hosts.length > 2 ? [`${hosts.length - 2} more can’t be queried`] : [])].join(
-    ', and ',
-  );
+  if (hosts.length > 2) shown.push(`${hosts.length - 2} more can’t be queried`);
+  return shown.join(', and ');
 }
 
 export function deployedSpec(survey: Survey, key: string): ServiceSpec | undefined {

@@ -9,8 +9,8 @@ import { parseDocument, stringify } from 'yaml';
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { compileTree } from '../compose.ts';
-import { ProblemList, type ReadFile } from '../scope.ts';
-import { nowhere, type Tree } from '../yaml/yaml-tree.ts';
+import type { ReadFile } from '../scope.ts';
+import { nowhere, Problems, type Tree } from '../yaml/yaml-tree.ts';
 import { secretsToDeploy } from './builds.ts';
 import { translateNetworks } from './networks.ts';
 import {
@@ -33,7 +33,7 @@ export interface ProjectInput extends Pick<Translation, 'project' | 'allServices
 
 /** Throws a ShoalError with one line for each part of the project that can't be deployed. */
 export function compileProject(input: ProjectInput): CompiledStack {
-  const problems = new ProblemList();
+  const problems = new Problems();
   const project = withoutEscapes(input.project);
   const file = stackFileOf({
     project,
@@ -75,22 +75,13 @@ export function mergedSource(
 function stackFileOf(translation: Translation): Section {
   const { project } = translation;
   const services = Object.entries(project.services);
-  checkDistinct(
-    translation,
-    'services',
-    Object.keys(translation.allServices).map((name) => [name, serviceKey(project.name, name)]),
-  );
-  checkDistinct(
-    translation,
-    'networks',
-    Object.values(project.networks ?? {}).map(({ name = '' }) => [name, clusterName(name)]),
-  );
+  const keyOf = (name: string) => serviceKey(project.name, name);
+  const networks = Object.values(project.networks ?? {}).map(({ name = '' }) => name);
+  checkDistinct(translation, 'services', Object.keys(translation.allServices), keyOf);
+  checkDistinct(translation, 'networks', networks, clusterName);
   return {
     services: Object.fromEntries(
-      services.map(([name, service]) => [
-        serviceKey(project.name, name),
-        translateService(translation, name, service),
-      ]),
+      services.map(([name, service]) => [keyOf(name), translateService(translation, name, service)]),
     ),
     networks: translateNetworks(translation),
     volumes: { ...project.volumes, ...anonymousVolumesOf(project) },
@@ -99,14 +90,15 @@ function stackFileOf(translation: Translation): Section {
   };
 }
 
-/** Each pair in `names` is a name in the project and its translated name. */
 function checkDistinct(
   translation: Translation,
   section: string,
-  names: readonly (readonly [string, string])[],
+  names: readonly string[],
+  translate: (name: string) => string,
 ): void {
   const owners = new Map<string, string>();
-  for (const [name, inCluster] of names) {
+  for (const name of names) {
+    const inCluster = translate(name);
     const other = owners.get(inCluster) ?? name;
     if (other !== name)
       translation.refuse(

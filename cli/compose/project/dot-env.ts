@@ -3,9 +3,7 @@
  * variables in values. `stack deploy` doesn't require the Compose plugin, so it can't use the plugin's parser. Pure.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { interpolate } from '../interpolate.ts';
-
-type Variables = Readonly<Record<string, string>>;
+import { interpolate, type Variables } from '../interpolate.ts';
 
 const skipped = /(?:\s+|#.*)*/y;
 const assignment =

@@ -8,6 +8,7 @@ import {
   type Project,
   type ProjectAttachment,
   type ProjectNetwork,
+  type ProjectPort,
   type ProjectService,
   type Section,
 } from './project.ts';
@@ -26,7 +27,6 @@ function engineNetworkOf({ network_mode: mode }: ProjectService): string | undef
   return engineNetworks.find((name) => name === (mode === 'default' ? 'bridge' : mode));
 }
 
-/** The top-level networks of the stack file. */
 export function translateNetworks(translation: Translation): Section {
   const { networks, services } = translation.project;
   const used = new Set(Object.values(services).flatMap((service) => Object.keys(service.networks ?? {})));
@@ -54,12 +54,8 @@ function networkOf(translation: Translation, path: Path, network: ProjectNetwork
   }
   const kept = Object.entries(options).filter(([option, value]) => {
     if (!option.startsWith(bridgeOption)) return true;
-    checkBridgeOption(
-      translation,
-      [...path, 'driver_opts', option],
-      option.slice(bridgeOption.length),
-      value,
-    );
+    const at = [...path, 'driver_opts', option];
+    checkBridgeOption(translation, at, option.slice(bridgeOption.length), value);
     return false;
   });
   return {
@@ -90,11 +86,9 @@ export function ipv6Notes(
     return isClosed && deploy?.labels?.['shoal.ingress'] !== 'proxy-protocol';
   });
   if (affected.length === 0 || inCluster.some(({ Ingress, EnableIPv6 }) => Ingress && EnableIPv6)) return [];
+  const names = affected.map(([key]) => key);
   return [
-    `${shortList(
-      affected.map(([key]) => key),
-      3,
-    )}: published ports won't answer on IPv6, because the cluster's ingress network has none. Give the ports "mode: host", which opens them only on the task's node, or replace that network (docs/compose.md#ipv6)`,
+    `${shortList(names, 3)}: published ports won't answer on IPv6, because the cluster's ingress network has none. Give the ports "mode: host", which opens them only on the task's node, or replace that network (docs/compose.md#ipv6)`,
   ];
 }
 
@@ -163,11 +157,7 @@ export function translateConnections(
 }
 
 /** When a port range is published for several replicas, the first port is enough, because it reaches all replicas. */
-function portOf({
-  app_protocol: _,
-  published,
-  ...port
-}: NonNullable<ProjectService['ports']>[number]): Section {
+function portOf({ app_protocol: _, published, ...port }: ProjectPort): Section {
   return { ...port, published: String(published ?? '').split('-')[0] || undefined };
 }
 

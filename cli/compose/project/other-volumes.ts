@@ -2,6 +2,8 @@
  * Finds volumes that may have a service's data under another name, after a project, service, volume or path was renamed. Compose
  * starts with an empty volume in that case. A deploy does the same, and says where the old data is. Pure.
  */
+
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -20,11 +22,7 @@ export interface KnownVolume {
 }
 
 /** A volume as GET /swarm/volumes and /swarm/volume-copies list it. */
-interface Listed {
-  readonly Name: string;
-  readonly Stack: string;
-  readonly Node: string;
-}
+type Listed = Pick<ListedVolume, 'Name' | 'Stack' | 'Node'>;
 
 export interface ProjectNames {
   readonly stackName: string;
@@ -50,11 +48,7 @@ export function projectOf({ Name, Stack }: Omit<Listed, 'Node'>, projects: reado
 
 export function knownVolumes(
   { stackName, services, volumes }: ProjectNames,
-  records: readonly (Listed & {
-    readonly ID: string;
-    readonly State: string;
-    readonly Users: readonly unknown[];
-  })[],
+  records: readonly ListedVolume[],
   copies: readonly (Listed & { readonly Status: string })[],
 ): KnownVolume[] {
   const isWanted = (name: string) =>

@@ -75,7 +75,7 @@ export interface ProjectService extends Section {
   readonly networks?: Readonly<Record<string, ProjectAttachment | null>>;
   readonly pids_limit?: number;
   readonly platform?: string;
-  readonly ports?: readonly (Section & { readonly published?: string | number })[];
+  readonly ports?: readonly ProjectPort[];
   readonly profiles?: readonly string[];
   readonly pull_policy?: string;
   readonly restart?: string;
@@ -86,6 +86,8 @@ export interface ProjectService extends Section {
   readonly ulimits?: Readonly<Record<string, number | Section>>;
   readonly volumes?: readonly ProjectMount[];
 }
+
+export type ProjectPort = Section & { readonly published?: string | number };
 
 export interface ProjectMount {
   readonly type: string;
@@ -126,9 +128,18 @@ interface DeviceRequest extends Section {
 
 export { hashOf, projectServiceLabel };
 
+/** In a project's strings, `$` is written as `$$`. */
+export function escaped(text: string): string {
+  return text.replaceAll('$', '$$$$');
+}
+
+export function unescaped(text: string): string {
+  return text.replaceAll('$$', '$');
+}
+
 /** Reverses the doubling of `$` that Compose applies to all keys and values in its output. */
 export function withoutEscapes<T>(value: T): T {
-  if (typeof value === 'string') return value.replaceAll('$$', '$') as T;
+  if (typeof value === 'string') return unescaped(value) as T;
   if (Array.isArray(value)) return value.map(withoutEscapes) as T;
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(Object.entries(value).map(withoutEscapes)) as T;
@@ -186,4 +197,16 @@ export function mapValues<A, B>(
 
 export function scaleOf(service: ProjectService): number {
   return service.scale ?? service.deploy?.replicas ?? 1;
+}
+
+export const stickyLabel = 'shoal.volume.sticky';
+
+/** Whether the user lets the service run on any node and use that node's data. */
+export function runsAnywhere({ deploy }: ProjectService): boolean {
+  return deploy?.mode?.startsWith('global') === true || deploy?.labels?.[stickyLabel] === 'false';
+}
+
+export function replicasOf(service: ProjectService): number {
+  const most = service.deploy?.labels?.['shoal.autoscale.max'];
+  return most === undefined ? scaleOf(service) : Number(most);
 }

@@ -1,4 +1,6 @@
 /** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
+
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isOfRelativePath } from './other-volumes.ts';
@@ -30,13 +32,7 @@ export function declaredVolumes(project: Project, names: readonly string[]): str
     .map(([key, { name = key }]) => name);
 }
 
-/** A volume as GET /swarm/volumes lists it. */
-interface UsedVolume {
-  readonly Name: string;
-  readonly Stack: string;
-  readonly Path?: string;
-  readonly Users: readonly { readonly ServiceID: string }[];
-}
+type UsedVolume = Pick<ListedVolume, 'Name' | 'Stack' | 'Path' | 'Users'>;
 
 export interface Removal {
   readonly project: Project;
@@ -50,15 +46,15 @@ export interface Removal {
  * Returns the volumes that Compose would remove, and a note for each volume that is kept. Volumes that replace a project
  * directory are kept, because Compose never removes a directory.
  */
-export function volumesToRemove<Volume extends UsedVolume>(
+export function volumesToRemove(
   { project, names, removed }: Removal,
-  all: readonly Volume[],
-): { volumes: Volume[]; notes: string[] } {
+  all: readonly UsedVolume[],
+): { volumes: UsedVolume[]; notes: string[] } {
   const declared = declaredVolumes(project, names);
   const services = [...servicesOf(project, names).map(([name]) => name), ...removed.values()];
   const isNamedInFile = (name: string) =>
     Object.values(project.volumes ?? {}).some((one) => one.name === name);
-  const volumes: Volume[] = [];
+  const volumes: UsedVolume[] = [];
   const notes: string[] = [];
   for (const volume of all) {
     const { Name, Stack, Users } = volume;

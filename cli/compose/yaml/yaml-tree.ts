@@ -15,10 +15,9 @@ import {
   type YAMLMap,
   type YAMLSeq,
 } from 'yaml';
-import { interpolate } from '../interpolate.ts';
+import { interpolate, type Variables } from '../interpolate.ts';
 import { readPlainScalar, type Scalar } from './plain-scalar.ts';
 
-/** A position in a file. */
 export interface Place {
   readonly file: string;
   /** The line number, from 1. */
@@ -40,22 +39,33 @@ export interface Entry {
 }
 
 export type MapTree = Extract<Tree, { kind: 'map' }>;
+export type ListTree = Extract<Tree, { kind: 'list' }>;
 
 /** The keys and indexes that lead to a value, such as `services`, `web`, `ports`, 0. */
 export type Path = readonly (string | number)[];
 
-/** Collects errors and warnings. */
-export interface Problems {
-  /** `place` is reported as file:line, `path` as the section of the file. */
-  error(place: Place, path: Path, message: string): void;
-  warn(place: Place, path: Path, message: string): void;
+/** Reported problems with their positions, as `file:line: path: message`. */
+export class Problems {
+  readonly errors = new Set<string>();
+  readonly warnings = new Set<string>();
+
+  error(place: Place, path: Path, message: string): void {
+    this.errors.add(located(place, path, message));
+  }
+
+  warn(place: Place, path: Path, message: string): void {
+    this.warnings.add(located(place, path, message));
+  }
 }
 
-/** Formats a path like `services.web.ports[0]`. */
-export function formatPath(path: Path): string {
-  return path
+/** Puts a position before a message, such as `compose.yml:7: services.web.ports[0]`. */
+export function located(place: Place, path: Path, message = ''): string {
+  const section = path
     .map((part, index) => (typeof part === 'number' ? `[${part}]` : index === 0 ? part : `.${part}`))
     .join('');
+  return [place === nowhere ? '' : `${place.file}:${place.line}`, section, message]
+    .filter(Boolean)
+    .join(': ');
 }
 
 /** Later syntax errors are mostly consequences of the first ones. */
@@ -78,7 +88,7 @@ const maximumNodes = 200_000;
 export function readTree(
   file: string,
   content: string,
-  environment: Readonly<Record<string, string>>,
+  environment: Variables,
   problems: Problems,
 ): Tree | undefined {
   if (content.length > maximumBytes) {
@@ -90,18 +100,13 @@ export function readTree(
   const text = content.replace(/\r(?!\n)/g, '\n');
   const parsed = parseYaml(text, lines);
   const errors = parsed.errors.map(({ at, message }) => ({ line: lines.linePos(at).line, message }));
-  const cause =
-    errors.length > 0
-      ? textFaultOf(
-          text,
-          errors.map(({ line }) => line),
-        )
-      : undefined;
+  const errorLines = errors.map(({ line }) => line);
+  const cause = errors.length > 0 ? textFaultOf(text, errorLines) : undefined;
   for (const { line, message } of cause ? [cause] : errors.slice(0, maximumSyntaxErrors)) {
     problems.error({ file, line }, [], message);
   }
   if (!parsed.document) return undefined;
-  return new TreeReader(file, parsed.document, lines, environment, problems).read();
+  return new TreeReader(file, lines, environment, problems).read(parsed.document);
 }
 
 interface Parsed {
@@ -137,32 +142,24 @@ function parseYaml(content: string, lines: LineCounter): Parsed {
 
 class TreeReader {
   readonly #file: string;
-  readonly #document: Document.Parsed;
   readonly #lines: LineCounter;
-  readonly #environment: Readonly<Record<string, string>>;
+  readonly #environment: Variables;
   readonly #problems: Problems;
   readonly #anchors = new Map<string, Node>();
   /** The maps and lists that are being read. */
   readonly #open = new Set<Node>();
   #nodes = 0;
 
-  constructor(
-    file: string,
-    document: Document.Parsed,
-    lines: LineCounter,
-    environment: Readonly<Record<string, string>>,
-    problems: Problems,
-  ) {
+  constructor(file: string, lines: LineCounter, environment: Variables, problems: Problems) {
     this.#file = file;
-    this.#document = document;
     this.#lines = lines;
     this.#environment = environment;
     this.#problems = problems;
   }
 
-  read(): Tree | undefined {
+  read(document: Document.Parsed): Tree | undefined {
     const top = { file: this.#file, line: 1 };
-    const tree = this.#treeOf(this.#document.contents, top, []);
+    const tree = this.#treeOf(document.contents, top, []);
     if (this.#nodes <= maximumNodes) return tree;
     this.#problems.error(
       top,
@@ -278,37 +275,27 @@ class TreeReader {
   }
 }
 
-/** The plain value of a tree. */
+export function mapEntries(tree: MapTree, change: (name: string, value: Tree) => Tree): MapTree {
+  const entries = new Map<string, Entry>();
+  for (const [name, { at, value }] of tree.entries) entries.set(name, { at, value: change(name, value) });
+  return { ...tree, entries };
+}
+
 export function toPlain(tree: Tree): unknown {
   if (tree.kind === 'scalar') return tree.value;
   if (tree.kind === 'list') return tree.items.map(toPlain);
   return Object.fromEntries([...tree.entries].map(([name, entry]) => [name, toPlain(entry.value)]));
 }
 
-/** The position of `path` in `tree`, or of the closest existing parent. */
-export function placeIn(tree: Tree, path: Path): Place {
-  let place = tree.at;
-  let here: Tree | undefined = tree;
+/** Returns the subtree at `path` and its position. If it is missing, the position is that of the closest existing parent. */
+export function findIn(tree: Tree, path: Path): { at: Place; value?: Tree } {
+  let here: Entry = { at: tree.at, value: tree };
   for (const part of path) {
-    const entry: Entry | undefined = here?.kind === 'map' ? here.entries.get(String(part)) : undefined;
-    const item: Tree | undefined = here?.kind === 'list' ? here.items[Number(part)] : undefined;
-    if (!entry && !item) return place;
-    place = entry?.at ?? item!.at;
-    here = entry?.value ?? item;
-  }
-  return place;
-}
-
-/** The subtree at `path`. */
-export function treeAt(tree: Tree | undefined, path: Path): Tree | undefined {
-  let here = tree;
-  for (const part of path) {
-    here =
-      here?.kind === 'map'
-        ? here.entries.get(String(part))?.value
-        : here?.kind === 'list'
-          ? here.items[Number(part)]
-          : undefined;
+    const entry = here.value.kind === 'map' ? here.value.entries.get(String(part)) : undefined;
+    const item = here.value.kind === 'list' ? here.value.items[Number(part)] : undefined;
+    const next: Entry | undefined = entry ?? (item && { at: item.at, value: item });
+    if (!next) return { at: here.at };
+    here = next;
   }
   return here;
 }

@@ -452,7 +452,7 @@ describeWithCorpus("compose: Docker's own files", 'compose', (corpus) => {
       const path = join(corpus, name);
       const input = { files: [{ path, content: readFileSync(path, 'utf8') }], environment: {} };
       const { file, problems } = parseCompose(input);
-      assert.deepEqual([problems.errors, problems.warnings], [[], []]);
+      assert.deepEqual([[...problems.errors], [...problems.warnings]], [[], []]);
       assert.ok(Object.keys(file.services ?? {}).length > 0);
       if (name === 'full-example.yml') return;
       const compiled = compileCompose({ ...input, readFile: () => 'data' }, 'app');
