@@ -83,13 +83,12 @@ export function formatSummary(
   isDryRun: boolean,
 ): string[] {
   const { created, labelled } = summary;
-  const changes = created.length + labelled.length;
+  const counts = `${created.length} objects created, ${labelled.length} nodes labelled`;
+  const done = isDryRun
+    ? `Would be done in one step: ${counts}. Nothing was changed.`
+    : `Done in one step: ${counts}.`;
   return [
     ...summaryLines(summary, untaken),
-    changes === 0
-      ? 'Nothing to do.'
-      : isDryRun
-        ? `Would be done in one step: ${created.length} objects created, ${labelled.length} nodes labelled. Nothing was changed.`
-        : `Done in one step: ${created.length} objects created, ${labelled.length} nodes labelled.`,
+    created.length + labelled.length === 0 ? 'Nothing to do.' : done,
   ];
 }

@@ -16,7 +16,7 @@ import type {
   ServiceMode,
   Task,
 } from '../../proto/objects/objects.ts';
-import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
+import { overlaps, parseSubnet, type Subnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 
 /** An object of Docker's API, with the fields that are used here. */
 interface Answer<S> {
@@ -58,7 +58,6 @@ export type SourceTask = Pick<
   'ServiceID' | 'Slot' | 'NodeID' | 'CreatedAt' | 'DesiredState' | 'JobIteration' | 'Status'
 > & { readonly ID: string };
 
-/** All objects that were read from the source swarm. */
 export interface SourceSwarm {
   readonly cluster: Cluster;
   readonly networks: readonly NetworkResource[];
@@ -87,6 +86,9 @@ export interface Untaken {
   readonly why: string;
 }
 
+/** Records why an object is not imported, and returns no specs for it. */
+type Skip = (what: string, why: string) => [];
+
 const vxlanIds = 'com.docker.network.driver.overlay.vxlanid_list';
 const engineNetworks = new Set(['host', 'none', 'bridge']);
 
@@ -96,27 +98,27 @@ export function planImport(
   choices: ImportChoices,
 ): { readonly body: ImportBody<Json>; readonly untaken: readonly Untaken[] } {
   const untaken: Untaken[] = [];
+  const skip: Skip = (what, why) => {
+    untaken.push({ what, why });
+    return [];
+  };
   const networkNames = new Map(source.networks.map(({ Id, Name }) => [Id, Name]));
   const Tasks = tasksWithVolumes(source);
   const body: ImportBody<Json> = {
     Origin: `the Docker Swarm ${source.cluster.ID}`,
-    Networks: source.networks.flatMap((network) => networkOf(network, choices, untaken)),
+    Networks: source.networks.flatMap((network) => networkOf(network, choices, skip)),
     Configs: source.configs.map(({ Spec }) => labelled(Spec)),
-    Secrets: source.secrets.flatMap((secret) => secretOf(secret.Spec, source, choices, untaken)),
-    Services: source.services.flatMap(({ Spec }) => serviceOf(Spec, networkNames, untaken)),
+    Secrets: source.secrets.flatMap((secret) => secretOf(secret.Spec, source, choices, skip)),
+    Services: source.services.flatMap(({ Spec }) => serviceOf(Spec, networkNames, skip)),
     NodeLabels: nodeLabelsOf(source.nodes),
     ...(Tasks.length > 0 && { Tasks }),
   };
   for (const volume of source.clusterVolumes) {
-    untaken.push({
-      what: `volume ${volume}`,
-      why: 'it is provided by a CSI plugin, which Shoal does not run',
-    });
+    skip(`volume ${volume}`, 'it is provided by a CSI plugin, which Shoal does not run');
   }
   const known = new Set(source.secrets.map(({ Spec }) => Spec.Name));
   for (const name of choices.secrets.keys()) {
-    if (!known.has(name))
-      untaken.push({ what: `--secret ${name}`, why: 'the swarm has no secret of this name' });
+    if (!known.has(name)) skip(`--secret ${name}`, 'the swarm has no secret of this name');
   }
   return { body, untaken };
 }
@@ -125,15 +127,14 @@ function labelled<T extends Named>(spec: T): T & { readonly Labels: Labels } {
   return { ...spec, Labels: spec.Labels ?? {} };
 }
 
-function networkOf(network: NetworkResource, { keepSubnets }: ImportChoices, untaken: Untaken[]): Json[] {
+function networkOf(network: NetworkResource, { keepSubnets }: ImportChoices, skip: Skip): Json[] {
   // Skip these networks, because every cluster has its own ingress network and every engine has its own local networks.
   if (network.Ingress || network.Scope !== 'swarm' || engineNetworks.has(network.Name)) return [];
   if (network.Driver !== 'overlay') {
-    untaken.push({
-      what: `network ${network.Name}`,
-      why: `its driver is ${network.Driver}, and Shoal supports overlay networks only: replace it with an overlay network of this name, or remove it`,
-    });
-    return [];
+    return skip(
+      `network ${network.Name}`,
+      `its driver is ${network.Driver}, and Shoal supports overlay networks only: replace it with an overlay network of this name, or remove it`,
+    );
   }
   const { [vxlanIds]: _given, ...Options } = network.Options ?? {};
   const Configs = keepSubnets ? (network.IPAM?.Config ?? []).map(subnetOf) : [];
@@ -162,7 +163,7 @@ function secretOf(
   spec: SourceSecret,
   source: SourceSwarm,
   { secrets, secretsHere }: ImportChoices,
-  untaken: Untaken[],
+  skip: Skip,
 ): Json[] {
   const Data = secrets.get(spec.Name);
   if (Data !== undefined) {
@@ -179,34 +180,23 @@ function secretOf(
   const from = spec.Driver
     ? `its content comes from the plugin ${spec.Driver.Name}`
     : `a ${spec.Templating ? 'template' : 'secret’s content'} cannot be read from Swarm`;
-  untaken.push({
-    what: `secret ${spec.Name}`,
-    why: `${from} (${needed}): give it with --secret ${spec.Name}=FILE`,
-  });
-  return [];
+  return skip(`secret ${spec.Name}`, `${from} (${needed}): give it with --secret ${spec.Name}=FILE`);
 }
 
 /** Replaces the ids of networks by names. References to secrets and configs have the names already. */
-function serviceOf(
-  spec: SourceService,
-  networkNames: ReadonlyMap<string, string>,
-  untaken: Untaken[],
-): Json[] {
+function serviceOf(spec: SourceService, networkNames: ReadonlyMap<string, string>, skip: Skip): Json[] {
   const { TaskTemplate } = spec;
   if ((TaskTemplate.Runtime ?? 'container') !== 'container') {
-    untaken.push({
-      what: `service ${spec.Name}`,
-      why: `it runs no containers (runtime ${TaskTemplate.Runtime}), and Shoal supports containers only`,
-    });
-    return [];
+    return skip(
+      `service ${spec.Name}`,
+      `it runs no containers (runtime ${TaskTemplate.Runtime}), and Shoal supports containers only`,
+    );
   }
-  const byName = (networks: SourceService['Networks']): Json[] =>
-    (networks ?? []).map((attachment) => ({
-      ...attachment,
-      Target: networkNames.get(attachment.Target) ?? attachment.Target,
-    }));
   const { Networks: oldNetworks, ...rest } = labelled(spec);
-  const Networks = byName(TaskTemplate.Networks ?? oldNetworks);
+  const Networks = (TaskTemplate.Networks ?? oldNetworks ?? []).map((attachment) => ({
+    ...attachment,
+    Target: networkNames.get(attachment.Target) ?? attachment.Target,
+  }));
   const { Networks: _ids, ...task } = TaskTemplate;
   return [{ ...rest, TaskTemplate: { ...task, ...(Networks.length > 0 ? { Networks } : {}) } }];
 }
@@ -247,14 +237,10 @@ export function sharedSubnets(
 ): Untaken | undefined {
   const next = pools.map((pool) => (pool === defaultPool ? preferredRange : pool));
   const ours = [...next, ...used].flatMap((range) => parseSubnet(range) ?? []);
+  const isOurs = (subnet: Subnet) => ours.some((pool) => overlaps(pool, subnet));
   const shared = source.networks
-    .filter(({ Scope }) => Scope === 'swarm')
-    .flatMap(({ Name, IPAM }) => {
-      const isShared = subnetsOf(IPAM?.Config ?? []).some((subnet) =>
-        ours.some((pool) => overlaps(pool, subnet)),
-      );
-      return isShared ? [Name] : [];
-    });
+    .filter(({ Scope, IPAM }) => Scope === 'swarm' && subnetsOf(IPAM?.Config ?? []).some(isOurs))
+    .map(({ Name }) => Name);
   if (shared.length === 0) return undefined;
   return {
     what: 'subnets',

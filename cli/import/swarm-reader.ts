@@ -7,7 +7,6 @@ import { type Host, parseHost } from '../client/hosts.ts';
 import { UsageError } from '../usage-error.ts';
 import type { SourceSwarm } from './import-plan.ts';
 
-/** Parses the address of the source engine. */
 export function parseSource(text: string, certPath: string | undefined): Host {
   const host = parseHost(text, certPath);
   if (host) return host.kind === 'ssh' ? { ...host, isEngine: true } : host;

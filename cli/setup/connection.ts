@@ -86,7 +86,7 @@ export async function saveConnection(
   cluster: FinishedCluster,
   replaces: boolean,
   print: Print,
-) {
+): Promise<{ faults: string[]; warning?: string }> {
   const { name, isReused, savedOther } = plan;
   const saved = savedHost();
   const listed = isReused ? [] : (findContext(name)?.managers ?? []);
@@ -95,12 +95,10 @@ export async function saveConnection(
   const earlier = [...new Set([...listed, ...unknown.filter((url) => url.startsWith('ssh://'))])];
   const { working, silent, lacking, faults } = await tryManagers(cluster, earlier, print);
   const managers = [...working, ...silent.filter((url) => listed.includes(url))];
+  const warn = (warning: string) => ({ faults, warning });
   if (managers.length === 0) {
     const stays = saved ? `, and the saved connection stays ${savedOther ?? saved}` : '';
-    return {
-      faults,
-      warning: `no manager can be used from this machine${stays}. Run "sudo shoal" on a manager.`,
-    };
+    return warn(`no manager can be used from this machine${stays}. Run "sudo shoal" on a manager.`);
   }
   const stranger = unknown.find((url) => ![...cluster.urls, ...listed, ...working].includes(url));
   const strangerId = stranger && (await nodeAt(stranger, unnamedWaitMs).catch(() => undefined));
@@ -120,17 +118,15 @@ export async function saveConnection(
     );
   const flag = `put "--context ${name}" after "shoal"`;
   if (other && !replaces)
-    return {
-      faults,
-      warning: `shoal still connects to ${other}. For this cluster, run "shoal context use ${name}", or ${flag}.`,
-    };
+    return warn(
+      `shoal still connects to ${other}. For this cluster, run "shoal context use ${name}", or ${flag}.`,
+    );
   const { text, origin } = chooseHost(undefined);
   const first = process.env.SHOAL_CONTEXT || (origin ? name : text);
   if (![name, ...managers].includes(first))
-    return {
-      faults,
-      warning: `shoal still connects to ${first}, because SHOAL_HOST, SHOAL_CONTEXT and a local daemon come first. For this cluster, ${flag}.`,
-    };
+    return warn(
+      `shoal still connects to ${first}, because SHOAL_HOST, SHOAL_CONTEXT and a local daemon come first. For this cluster, ${flag}.`,
+    );
   print(
     `shoal now connects to cluster ${name}. On other machines, run "shoal context create ${name} ${managers.join(' ')}".`,
   );

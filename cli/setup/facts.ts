@@ -8,6 +8,7 @@ import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { type FaultyKernel, faultOfModules, type KernelFault } from '../../proto/volumes/drbd-kernel.ts';
 
 export const clusterPort = 2377;
+export const defaultDataPathPort = 4789;
 
 export type Firewall =
   | { readonly kind: 'ufw' | 'firewalld'; readonly rules: readonly string[] }
@@ -62,14 +63,17 @@ export interface Facts {
 
 const containerInterface = /^(docker|br-|veth|shoal|shwg|virbr|cni|flannel)/;
 
+/** Returns the values of the lines `KEY VALUE`. */
+export function valuesIn(output: string, key: string): string[] {
+  return output.split('\n').flatMap((line) => (line.startsWith(`${key} `) ? line.slice(key.length + 1) : []));
+}
+
 export function parseFacts(
   output: string,
   known: Pick<HostFacts, 'name' | 'sshAddress'>,
   nowMs: number,
 ): HostFacts {
-  const lines = output.split('\n');
-  const all = (key: string) =>
-    lines.filter((line) => line.startsWith(`${key} `)).map((line) => line.slice(key.length + 1).trim());
+  const all = (key: string) => valuesIn(output, key).map((value) => value.trim());
   const one = (key: string) => all(key).at(-1) ?? '';
   const rows = (key: string) => all(key).map((line) => line.split(/\s+/));
   const packageOf = (wanted: string) => {
@@ -154,6 +158,11 @@ export function limitsLogins({ firewall }: HostFacts): boolean {
 
 export function nodeOf({ swarm }: HostFacts, cluster: ClusterFacts | undefined): ListedNode | undefined {
   return cluster?.nodes.find(({ ID }) => ID === swarm?.NodeID);
+}
+
+/** Returns the nodes of the cluster that the command does not name. */
+export function unnamedNodes({ hosts, cluster }: Facts): ListedNode[] {
+  return cluster?.nodes.filter((node) => !hosts.some((host) => nodeOf(host, cluster) === node)) ?? [];
 }
 
 /** Undefined for stock engines. */

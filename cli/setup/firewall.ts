@@ -4,8 +4,14 @@ import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { openPortCommand, ownTrafficCommands } from '../diagnosis/firewall-remedies.ts';
 import { candidatesOf, isIn, isOuter, ownAddresses, type Probe, probesOf, type Reach } from './addresses.ts';
-import { clusterPort, type Facts, type HostFacts, nodeOf } from './facts.ts';
-import { defaultDataPathPort } from './host-faults.ts';
+import {
+  clusterPort,
+  defaultDataPathPort,
+  type Facts,
+  type HostFacts,
+  nodeOf,
+  unnamedNodes,
+} from './facts.ts';
 
 interface Opening {
   readonly protocol: 'tcp' | 'udp';
@@ -23,13 +29,11 @@ function nodeOpenings(sources: readonly string[], cluster: Facts['cluster']): Op
 }
 
 /** The addresses can't be tested while the firewall is closed, so it is opened for each address that another node may send from. */
-function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly HostFacts[]): Opening[] {
-  const others = hosts.filter((other) => other !== host);
+function openingsOf(host: HostFacts, facts: Facts, hidden: readonly HostFacts[]): Opening[] {
+  const others = facts.hosts.filter((other) => other !== host);
   const hasOuter = (one: HostFacts) => candidatesOf(one).some((address) => isOuter(one, address));
   const hasInner = ownAddresses(host).some((address) => !isOuter(host, address));
-  const unnamed = (cluster?.nodes ?? []).filter(
-    (node) => !hosts.some((one) => nodeOf(one, cluster) === node),
-  );
+  const unnamed = unnamedNodes(facts);
   const addresses = new Set([
     ...others.flatMap((other) =>
       candidatesOf(other).filter((address) => hasInner || isOuter(other, address)),
@@ -45,7 +49,7 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly
   const families = [false, true].map((wanted) => [...addresses].filter((one) => isIpv6(one) === wanted));
   const openings = families
     .filter((sources) => sources.length > 0)
-    .flatMap((sources) => nodeOpenings(sources, cluster));
+    .flatMap((sources) => nodeOpenings(sources, facts.cluster));
   if (hasUnknownSource)
     openings.push({ protocol: 'tcp', ports: [clusterPort] }, { protocol: 'udp', ports: tunnelPorts });
   return [...openings, { protocol: 'tcp', ports: [httpPort, httpsPort] }];

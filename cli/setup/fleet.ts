@@ -1,6 +1,7 @@
 /** The hosts of one run of `shoal setup`: logs in to them, gathers their facts, and runs the steps that setups and upgrades share. */
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
@@ -17,6 +18,7 @@ import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
 import {
   type ClusterFacts,
+  defaultDataPathPort,
   type Facts,
   type HostFacts,
   isHealthy,
@@ -24,7 +26,7 @@ import {
   parseFacts,
   versionOf,
 } from './facts.ts';
-import { defaultDataPathPort, type Installation, installationFault, type Release } from './host-faults.ts';
+import { type Installation, installationFault, type Release } from './host-faults.ts';
 import {
   detached,
   factsCommand,
@@ -309,6 +311,19 @@ function* piecesOf(bytes: Uint8Array, host: RemoteHost): Iterator<Uint8Array> {
 export async function together(steps: readonly Promise<unknown>[]): Promise<void> {
   const results = await Promise.allSettled(steps);
   throwAll(results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])));
+}
+
+/** Changes the spec of a node or service, and returns the object as it was before. */
+export function update<T extends { Spec: object; Version: { Index: number } }>(
+  api: ApiClient,
+  path: string,
+  change: (spec: T['Spec']) => object,
+): Promise<T> {
+  return retryOnConflict(async () => {
+    const before = await api.get<T>(path);
+    await api.post(`${path}/update`, change(before.Spec), { version: String(before.Version.Index) });
+    return before;
+  });
 }
 
 export function printPlan(steps: readonly string[], notes: readonly string[], title = 'Plan:'): void {

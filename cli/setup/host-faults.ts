@@ -5,7 +5,15 @@ import { wireguardPorts } from '../../proto/options/ports.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
-import { clusterPort, type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
+import {
+  clusterPort,
+  defaultDataPathPort,
+  type Facts,
+  type HostFacts,
+  isMember,
+  nodeOf,
+  unnamedNodes,
+} from './facts.ts';
 
 /** The release to install. */
 export interface Release {
@@ -24,7 +32,6 @@ export interface Installation {
 
 /** Only replicated volumes need this package, so a host whose sources lack it is set up without it. */
 export const optionalPackages = ['drbd-utils'];
-export const defaultDataPathPort = 4789;
 const oldestReleases: Readonly<Record<string, string>> = { debian: '12', ubuntu: '22.04' };
 const maxClockDifferenceMs = 30_000;
 const silentDaemon = 'shoald does not answer: see "systemctl status shoald"';
@@ -83,17 +90,21 @@ export function installationFault(
 export function hostFaults(facts: Facts, release: Release, isUpgrade: boolean): string[] {
   return facts.hosts.flatMap((host) => {
     const installation = installationOf(host, release, isUpgrade || !isMember(host));
-    const faults = [
+    return about(host.name, [
       ...systemFaults(host, release, installation),
       ...engineFaults(host),
       ...shoalFaults(host, facts, isUpgrade),
       ...clashes(host, facts),
-    ];
-    return faults.flatMap((fault) => (fault ? `${host.name}: ${fault}` : []));
+    ]);
   });
 }
 
 type Faults = (string | false | undefined)[];
+
+/** Puts `subject` before each of the lines that apply. */
+export function about(subject: string, lines: Faults): string[] {
+  return lines.flatMap((line) => (line ? `${subject}: ${line}` : []));
+}
 
 function systemFaults(host: HostFacts, release: Release, installation: Installation | undefined): Faults {
   const { system, architecture, freeBytes } = host;
@@ -173,7 +184,8 @@ function shoalFaults(host: HostFacts, { cluster }: Facts, isUpgrade: boolean): F
   ];
 }
 
-function clashes(host: HostFacts, { hosts, cluster }: Facts): Faults {
+function clashes(host: HostFacts, facts: Facts): Faults {
+  const { hosts } = facts;
   const earlier = hosts.slice(0, hosts.indexOf(host));
   const twice = earlier.find((other) =>
     isMember(host) && isMember(other)
@@ -191,8 +203,9 @@ function clashes(host: HostFacts, { hosts, cluster }: Facts): Faults {
   const others = earlier.filter((other) => !isMember(host) || !isMember(other));
   const clone = others.find(({ machineId }) => machineId !== '' && machineId === host.machineId);
   const namesake = others.find(({ hostname }) => hostname === host.hostname);
-  const unnamed = cluster?.nodes.filter(({ ID }) => !hosts.some(({ swarm }) => swarm?.NodeID === ID));
-  const node = isMember(host) ? undefined : unnamed?.find((one) => nodeName(one) === host.hostname);
+  const node = isMember(host)
+    ? undefined
+    : unnamedNodes(facts).find((one) => nodeName(one) === host.hostname);
   const demote = node?.Spec.Role === 'manager' ? `shoal node demote ${node.ID} && ` : '';
   const synchronize = host.has.includes('time-service')
     ? 'timedatectl set-ntp true'

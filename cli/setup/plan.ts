@@ -20,11 +20,20 @@ import {
   type Probe,
   Reach,
 } from './addresses.ts';
-import { clusterPort, type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
+import {
+  clusterPort,
+  defaultDataPathPort,
+  type Facts,
+  type HostFacts,
+  isMember,
+  nodeOf,
+  unnamedNodes,
+  versionOf,
+} from './facts.ts';
 import { firewallCommands, isClosed, isConfined, staleRuleCommands } from './firewall.ts';
 import {
+  about,
   clusterFaults,
-  defaultDataPathPort,
   hostFaults,
   type Installation,
   installationOf,
@@ -84,10 +93,7 @@ export function planSetup(
       reach.failing(host.name).length > 0 &&
       !ownAddresses(host).includes(host.sshAddress ?? ''),
   );
-  const walled = hosts
-    .map((host) => ({ host, commands: firewallCommands(host, facts, hidden) }))
-    .filter(({ commands }) => commands.length > 0);
-  const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
+  const { walled, opened, openings } = firewallsOf(facts, wishes.opensPorts, hidden);
   const closed = walled.filter(({ host }) => canProbe(facts, [host]) && isClosed(host, facts, reach));
   const confined = hosts.filter((host) => canProbe(facts) && isConfined(host, facts, answered));
   const faults = [
@@ -112,17 +118,12 @@ export function planSetup(
     faults: [...faults, ...(layout?.faults ?? [])],
     notes: [
       ...(layout?.notes ?? []),
-      ...hosts.flatMap((host) => [
-        ...hostNotes(host, wishes.release),
-        ...kernelNotes(host),
-        ...resticNotes(host),
-        ...staleRuleNotes(host, facts),
-      ]),
+      ...hosts.flatMap((host) => hostNotes(host, facts, wishes.release)),
       ...walled
         .filter((one) => isGrowing && !opened.includes(one) && !closed.includes(one))
         .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${firewallAdvice(one)}`),
     ],
-    openings: opened.map(({ host, commands }) => ({ host: host.name, commands })),
+    openings,
     ...preparationOf(facts, wishes.release),
     joins: layout?.joins,
     promotions: layout?.promotions ?? [],
@@ -131,7 +132,19 @@ export function planSetup(
   };
 }
 
-export function firewallAdvice({ host, commands }: { host: HostFacts; commands: readonly string[] }): string {
+/** A host whose firewall lacks rules, with the commands that add them. */
+type Walled = { readonly host: HostFacts; readonly commands: readonly string[] };
+
+/** Returns the hosts whose firewalls lack rules, and those of them that setup opens. */
+export function firewallsOf(facts: Facts, opensPorts: boolean, hidden: readonly HostFacts[] = []) {
+  const walled = facts.hosts
+    .map((host): Walled => ({ host, commands: firewallCommands(host, facts, hidden) }))
+    .filter(({ commands }) => commands.length > 0);
+  const opened = walled.filter(({ host }) => opensPorts && host.firewall?.kind !== 'other');
+  return { walled, opened, openings: opened.map(({ host, commands }) => ({ host: host.name, commands })) };
+}
+
+export function firewallAdvice({ host, commands }: Walled): string {
   const how =
     host.firewall?.kind === 'other'
       ? 'run these commands there, and add the rules to the file that sets them at boot'
@@ -139,7 +152,6 @@ export function firewallAdvice({ host, commands }: { host: HostFacts; commands: 
   return [`${how}:`, ...commands].join('\n    ');
 }
 
-/** Returns the steps that prepare the hosts. */
 export function preparationOf(
   { hosts }: Facts,
   release: Release,
@@ -177,40 +189,28 @@ function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[
   ];
 }
 
-function hostNotes(host: HostFacts, { version }: Release): string[] {
-  const { name, shoal, system, release, usedPorts } = host;
-  if (isMember(host))
-    return shoal && compareVersions(shoal.version, version) < 0
-      ? [`${name}: it runs Shoal ${shoal.version}; --upgrade installs ${version}`]
-      : [];
-  return [
-    [httpPort, httpsPort].some((port) => usedPorts.includes(`${port}/tcp`)) &&
+function hostNotes(host: HostFacts, facts: Facts, { version }: Release): string[] {
+  const { shoal, kernelFault, usedPorts } = host;
+  const isNew = !isMember(host);
+  const isOldUbuntu = host.system === 'ubuntu' && host.release === '22.04';
+  const stale = staleRuleCommands(host, facts);
+  return about(host.name, [
+    !isNew &&
+      shoal &&
+      compareVersions(shoal.version, version) < 0 &&
+      `it runs Shoal ${shoal.version}; --upgrade installs ${version}`,
+    isNew &&
+      [httpPort, httpsPort].some((port) => usedPorts.includes(`${port}/tcp`)) &&
       'another program uses port 80 or 443, so this host can’t serve routes',
-    system === 'ubuntu' && release === '22.04' && 'routes need HAProxy 2.6, and Ubuntu 22.04 has 2.4',
-  ].flatMap((note) => (note ? `${name}: ${note}` : []));
-}
-
-function resticNotes({ name, system, release, resticVersion }: HostFacts): string[] {
-  const fault = resticFault(
-    resticVersion ?? (system === 'ubuntu' && release === '22.04' ? '0.12.1' : undefined),
-  );
-  return fault ? [`${name}: ${fault}`] : [];
-}
-
-/** The rules are not removed, because the user may have written the same ones for a future node. */
-function staleRuleNotes(host: HostFacts, facts: Facts): string[] {
-  const commands = staleRuleCommands(host, facts);
-  const note = `${host.name}: its firewall has rules for addresses that no node has. To remove them, run there:`;
-  return commands.length > 0 ? [[note, ...commands].join('\n    ')] : [];
-}
-
-/** This is no fault, because a cluster works without replicated volumes. */
-function kernelNotes({ name, kernelFault }: HostFacts): string[] {
-  if (!kernelFault) return [];
-  const remedy = remedyLine(kernelRemedy(kernelFault));
-  return [
-    `${name}: it can’t keep copies of replicated volumes, because its ${kernelFaultText(kernelFault)}. If you need them, ${remedy}`,
-  ];
+    isNew && isOldUbuntu && 'routes need HAProxy 2.6, and Ubuntu 22.04 has 2.4',
+    // This is no fault, because a cluster works without replicated volumes.
+    kernelFault &&
+      `it can’t keep copies of replicated volumes, because its ${kernelFaultText(kernelFault)}. If you need them, ${remedyLine(kernelRemedy(kernelFault))}`,
+    resticFault(host.resticVersion ?? (isOldUbuntu ? '0.12.1' : undefined)),
+    // The rules are not removed, because the user may have written the same ones for a future node.
+    stale.length > 0 &&
+      `its firewall has rules for addresses that no node has. To remove them, run there:\n    ${stale.join('\n    ')}`,
+  ]);
 }
 
 function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: readonly string[]) {
@@ -267,8 +267,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
     faults.push(
       `--package: these hosts need an encrypted cluster, which needs Shoal ${firstEncryptingVersion}`,
     );
-  const unnamed =
-    cluster?.nodes.filter((node) => !hosts.some((host) => nodeOf(host, cluster) === node)) ?? [];
+  const unnamed = unnamedNodes(facts);
   const notes = [
     ...hidden.map(
       ({ name }) =>

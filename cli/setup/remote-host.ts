@@ -52,7 +52,6 @@ export class RemoteHost {
   readonly url: string;
   /** The host's daemon, which is called as root. */
   readonly api: ApiClient;
-  /** The host's Docker Engine. */
   readonly engine: ApiClient;
   /** What the current step does or waits for, if that is known. */
   activity = '';
@@ -121,7 +120,16 @@ export class RemoteHost {
 
   /** Starts a command that prints "ready" and runs until its input closes. Returns the function that ends it. */
   hold(command: HostCommand): Promise<() => Promise<unknown>> {
-    return this.#retryingLogin(() => this.#hold(command));
+    return this.#retryingLogin(() => {
+      const child = this.#startMarked(command);
+      return new Promise((resolve, reject) => {
+        const end = () => {
+          child.stdin.end();
+          return ended.finally(() => child.kill());
+        };
+        const ended = outputOf(child, (line) => line === 'ready' && resolve(end)).catch(reject);
+      });
+    });
   }
 
   /** If the shared connection has no free session, ssh logs in again, which a firewall may limit. The command has not started in that case. */
@@ -152,17 +160,6 @@ export class RemoteHost {
       // A program that a start-up file left in the background would keep the session open.
       child.kill();
     }
-  }
-
-  #hold(command: HostCommand): Promise<() => Promise<unknown>> {
-    const child = this.#startMarked(command);
-    return new Promise((resolve, reject) => {
-      const end = () => {
-        child.stdin.end();
-        return ended.finally(() => child.kill());
-      };
-      const ended = outputOf(child, (line) => line === 'ready' && resolve(end)).catch(reject);
-    });
   }
 
   close(): void {

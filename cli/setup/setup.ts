@@ -1,5 +1,4 @@
 /** Sets up a cluster over ssh. In: hosts, and the release to install. Out: a cluster that has all of them, and a saved connection. */
-import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { ignoring, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -14,7 +13,7 @@ import { promotableOf, promotionProbes } from './addresses.ts';
 import { knownClusters, saveConnection } from './connection.ts';
 import { type ContextPlan, planContext } from './context-plan.ts';
 import { clusterPort, type Facts, type HostFacts, isMember, limitsLogins, versionOf } from './facts.ts';
-import { type Fleet, printPlan, together } from './fleet.ts';
+import { type Fleet, printPlan, together, update } from './fleet.ts';
 import { installationText, type Release } from './host-faults.ts';
 import { type Join, type Plan, planLines, planSetup, usualManagers, type Wishes } from './plan.ts';
 import { detached, grantCommand, shell } from './programs/programs.ts';
@@ -207,16 +206,8 @@ async function promote({ fleet }: Run, managerName: string, host: string): Promi
   const manager = fleet.host(managerName);
   await fleet.step(host, 'becoming a manager', async (remote) => {
     const path = `/nodes/${(await remote.api.get<Info>('/info')).Swarm.NodeID}`;
-    const version = await retryOnConflict(async () => {
-      const node = await manager.api.get<ListedNode>(path);
-      await manager.api.post(
-        `${path}/update`,
-        { ...node.Spec, Role: 'manager' },
-        { version: String(node.Version.Index) },
-      );
-      return versionOf(node)!;
-    });
-    await fleet.untilReady(remote, manager, version);
+    const node = await update<ListedNode>(manager.api, path, (spec) => ({ ...spec, Role: 'manager' }));
+    await fleet.untilReady(remote, manager, versionOf(node)!);
   });
 }
 

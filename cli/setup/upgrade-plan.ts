@@ -3,7 +3,7 @@
 import { nodeName } from '../../proto/objects/node.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, versionOf } from './facts.ts';
+import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, unnamedNodes, versionOf } from './facts.ts';
 import { clusterFaults, hostFaults, type Release } from './host-faults.ts';
 
 export interface UpgradePlan {
@@ -31,10 +31,11 @@ export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
     .filter(({ shoal }) => shoal?.version !== version)
     .sort((a, b) => rank(a) - rank(b));
   const nodes = cluster?.nodes ?? [];
-  const isNamed = (node: (typeof nodes)[number]) =>
-    facts.hosts.some((host) => nodeOf(host, cluster) === node);
-  const left = nodes.filter((node) => !isNamed(node) && (versionOf(node) ?? version) !== version);
-  const unwell = nodes.filter((node) => !isHealthy(node) && (isNamed(node) || node.Spec.Role === 'manager'));
+  const unnamed = unnamedNodes(facts);
+  const left = unnamed.filter((node) => (versionOf(node) ?? version) !== version);
+  const unwell = nodes.filter(
+    (node) => !isHealthy(node) && (!unnamed.includes(node) || node.Spec.Role === 'manager'),
+  );
   const faults = [
     ...hostFaults(facts, release, true),
     ...facts.hosts.flatMap(({ name, shoal }) => (shoal ? stepFaults(name, shoal.version, version) : [])),

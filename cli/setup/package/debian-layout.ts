@@ -21,7 +21,6 @@ const places: readonly (readonly [RegExp, string])[] = [
   [/^completion\/shoal\.fish$/, 'usr/share/fish/vendor_completions.d/shoal.fish'],
 ];
 
-/** The files that the package installs. */
 export function installedFiles(release: Release, node: NodeBuild): Files {
   const files = new Map<string, ArchivedFile>();
   for (const [path, file] of release.files) {
@@ -50,15 +49,11 @@ export function installedFiles(release: Release, node: NodeBuild): Files {
 
 /** The files that tell dpkg about the package that installs `installed`. */
 export function controlFiles(release: Release, architecture: Architecture, installed: Files): Files {
-  const sizeKiB = [...installed.values()].reduce((sum, { data }) => sum + Math.ceil(data.length / 1024), 0);
   const sums = [...installed.keys()]
     .sort()
     .map((path) => `${createHash('md5').update(installed.get(path)!.data).digest('hex')}  ${path}\n`);
-  // Node 26 needs this library, and Node 24 does not.
-  const { buffer, byteOffset, length } = installed.get(`${home}/${installedNode.binary}`)!.data;
-  const libraries = Buffer.from(buffer, byteOffset, length).includes('libatomic.so.1') ? ', libatomic1' : '';
   return new Map([
-    ['control', fileOf(control(release, architecture, sizeKiB, libraries))],
+    ['control', fileOf(control(release, architecture, installed))],
     ['conffiles', fileOf(`/${needrestartPath}\n`)],
     ['md5sums', fileOf(sums.join(''))],
     ...['postinst', 'prerm', 'postrm'].map(
@@ -109,12 +104,11 @@ shoal: hardening-no-pie [usr/lib/shoal/bin/node]
 `;
 
 /** HAProxy is only a suggested package, because installing it starts a process that a cluster without routes doesn't need. */
-function control(
-  { version }: Release,
-  architecture: Architecture,
-  sizeKiB: number,
-  libraries: string,
-): string {
+function control({ version }: Release, architecture: Architecture, installed: Files): string {
+  const sizeKiB = [...installed.values()].reduce((sum, { data }) => sum + Math.ceil(data.length / 1024), 0);
+  // Node 26 needs this library, and Node 24 does not.
+  const { buffer, byteOffset, length } = installed.get(`${home}/${installedNode.binary}`)!.data;
+  const libraries = Buffer.from(buffer, byteOffset, length).includes('libatomic.so.1') ? ', libatomic1' : '';
   return `Package: shoal
 Version: ${version}
 Architecture: ${architecture}

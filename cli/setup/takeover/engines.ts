@@ -1,6 +1,5 @@
 /** Asks and changes the Docker Engines of the named hosts, and their Swarm. */
 import { createHash, X509Certificate } from 'node:crypto';
-import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode } from '../../../proto/api/docker.ts';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeAvailability } from '../../../proto/objects/objects.ts';
@@ -8,7 +7,8 @@ import { isLive } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { ApiClient } from '../../client/api-client.ts';
-import { type Fleet, together } from '../fleet.ts';
+import { valuesIn } from '../facts.ts';
+import { type Fleet, together, update } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { Run } from '../setup.ts';
 import { type Layout, lackingServices, type Workload } from './layout.ts';
@@ -47,11 +47,6 @@ export async function survey(fleet: Fleet): Promise<Survey> {
     };
   });
   return { hosts: await Promise.all(examined), cluster };
-}
-
-/** Returns the values of the lines `KEY VALUE`. */
-export function valuesIn(output: string, key: string): string[] {
-  return output.split('\n').flatMap((line) => (line.startsWith(`${key} `) ? line.slice(key.length + 1) : []));
 }
 
 export function filesIn(output: string, key: string): string[] {
@@ -104,29 +99,11 @@ export async function setAvailability(
   }
 }
 
-export function update<T extends { Spec: object; Version: { Index: number } }>(
-  engine: ApiClient,
-  path: string,
-  change: (spec: T['Spec']) => object,
-): Promise<unknown> {
-  return retryOnConflict(async () => {
-    const { Spec, Version } = await engine.get<T>(path);
-    return engine.post(`${path}/update`, change(Spec), { version: String(Version.Index) });
-  });
-}
-
-/** Waits until the only containers of tasks are those that `api` wants to run, or until there are none if `isForAll`. */
-export function untilStopped(
-  fleet: Fleet,
-  hosts: readonly EngineHost[],
-  manager: string,
-  api: ApiClient,
-  isForAll: boolean,
-) {
+/** Waits until the only containers of tasks are those that `api` wants to run, or until there are none if `api` is absent. */
+export function untilStopped(fleet: Fleet, hosts: readonly EngineHost[], manager: string, api?: ApiClient) {
   return fleet.until(fleet.host(manager), stopTimeoutMs, async () => {
-    const live = isForAll
-      ? []
-      : (await api.get<Workload['tasks']>('/tasks')).filter(isLive).map(({ ID }) => ID);
+    const tasks = api ? await api.get<Workload['tasks']>('/tasks') : [];
+    const live = tasks.filter(isLive).map(({ ID }) => ID);
     const filters = JSON.stringify({ label: [taskIdLabel] });
     const lists = hosts.map(({ name }) =>
       fleet.host(name).engine.get<EngineContainer[]>('/containers/json', { filters }),

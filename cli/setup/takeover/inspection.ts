@@ -5,9 +5,10 @@ import type { ApiClient } from '../../client/api-client.ts';
 import { registryAuthHeaders } from '../../client/registry-auth.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { readSwarm } from '../../import/swarm-reader.ts';
+import { valuesIn } from '../facts.ts';
 import type { Fleet } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
-import { filesIn, valuesIn } from './engines.ts';
+import { filesIn } from './engines.ts';
 import { type ImageAccess, type Inspection, imageOf, volumeUses } from './losses.ts';
 import type { EngineHost } from './record.ts';
 

@@ -8,6 +8,7 @@ import { defaultSocket } from '../../client/hosts.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
 import { clusterPort, isHealthy, isMember } from '../facts.ts';
+import { about } from '../host-faults.ts';
 import { isNodeIdConstraint, type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
 import { attachedContainers, type EngineContainer, type EngineHost, hasLeft } from './record.ts';
 
@@ -38,12 +39,6 @@ export interface Inspection {
 }
 
 const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_paused'];
-
-type Faults = (string | false | undefined)[];
-
-function about(subject: string, faults: Faults): string[] {
-  return faults.flatMap((fault) => (fault ? `${subject}: ${fault}` : []));
-}
 
 export function imageOf({ Spec }: SourceService): string {
   return Spec.TaskTemplate.ContainerSpec?.Image ?? '';

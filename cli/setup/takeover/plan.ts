@@ -8,10 +8,9 @@ import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import { counted, shortList } from '../../../proto/syntax/wording.ts';
 import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
-import { clusterPort, type Facts, isMember } from '../facts.ts';
-import { firewallCommands } from '../firewall.ts';
-import { defaultDataPathPort, hostFaults, type Release } from '../host-faults.ts';
-import { firewallAdvice, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
+import { clusterPort, defaultDataPathPort, type Facts, isMember } from '../facts.ts';
+import { hostFaults, type Release } from '../host-faults.ts';
+import { firewallAdvice, firewallsOf, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
 import { importedTasks, layoutOf, type SourceService } from './layout.ts';
 import {
   type Inspection,
@@ -218,10 +217,7 @@ function planHosts(
       })),
     cluster: { id: '', manager: '', nodes: [], isEncrypted: false, hasAutolock: false, dataPathPort },
   };
-  const walled = facts.hosts
-    .map((host) => ({ host, commands: firewallCommands(host, facts) }))
-    .filter(({ commands }) => commands.length > 0);
-  const opened = walled.filter(({ host }) => opensPorts && host.firewall?.kind !== 'other');
+  const { walled, opened, openings } = firewallsOf(facts, opensPorts);
   const closed = walled.filter((one) => !opened.includes(one));
   const encrypts = swarm.networks.some(({ Options }) => Options?.encrypted !== undefined);
   const needed = closed.filter(({ host }) => encrypts && host.firewall?.kind !== 'other');
@@ -252,7 +248,7 @@ function planHosts(
           ]
         : []),
     ],
-    openings: opened.map(({ host, commands }) => ({ host: host.name, commands })),
+    openings,
     ...preparationOf(facts, release),
     joins: joins.sort((a, b) => a.role.localeCompare(b.role)),
     promotions: [],

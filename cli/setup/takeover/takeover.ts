@@ -163,7 +163,7 @@ async function switchOver(
   // Leaving alone would kill the tasks without their grace periods.
   await fleet.step(manager, 'stopping the Swarm’s tasks', async ({ engine }) => {
     await setAvailability(engine, () => 'drain');
-    await untilStopped(fleet, hosts, manager, engine, true);
+    await untilStopped(fleet, hosts, manager);
   });
   await together(
     hosts.map(({ name, engineRoot }) =>

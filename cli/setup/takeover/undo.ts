@@ -10,7 +10,7 @@ import { confirm } from '../../client/confirmation.ts';
 import { contextOfCluster, removeContext } from '../../client/contexts.ts';
 import { print } from '../../output/output.ts';
 import { isHealthy, isMember } from '../facts.ts';
-import { type Fleet, printPlan, together } from '../fleet.ts';
+import { type Fleet, printPlan, together, update } from '../fleet.ts';
 import { detached, takeoverCommand } from '../programs/programs.ts';
 import type { Run } from '../setup.ts';
 import {
@@ -21,7 +21,6 @@ import {
   survey,
   untilStarted,
   untilStopped,
-  update,
 } from './engines.ts';
 import { removeReader } from './inspection.ts';
 import {
@@ -153,7 +152,7 @@ async function dissolve(
   if (cluster && workload) {
     await fleet.step(cluster.manager, 'stopping Shoal’s tasks', async ({ api }) => {
       for (const { ID } of workload.services) await api.post(`/services/${ID}/stop`);
-      await untilStopped(fleet, hosts, cluster.manager, api, true);
+      await untilStopped(fleet, hosts, cluster.manager);
     });
     const context = contextOfCluster(cluster.id);
     if (context) await removeContext(context.name).catch((error) => print(`Note: ${messageOf(error)}`));
@@ -222,7 +221,7 @@ async function startTasks(
       ? 'services are scaling down'
       : undefined;
   });
-  await untilStopped(fleet, hosts, manager, engine, false);
+  await untilStopped(fleet, hosts, manager, engine);
   const active = Object.keys(availability).filter((name) => availability[name] === 'active');
   for (const round of startRounds(layout, stopped, active)) {
     for (const [name, replicas] of round.replicas) await change(engine, name, { replicas });
