@@ -18,8 +18,8 @@ const noSession =
 
 export class LocalServer {
   readonly #client: ClusterClient;
-  readonly #cluster: Identity;
-  readonly #flags: string;
+  /** The page shows this, because the daemon knows neither the cluster's names on this machine nor how it was reached. */
+  readonly #connection: () => Connection;
   readonly #servePage = loadPage();
   readonly #cookie = `shoal=${newSecret()}`;
   /** A secret cookie path hides the session from other local users' servers, because browsers send cookies to every port of a host. */
@@ -28,10 +28,10 @@ export class LocalServer {
   #login: string | undefined;
   #host = '';
 
-  constructor(client: ClusterClient, cluster: Identity) {
-    this.#cluster = cluster;
+  constructor(client: ClusterClient, { name, aliases }: Identity) {
+    const { flags } = client;
     this.#client = client;
-    this.#flags = client.flags;
+    this.#connection = () => ({ name, aliases, url: client.url, flags });
   }
 
   /** Port 0 selects any free port. */
@@ -74,13 +74,7 @@ export class LocalServer {
     if (!isApiPath(path)) return this.#servePage(path, request, response);
     const foreign = originFault(request.headers, 'http');
     if (foreign) refuse(response, 403, foreign);
-    else await forwardRequest(this.#client, path, request, response, () => this.#connection());
-  }
-
-  /** The page shows this, because the daemon knows neither the cluster's names on this machine nor how it was reached. */
-  #connection(): Connection {
-    const { name, aliases } = this.#cluster;
-    return { name, aliases, url: this.#client.url, flags: this.#flags };
+    else await forwardRequest(this.#client, path, request, response, this.#connection);
   }
 
   async #upgrade(request: IncomingMessage, connection: Duplex): Promise<void> {

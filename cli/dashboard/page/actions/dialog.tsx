@@ -7,7 +7,7 @@ import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { connection } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
 import { mayDeploy } from '../data/cluster.ts';
-import { CommandLine, type Parent, Problem } from '../parts/elements.tsx';
+import { Button, CommandLine, type Parent, Problem } from '../parts/elements.tsx';
 
 const textFields =
   'textarea, input:not([type=checkbox], [type=radio], [type=number], [type=file], [readonly])';
@@ -137,14 +137,8 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
         />
         <Problem text={error} />
         <div class="buttons">
-          {onBack && (
-            <button type="button" onClick={onBack}>
-              Back
-            </button>
-          )}
-          <button type="button" onClick={cancel}>
-            Cancel
-          </button>
+          {onBack && <Button label="Back" onClick={onBack} />}
+          <Button label="Cancel" onClick={cancel} />
           <button type="submit" class="primary" aria-disabled={isBusy}>
             {verb}
           </button>

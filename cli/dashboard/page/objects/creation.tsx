@@ -1,9 +1,10 @@
-/** Creates secrets, configs and networks. */
-import { useState } from 'preact/hooks';
-import { stackLabel } from '../../../../proto/objects/objects.ts';
+/** Creates secrets, configs and networks, and gives secrets new values. */
+import { useEffect, useState } from 'preact/hooks';
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import { type Secret, stackLabel } from '../../../../proto/objects/objects.ts';
 import { Dialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
-import { user } from '../data/cluster.ts';
+import { type SecretRow, user } from '../data/cluster.ts';
 import { formatBytes } from '../data/text.ts';
 import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
 import { checkLabels, flagIf, parseLabels, repeated } from './form-text.ts';
@@ -44,17 +45,35 @@ function useNaming() {
   };
 }
 
-export function CreateData({ kind, onCreated }: { kind: 'secret' | 'config'; onCreated?: () => void }) {
-  const { name, flags, spec, nameFields, labelField } = useNaming();
+/** Provides the fields for the content of a secret or config: a text, or a file. */
+function useContent(label: string, rows: number) {
   const [text, setText] = useState('');
   const [file, setFile] = useState<File>();
+  const base64 = async () => {
+    const bytes = new Uint8Array(await (file ?? new Blob([text])).arrayBuffer());
+    return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+  };
+  const fields = (
+    <>
+      <TextArea label={label} rows={rows} value={text} onInput={setText} />
+      <label>
+        Or a file
+        <input type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+      </label>
+    </>
+  );
+  return { text, file, base64, fields };
+}
+
+export function CreateData({ kind, onCreated }: { kind: 'secret' | 'config'; onCreated?: () => void }) {
+  const { name, flags, spec, nameFields, labelField } = useNaming();
   const noun = kind === 'secret' ? 'Value' : 'Content';
+  const { text, file, base64, fields } = useContent(noun, kind === 'secret' ? 3 : 8);
   const run = async () => {
     if (!file === !text) throw new Error(`Either enter the ${noun.toLowerCase()} or choose a file.`);
     if (file && file.size > maxFileBytes)
       throw new Error(`${file.name} is ${formatBytes(file.size)}, which is too large for a ${kind}.`);
-    const bytes = new Uint8Array(await (file ?? new Blob([text])).arrayBuffer());
-    const Data = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+    const Data = await base64();
     await call('POST', `/${kind}s/create`, { ...spec(), Data });
     onCreated?.();
     return `The ${kind} ${name} was created.`;
@@ -67,11 +86,7 @@ export function CreateData({ kind, onCreated }: { kind: 'secret' | 'config'; onC
       run={run}
     >
       {nameFields}
-      <TextArea label={noun} rows={kind === 'secret' ? 3 : 8} value={text} onInput={setText} />
-      <label>
-        Or a file
-        <input type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
-      </label>
+      {fields}
       {labelField}
       {kind === 'secret' && (
         <p>The value is never shown again. Only tasks that use the secret can read it.</p>
@@ -123,6 +138,50 @@ export function CreateNetwork() {
         <Checkbox label="Encrypted between nodes" value={isEncrypted} onInput={setEncrypted} />
       </div>
       {labelField}
+    </Dialog>
+  );
+}
+
+/** Returns the secret's stack if the docker CLI deployed that stack. */
+async function dockerStackOf(id: string): Promise<string | undefined> {
+  const name = (await call<Secret>('GET', `/secrets/${id}`)).Spec.Labels[stackLabel];
+  if (!name) return undefined;
+  const { Source } = await call<{ Source?: string }>('GET', `/stacks/${encodeURIComponent(name)}`);
+  return Source === undefined ? name : undefined;
+}
+
+export function RotateSecret({ secret, users }: { secret: SecretRow; users: readonly ServiceRow[] }) {
+  const { ID, Name } = secret;
+  const { text, file, base64, fields } = useContent('New value', 4);
+  const [dockerStack, setDockerStack] = useState<string>();
+  // Errors are ignored here, because the rotation itself reports an unreadable secret.
+  useEffect(() => void dockerStackOf(ID).then(setDockerStack, () => {}), [ID]);
+  const run = async () => {
+    if (!file === !text) throw new Error('Either enter a value or choose a file.');
+    const Data = await base64();
+    const version = await call<{ ID: string }>('POST', `/secrets/${ID}/versions`, { Data });
+    return version.ID === ID ? `${Name} has this value already.` : `${Name} has a new version.`;
+  };
+  return (
+    <Dialog
+      title={`Rotate ${Name}`}
+      verb="Rotate"
+      command={['secret', 'update', Name, file?.name ?? '-']}
+      run={run}
+    >
+      {fields}
+      {dockerStack && (
+        <p class="note busy">
+          Stack {dockerStack} was deployed with docker stack deploy. Put the new value into the secret’s file
+          too. Otherwise that command fails next time with “only updates to Labels are allowed”.
+        </p>
+      )}
+      {users.length > 0 && (
+        <p>
+          These services get the new value, by default through a rolling restart:{' '}
+          {users.map((one) => one.Name).join(', ')}.
+        </p>
+      )}
     </Dialog>
   );
 }

@@ -3,7 +3,7 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { openDialog } from '../actions/dialog.tsx';
 import { mayDeploy } from '../data/cluster.ts';
-import type { InputProps, Parent } from '../parts/elements.tsx';
+import { Button, type InputProps, type Parent } from '../parts/elements.tsx';
 import type { Column } from '../parts/table.tsx';
 
 /** A selection field. `of` lists the value and the text of each option. */
@@ -40,9 +40,7 @@ export function InfoDialog({ title, children }: Parent & { title: string }) {
         <h2>{title}</h2>
         {children}
         <div class="buttons">
-          <button type="button" onClick={() => dialog.current?.close()}>
-            Close
-          </button>
+          <Button label="Close" onClick={() => dialog.current?.close()} />
         </div>
       </form>
     </dialog>

@@ -9,7 +9,7 @@ import { changeSpec } from '../actions/spec-change.ts';
 import { call } from '../data/api.ts';
 import { isAdmin } from '../data/cluster.ts';
 import { labelsText } from '../data/text.ts';
-import { TextArea } from '../parts/elements.tsx';
+import { Button, TextArea } from '../parts/elements.tsx';
 import { checkLabels, labelEdits, mergeLabels } from './form-text.ts';
 import { Choice, InfoDialog } from './forms.tsx';
 import { Remove } from './removal.tsx';
@@ -108,12 +108,11 @@ function JoinCommand({ tokens, address }: { tokens: JoinTokens; address: string 
       <figure class="command join" aria-label="Command line">
         <code>{lineWith(isShown ? tokens[role] : '••••••••')}</code>
         <div class="buttons">
-          <button type="button" onClick={() => setShownRole(isShown ? '' : role)}>
-            {isShown ? 'Hide token' : 'Show token'}
-          </button>
-          <button type="button" onClick={copy}>
-            {copiedRole === role ? 'Copied' : 'Copy'}
-          </button>
+          <Button
+            label={isShown ? 'Hide token' : 'Show token'}
+            onClick={() => setShownRole(isShown ? '' : role)}
+          />
+          <Button label={copiedRole === role ? 'Copied' : 'Copy'} onClick={copy} />
         </div>
       </figure>
       <p class="note busy">

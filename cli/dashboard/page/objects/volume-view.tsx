@@ -16,7 +16,7 @@ import { formatBytes } from '../data/text.ts';
 import { href } from '../data/view-path.ts';
 import { Facts, Heading, Problem, Sentence, Time } from '../parts/elements.tsx';
 import { AdviceList, ProblemList } from '../parts/problem-list.tsx';
-import { Table, timeColumn } from '../parts/table.tsx';
+import { idOf, Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
 import { Remove } from './removal.tsx';
 import { BackUpVolume, CancelOperation, MoveVolume, RestoreVolume, volumePath } from './volume-dialogs.tsx';
@@ -193,7 +193,7 @@ function Snapshots({ name, version }: { name: string; version: string | undefine
         <Table<ListedSnapshot>
           noun="snapshots"
           rows={value.toReversed()}
-          keyOf={({ ID }) => ID}
+          keyOf={idOf}
           hasFilter={false}
           columns={[
             { title: 'Snapshot', value: ({ ID }) => shortId(ID) },

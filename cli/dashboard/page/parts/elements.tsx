@@ -48,6 +48,14 @@ export function Missing({ what }: { what: string }) {
   );
 }
 
+export function Button({ label, ...props }: { label: string; onClick: () => void; disabled?: boolean }) {
+  return (
+    <button type="button" {...props}>
+      {label}
+    </button>
+  );
+}
+
 export function Badge({ tone, word }: Health) {
   return <span class={`badge ${tone}`}>{word}</span>;
 }
@@ -181,12 +189,11 @@ export function Checkbox({ label, value, onInput }: InputProps<boolean>) {
 export function CommandLine(props: { line: string }) {
   const line = withFlags(props.line, connection.value?.flags);
   const [copied, setCopied] = useState('');
+  const copy = () => navigator.clipboard.writeText(line).then(() => setCopied(line));
   return (
     <figure class="command" aria-label="Command line">
       <code>{line}</code>
-      <button type="button" onClick={() => navigator.clipboard.writeText(line).then(() => setCopied(line))}>
-        {copied === line ? 'Copied' : 'Copy'}
-      </button>
+      <Button label={copied === line ? 'Copied' : 'Copy'} onClick={copy} />
     </figure>
   );
 }

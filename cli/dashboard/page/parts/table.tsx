@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { Health } from '../data/health.ts';
 import { formatCount, matcher, naturalOrder } from '../data/text.ts';
 import { href } from '../data/view-path.ts';
-import { Badge, Search, Sentence, Time } from './elements.tsx';
+import { Badge, Button, Search, Sentence, Time } from './elements.tsx';
 
 export interface Column<T> {
   readonly title: string;
@@ -26,6 +26,8 @@ const pageSize = 50;
 /** Columns in `sentenceTitles` contain managers' messages. Columns in `controlTitles` contain only links and buttons. */
 const sentenceTitles = ['Reason', 'Message'];
 const controlTitles = ['Open', 'Action'];
+
+export const idOf = <T extends { ID: string }>(row: T) => row.ID;
 
 export function linkColumn<T>(
   title: string,
@@ -52,11 +54,8 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
   const found = search
     ? rows.filter((row) => matches(columns.map(({ value }) => value(row)).join(' ')))
     : rows;
-  const ordered = sortedBy(
-    found,
-    columns.find(({ title }) => title === order.title),
-    order.sign,
-  );
+  const sortColumn = columns.find(({ title }) => title === order.title);
+  const ordered = sortColumn ? sortedBy(found, sortColumn, order.sign) : found;
   const first = Math.min(page, Math.max(0, Math.ceil(found.length / pageSize) - 1)) * pageSize;
   const shown = ordered.slice(first, first + pageSize);
   const direction = order.sign > 0 ? 'ascending' : 'descending';
@@ -83,12 +82,10 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
                 {controlTitles.includes(title) ? (
                   <small>{title}</small>
                 ) : (
-                  <button
-                    type="button"
+                  <Button
+                    label={title}
                     onClick={() => setOrder({ title, sign: title === order.title ? -order.sign : 1 })}
-                  >
-                    {title}
-                  </button>
+                  />
                 )}
               </th>
             ))}
@@ -126,12 +123,8 @@ function Pages({ first, count, onPage }: { first: number; count: number; onPage:
   const last = Math.min(count, first + pageSize);
   return (
     <div class="toolbar">
-      <button type="button" disabled={first === 0} onClick={() => onPage(first / pageSize - 1)}>
-        Previous
-      </button>
-      <button type="button" disabled={last === count} onClick={() => onPage(first / pageSize + 1)}>
-        Next
-      </button>
+      <Button label="Previous" disabled={first === 0} onClick={() => onPage(first / pageSize - 1)} />
+      <Button label="Next" disabled={last === count} onClick={() => onPage(first / pageSize + 1)} />
       <small>
         {formatCount(first + 1)}–{formatCount(last)} of {formatCount(count)}
       </small>
@@ -139,8 +132,7 @@ function Pages({ first, count, onPage }: { first: number; count: number; onPage:
   );
 }
 
-function sortedBy<T>(rows: readonly T[], column: Column<T> | undefined, sign: number): readonly T[] {
-  if (!column) return rows;
+function sortedBy<T>(rows: readonly T[], column: Column<T>, sign: number): T[] {
   return rows
     .map((row) => ({ row, key: String(column.value(row) ?? '') }))
     .sort((a, b) => sign * naturalOrder(a.key, b.key))

@@ -4,7 +4,7 @@ import type { AuditRecord } from '../../../../proto/objects/access.ts';
 import { useApi } from '../data/api.ts';
 import { stateHealth } from '../data/health.ts';
 import { Heading, Problem, Sentence } from '../parts/elements.tsx';
-import { type Column, healthColumn, Table, timeColumn } from '../parts/table.tsx';
+import { type Column, healthColumn, idOf, Table, timeColumn } from '../parts/table.tsx';
 
 const limit = 500;
 
@@ -75,13 +75,7 @@ export function Audit() {
       </form>
       <Problem text={error} />
       {value && (
-        <Table
-          noun="records"
-          rows={value.toReversed()}
-          keyOf={({ ID }) => ID}
-          columns={columns}
-          hasFilter={false}
-        />
+        <Table noun="records" rows={value.toReversed()} keyOf={idOf} columns={columns} hasFilter={false} />
       )}
       {value?.length === limit && (
         <small>These are the newest {limit} records. Use the filters to find older ones.</small>

@@ -4,17 +4,16 @@ import { useState } from 'preact/hooks';
 import type { NetworkRow, ServiceRow } from '../../../../proto/api/overview.ts';
 import type { Config, Service } from '../../../../proto/objects/objects.ts';
 import { Action } from '../actions/dialog.tsx';
-import { RotateSecret } from '../actions/secret-rotation.tsx';
 import { call, useApi } from '../data/api.ts';
 import { networks, type SecretRow, secrets, services, user } from '../data/cluster.ts';
 import { useLoaded } from '../data/loading.ts';
 import { formatBytes, labelsText, naturalOrder } from '../data/text.ts';
 import { href } from '../data/view-path.ts';
-import { CreateData, CreateNetwork } from '../objects/creation.tsx';
+import { CreateData, CreateNetwork, RotateSecret } from '../objects/creation.tsx';
 import { actionColumn, InfoDialog } from '../objects/forms.tsx';
 import { Remove } from '../objects/removal.tsx';
 import { Heading, Problem } from '../parts/elements.tsx';
-import { type Column, Table, timeColumn } from '../parts/table.tsx';
+import { type Column, idOf, Table, timeColumn } from '../parts/table.tsx';
 
 const mostLinks = 10;
 
@@ -29,19 +28,17 @@ function usersBy(idsOf: (service: ServiceRow) => readonly string[]): UsersOf {
 }
 
 function usersColumn(usersOf: UsersOf): Column<{ ID: string }> {
+  const namesOf = (row: { ID: string }) => usersOf(row).map(({ Name }) => Name);
   return {
     title: 'Services',
-    value: (row) =>
-      usersOf(row)
-        .map(({ Name }) => Name)
-        .join(' '),
+    value: (row) => namesOf(row).join(' '),
     show: (row) => (
       <span class="links">
-        {usersOf(row)
+        {namesOf(row)
           .slice(0, mostLinks)
-          .map(({ Name }) => (
-            <a key={Name} href={href('services', Name)}>
-              {Name}
+          .map((name) => (
+            <a key={name} href={href('services', name)}>
+              {name}
             </a>
           ))}
         {usersOf(row).length > mostLinks && `and ${usersOf(row).length - mostLinks} more`}
@@ -56,8 +53,12 @@ function isOwn(name: string): boolean {
   return stacks.length === 0 || stacks.some((stack) => name.startsWith(`${stack}_`));
 }
 
+function optionsText(row: NetworkRow): string {
+  const flags = (['Ingress', 'Internal', 'Attachable'] as const).filter((flag) => row[flag]);
+  return `${flags.join(' ').toLowerCase()} ${labelsText(row.Options)}`.trim();
+}
+
 export function Networks() {
-  const flags = ['Ingress', 'Internal', 'Attachable'] as const;
   return (
     <>
       <Heading title="Networks">
@@ -66,19 +67,12 @@ export function Networks() {
       <Table
         noun="networks"
         rows={networks.value}
-        keyOf={({ ID }) => ID}
+        keyOf={idOf}
         columns={[
           { title: 'Name', value: ({ Name }) => Name },
           { title: 'Driver', value: ({ Driver }) => Driver },
           { title: 'Subnets', value: ({ Subnets }) => Subnets.join(' ') },
-          {
-            title: 'Options',
-            value: (row) =>
-              `${flags
-                .filter((flag) => row[flag])
-                .join(' ')
-                .toLowerCase()} ${labelsText(row.Options)}`.trim(),
-          },
+          { title: 'Options', value: optionsText },
           usersColumn(usersBy(({ Networks }) => Networks)),
           ...actionColumn<NetworkRow>(
             (row) => isOwn(row.Name) && <Remove kind="network" id={row.ID} name={row.Name} />,
@@ -158,7 +152,7 @@ export function Configs() {
         <Table<Config>
           noun="configs"
           rows={rows.sort((a, b) => naturalOrder(a.Spec.Name, b.Spec.Name))}
-          keyOf={({ ID }) => ID}
+          keyOf={idOf}
           columns={[
             { title: 'Name', value: ({ Spec }) => Spec.Name },
             timeColumn('Content set', ({ CreatedAt }) => CreatedAt),

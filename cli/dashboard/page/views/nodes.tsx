@@ -9,7 +9,7 @@ import { labelsText } from '../data/text.ts';
 import { AddNode, NodeButtons } from '../objects/node-dialogs.tsx';
 import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
-import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
+import { healthColumn, idOf, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { TaskTable } from './tasks.tsx';
 import { VolumesOf } from './volumes.tsx';
@@ -41,14 +41,9 @@ export function Nodes() {
       <Table<NodeRow>
         noun="nodes"
         rows={nodes.value}
-        keyOf={({ ID }) => ID}
+        keyOf={idOf}
         columns={[
-          linkColumn(
-            'Name',
-            'nodes',
-            ({ Name }) => Name,
-            ({ ID }) => ID,
-          ),
+          linkColumn('Name', 'nodes', ({ Name }) => Name, idOf),
           healthColumn(nodeHealth),
           { title: 'Role', value: ({ Role }) => Role },
           { title: 'Address', value: ({ Address }) => Address },

@@ -12,7 +12,7 @@ import { href } from '../data/view-path.ts';
 import { Facts, Heading, Missing, Problem, readable, Sentence, Tabs, Time } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
-import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
+import { type Column, healthColumn, idOf, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 import { resources, UsageOf, useUsage } from '../parts/usage.tsx';
 import { History, Runs } from './history.tsx';
 import { RoutesOf } from './routes.tsx';
@@ -51,7 +51,7 @@ export function ServiceTable({ rows }: { rows: readonly ServiceRow[] }) {
       }),
     ),
   );
-  return <Table noun="services" rows={rows} keyOf={({ ID }) => ID} columns={columns} />;
+  return <Table noun="services" rows={rows} keyOf={idOf} columns={columns} />;
 }
 
 export function Services() {
@@ -72,7 +72,7 @@ export function Jobs() {
   return (
     <>
       <Heading title="Jobs" />
-      <Table noun="jobs" rows={services.value.filter(isJob)} keyOf={({ ID }) => ID} columns={columns} />
+      <Table noun="jobs" rows={services.value.filter(isJob)} keyOf={idOf} columns={columns} />
     </>
   );
 }

@@ -10,7 +10,7 @@ import { stateHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/view-path.ts';
 import { Facts, Heading, Problem, Sentence, Tabs } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
-import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
+import { type Column, healthColumn, idOf, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 
 /** The subset of the response of GET /tasks/ID that is used here. */
 interface InspectedTask {
@@ -19,7 +19,7 @@ interface InspectedTask {
 }
 
 const columns: Column<TaskRow>[] = [
-  linkColumn('Task', 'tasks', taskName, ({ ID }) => ID),
+  linkColumn('Task', 'tasks', taskName, idOf),
   healthColumn(taskHealth),
   linkColumn(
     'Node',
@@ -45,7 +45,7 @@ export function TaskTable({ rows }: { rows: readonly TaskRow[] }) {
   const ranks = new Map(services.value.map(({ ID }, rank) => [ID, rank]));
   const rankOf = ({ ServiceID }: TaskRow) => ranks.get(ServiceID) ?? ranks.size;
   const sorted = rows.toSorted((a, b) => rankOf(a) - rankOf(b) || (a.Slot ?? 0) - (b.Slot ?? 0));
-  return <Table noun="tasks" rows={sorted} keyOf={({ ID }) => ID} columns={columns} />;
+  return <Table noun="tasks" rows={sorted} keyOf={idOf} columns={columns} />;
 }
 
 export function Tasks() {
@@ -64,14 +64,9 @@ export function EndedTasks({ serviceId }: { serviceId: string }) {
     <Table<TaskWhy>
       noun="ended tasks"
       rows={value.Tasks.filter(({ State }) => isTerminal(State as TaskState)).reverse()}
-      keyOf={({ ID }) => ID}
+      keyOf={idOf}
       columns={[
-        linkColumn(
-          'Task',
-          'tasks',
-          ({ Name }) => Name,
-          ({ ID }) => ID,
-        ),
+        linkColumn('Task', 'tasks', ({ Name }) => Name, idOf),
         healthColumn(({ State }) => stateHealth(State)),
         { title: 'Node', value: ({ Node }) => Node },
         timeColumn('Ended', ({ Timeline }) => Timeline.at(-1)?.At),

@@ -34,11 +34,7 @@ type Row = Omit<ListedVolume, 'Size'> & { Size: number | undefined };
 const columns: Column<Row>[] = [
   linkColumn('Volume', 'volumes', ({ Name }) => Name),
   healthColumn(({ State }) => volumeHealth(State)),
-  {
-    title: 'Node',
-    value: ({ Node }) => Node,
-    show: ({ Node, NodeID }) => Node && <NodeLink Node={Node} NodeID={NodeID} />,
-  },
+  { title: 'Node', value: ({ Node }) => Node, show: (row) => row.Node && <NodeLink {...row} /> },
   { title: 'Copies', value: copiesText },
   { title: 'Size', value: ({ Size }) => Size, show: ({ Size }) => Size !== undefined && formatBytes(Size) },
   {
@@ -63,7 +59,6 @@ export function Volumes() {
   );
 }
 
-/** Shows the matching volumes. Renders nothing when there are none. */
 export function VolumesOf(filters: Filters) {
   const { rows = [] } = useVolumes(filters);
   if (rows.length === 0) return null;

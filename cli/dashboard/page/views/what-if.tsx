@@ -24,7 +24,6 @@ export function useWhatIf(nodeId = '') {
   return useApi<WhatIf>(isAsked ? `/swarm/what-if?nodes=${nodeId}` : undefined, version, pauseMs);
 }
 
-/** Sums up the loss of a node in a few words. */
 export function lossSummary(answer: WhatIf | undefined, nodeId: string): string {
   const loss = answer?.Losses.find(({ NodeID }) => NodeID === nodeId);
   if (!loss || loss.IsDown) return '';
