@@ -177,6 +177,7 @@ function eligibleNodes(
   newest: ReadonlyMap<string, ListedTask>,
 ): string[] {
   const constraints = parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints);
+  // Constraints compare the current role. The API does not return it, so the desired role stands in.
   return nodes
     .filter((node) => node.Status.State === 'ready')
     .filter(
@@ -184,17 +185,9 @@ function eligibleNodes(
         node.Spec.Availability === 'active' ||
         (node.Spec.Availability === 'pause' && isLive(newest.get(node.ID))),
     )
-    .filter((node) => matchesConstraints(constraints, withPrivateRole(node)))
+    .filter((node) => matchesConstraints(constraints, { ...node, Private: { Role: node.Spec.Role } }))
     .sort((a, b) => a.Description.Hostname.localeCompare(b.Description.Hostname))
     .map((node) => node.ID);
-}
-
-/** Uses the node's desired role for constraints, because the API does not return the current role that constraints compare. */
-function withPrivateRole(node: ClusterNode): ClusterNode {
-  return {
-    ...node,
-    Private: { ...(node.Private as object), Role: node.Spec.Role } as ClusterNode['Private'],
-  };
 }
 
 /** Whether the slot has reached its goal: its task is running, or has completed and will not be restarted. */

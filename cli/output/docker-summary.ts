@@ -2,8 +2,17 @@
  * Prints objects exactly as docker does for `inspect --format pretty`, because scripts parse that output. The separate `--pretty` format is for people
  * and shows more. In: an object of the API. Out: its text. Pure.
  */
+
+import type { ListedNode } from '../../proto/api/docker.ts';
 import { addressedPorts } from '../../proto/networks/port-addresses.ts';
-import type { ClusterNode, Secret, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';
+import type {
+  ContainerSpec,
+  Secret,
+  Service,
+  ServiceMode,
+  UpdateConfig,
+} from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { goText, sortedEntries, typed } from './go-value.ts';
 import { ago, durationText } from './value-text.ts';
@@ -11,7 +20,6 @@ import { ago, durationText } from './value-text.ts';
 type Lines = readonly string[];
 type Texts = Readonly<Record<string, string>>;
 
-/** Returns `lines()` if `has` is truthy, and otherwise no lines. */
 const when = (has: unknown, lines: () => Lines): Lines => (has ? lines() : []);
 
 /** Capitalizes the first letter and lowercases the rest. */
@@ -51,14 +59,29 @@ export function dockerConfig({ ID, CreatedAt, UpdatedAt, Spec }: Secret): string
   ].join('\n');
 }
 
-export function dockerNode(
-  node: Pick<ClusterNode, 'ID' | 'CreatedAt' | 'Spec' | 'Description' | 'Status' | 'ManagerStatus'>,
-): string {
-  const { Description, ManagerStatus, Spec, Status } = node;
-  const { Engine, Platform, Resources, TLSInfo } = Description;
-  const plugins: Record<string, string> = {};
-  for (const { Type, Name } of Engine.Plugins ?? [])
-    plugins[Type] = plugins[Type] === undefined ? Name : `${plugins[Type]}, ${Name}`;
+export function managerAndPlatformLines({ ManagerStatus, Description: { Platform } }: ListedNode): Lines {
+  return [
+    ...when(ManagerStatus, () => [
+      'Manager Status:',
+      ` Address:\t\t${ManagerStatus!.Addr}`,
+      ` Raft Status:\t\t${sentence(ManagerStatus!.Reachability)}`,
+      ` Leader:\t\t${ManagerStatus!.Leader ? 'Yes' : 'No'}`,
+    ]),
+    'Platform:',
+    ` Operating System:\t${Platform.OS}`,
+    ` Architecture:\t\t${Platform.Architecture}`,
+  ];
+}
+
+export function pluginLines({ Description: { Engine } }: ListedNode): Lines {
+  const types = groupBy(Engine.Plugins ?? [], ({ Type }) => Type);
+  const names = [...types].map(([type, plugins]) => [type, plugins.map(({ Name }) => Name).join(', ')]);
+  return when(types.size > 0, () => ['Plugins:', ...mapLines(Object.fromEntries(names), ' ', ':\t\t')]);
+}
+
+export function dockerNode(node: ListedNode): string {
+  const { Description, Spec, Status } = node;
+  const { Engine, Resources, TLSInfo } = Description;
   return [
     `ID:\t\t\t${node.ID}`,
     ...when(Spec.Name, () => [`Name:\t\t\t${Spec.Name}`]),
@@ -70,19 +93,11 @@ export function dockerNode(
     ...when(Status.Message, () => [` Message:              \t${sentence(Status.Message ?? '')}`]),
     ` Availability:         \t${sentence(Spec.Availability)}`,
     ...when(Status.Addr, () => [` Address:\t\t${Status.Addr}`]),
-    ...when(ManagerStatus, () => [
-      'Manager Status:',
-      ` Address:\t\t${ManagerStatus!.Addr}`,
-      ` Raft Status:\t\t${sentence(ManagerStatus!.Reachability)}`,
-      ` Leader:\t\t${ManagerStatus!.Leader ? 'Yes' : 'No'}`,
-    ]),
-    'Platform:',
-    ` Operating System:\t${Platform.OS}`,
-    ` Architecture:\t\t${Platform.Architecture}`,
+    ...managerAndPlatformLines(node),
     'Resources:',
     ` CPUs:\t\t\t${Math.trunc((Resources.NanoCPUs ?? 0) / 1e9)}`,
     ` Memory:\t\t${Resources.MemoryBytes ? binarySize(Resources.MemoryBytes) : ''}`,
-    ...when(Object.keys(plugins).length > 0, () => ['Plugins:', ...mapLines(plugins, ' ', ':\t\t')]),
+    ...pluginLines(node),
     `Engine Version:\t\t${Engine.EngineVersion}`,
     ...labelLines(Engine.Labels, ' - ', 'Engine Labels:'),
     ...when(TLSInfo?.TrustRoot, () => [
@@ -112,16 +127,28 @@ function rolloutLines(what: 'Update' | 'Rollback', config: UpdateConfig | undefi
   ]);
 }
 
+/** Lists a container's configs and secrets. `defaultTarget` gives the target of a reference that has no file. */
+export function fileLines(
+  { Configs = [], Secrets = [] }: ContainerSpec,
+  defaultTarget: (source: string) => string,
+): Lines {
+  const lines = (source: string, target = defaultTarget(source)) => [
+    ` Target:\t${target}`,
+    `  Source:\t${source}`,
+  ];
+  return [
+    ...when(Configs.length > 0, () => ['Configs:']),
+    ...Configs.flatMap(({ ConfigName, File }) => lines(ConfigName, File?.Name)),
+    ...when(Secrets.length > 0, () => ['Secrets:']),
+    ...Secrets.flatMap(({ SecretName, File }) => lines(SecretName, File?.Name)),
+  ];
+}
+
 function containerLines({ Spec: { TaskTemplate } }: Service): Lines {
   const spec = TaskTemplate.ContainerSpec;
   const words = (list: Lines): string => list.map((word) => `${word} `).join('');
-  const { CapabilityAdd = [], CapabilityDrop = [], Configs = [], Mounts = [], Secrets = [] } = spec;
+  const { CapabilityAdd = [], CapabilityDrop = [], Mounts = [] } = spec;
   const ulimits = (spec.Ulimits ?? []).map(({ Name, Soft, Hard }) => [Name, `${Soft}:${Hard}`]);
-  const files = (heading: string, list: readonly (readonly [string | undefined, string])[]): Lines =>
-    when(list.length > 0, () => [
-      heading,
-      ...list.flatMap(([target, source]) => [` Target:\t${target ?? ''}`, `  Source:\t${source}`]),
-    ]);
   return [
     'ContainerSpec:',
     ` Image:\t\t${spec.Image}`,
@@ -145,14 +172,7 @@ function containerLines({ Spec: { TaskTemplate } }: Service): Lines {
       `  ReadOnly:\t${ReadOnly}`,
       `  Type:\t\t${Type}`,
     ]),
-    ...files(
-      'Configs:',
-      Configs.map((one) => [one.File?.Name, one.ConfigName]),
-    ),
-    ...files(
-      'Secrets:',
-      Secrets.map((one) => [one.File?.Name, one.SecretName]),
-    ),
+    ...fileLines(spec, () => ''),
   ];
 }
 

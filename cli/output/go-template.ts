@@ -6,8 +6,8 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Dialect, fillTemplate } from '../../proto/syntax/template-filling.ts';
 import { type Node, type Pipe, parseTemplate as parseSyntax } from '../../proto/syntax/template-syntax.ts';
 import { UsageError } from '../usage-error.ts';
-import { GoStruct, goText, sortedEntries } from './go-value.ts';
-import { isTrue, ListRow, type TemplateFunctions, templateFunctions } from './template-functions.ts';
+import { GoStruct, goText, isTrue, sortedEntries } from './go-value.ts';
+import { ListRow, type TemplateFunctions, templateFunctions } from './template-functions.ts';
 
 /** `.Label "name"` is the only method with an argument. It is rewritten to a function call that takes the object first. */
 const labelCall = /(?<=\{\{[^{}]*?)(\$?)\.Label(?=\s+["`$(])/g;

@@ -38,7 +38,7 @@ function parseField(text: string): Field {
 }
 
 /** A Go value that is not a plain string, number, boolean, list or map. */
-export abstract class GoValue {
+abstract class GoValue {
   abstract toString(): string;
   abstract toJSON(): unknown;
 }
@@ -139,7 +139,9 @@ export class GoStruct extends GoValue {
     const known = jsonFields(this.#type);
     const shown = known.flatMap((field): [string, unknown][] => {
       const value = this.#valueOf(field);
-      return field.isOptional && isEmpty(field.type, value) ? [] : [[field.jsonName, value]];
+      // This follows `omitempty` of Go's encoding/json: a pointer is empty only when it is nil.
+      const isEmpty = field.type.startsWith('*') ? value === null : !isTrue(value);
+      return field.isOptional && isEmpty ? [] : [[field.jsonName, value]];
     });
     if (this.#isEmbedded) return Object.fromEntries(shown);
     const more = Object.entries(this.#json).filter(([name]) => !known.some((one) => one.jsonName === name));
@@ -158,15 +160,14 @@ function jsonFields(type: string): Field[] {
   return fieldsOf(type).flatMap((field) => (field.isEmbedded ? jsonFields(field.type) : [field]));
 }
 
-/** Follows `omitempty` of Go's encoding/json: a struct is never empty, and a pointer is empty only when it is nil. */
-function isEmpty(type: string, value: unknown): boolean {
-  if (type.startsWith('*')) return value === null;
-  if (value instanceof GoNumber) return value.value === 0;
-  if (value instanceof GoBytes) return value.bytes.length === 0;
-  if (value instanceof GoValue) return false;
-  if (Array.isArray(value)) return value.length === 0;
-  if (typeof value === 'object' && value !== null) return Object.keys(value).length === 0;
-  return !value;
+/** Whether a template's `if` treats the value as true. A struct is always true, and a list or map is true unless it is empty. */
+export function isTrue(value: unknown): boolean {
+  if (value instanceof GoNumber) return value.value !== 0;
+  if (value instanceof GoBytes) return value.bytes.length > 0;
+  if (value instanceof GoValue) return true;
+  if (Array.isArray(value)) return value.length > 0;
+  if (typeof value === 'object' && value !== null) return Object.keys(value).length > 0;
+  return Boolean(value);
 }
 
 /** A nil slice or map. It behaves as if empty, but is null in JSON. */
@@ -230,8 +231,9 @@ function modeText(mode: number): string {
 
 /** Encodes JSON with HTML characters escaped, as Go does for objects with their own JSON encoding. */
 export function htmlSafeJson(value: unknown): string {
-  return JSON.stringify(value).replace(
-    /[<>&\u2028\u2029]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
+  return JSON.stringify(value).replace(/[<>&\u2028\u2029]/g, escaped);
+}
+
+export function escaped(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { throwAll } from '../client/command-context.ts';
 import { UsageError } from '../usage-error.ts';
 import { parseTemplate } from './go-template.ts';
-import { htmlSafeJson, typed } from './go-value.ts';
+import { htmlSafeJson, sortedEntries, typed } from './go-value.ts';
 import { printExact, printLines, visible } from './output.ts';
 
 export interface InspectFlags {
@@ -58,6 +58,6 @@ function compactJson(type: string, found: readonly unknown[]): string {
 
 /** Formats a map's entries below a heading, as docker's pretty format does. Returns no lines for an empty map. */
 export function labelLines(heading: string, labels: Record<string, string> | undefined): string[] {
-  const entries = Object.entries(labels ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
+  const entries = sortedEntries(labels ?? {});
   return entries.length === 0 ? [] : [heading, ...entries.map(([key, value]) => ` - ${key}=${value}`)];
 }

@@ -4,7 +4,7 @@ import colors from 'picocolors';
 import { UsageError } from '../usage-error.ts';
 import { alignColumns } from './aligned-columns.ts';
 import { parseTemplate } from './go-template.ts';
-import { htmlSafeJson, sortedEntries } from './go-value.ts';
+import { escaped, htmlSafeJson, sortedEntries } from './go-value.ts';
 import { withFlags, withProjectFlags } from './recommended-commands.ts';
 import { headingFunctions, ListRow } from './template-functions.ts';
 
@@ -69,12 +69,7 @@ export function renderList<T>(
 ): string {
   const { format = '' } = options;
   if (options.quiet && (format === '' || format === 'table')) return rows.map(quietValue).join('\n');
-  if (format === '') {
-    return renderTable(
-      rows,
-      columns.filter((column) => !column.hidden),
-    );
-  }
+  if (format === '') return renderTable(rows, columns);
   const isTable = format.startsWith('table');
   // Only tables are escaped for terminals. The other formats are read by programs and stay unchanged.
   const listRows = rows.map((row) => listRow(row, columns, isTable ? oneLine : (text) => text));
@@ -93,13 +88,8 @@ function listRow<T>(row: T, columns: readonly Column<T>[], show: (text: string) 
   return new ListRow(
     Object.fromEntries(fields),
     Object.fromEntries(labels.map(([name, value]) => [name, show(value)])),
-    dockerFields(columns),
+    columns.filter((column) => !column.isOwn).map((column) => column.field),
   );
-}
-
-/** The fields that docker's version of this list also has. */
-function dockerFields<T>(columns: readonly Column<T>[]): string[] {
-  return columns.filter((column) => !column.isOwn).map((column) => column.field);
 }
 
 /** Refuses a template with unknown fields, which would otherwise print as empty text. */
@@ -137,7 +127,8 @@ function renderTableTemplate<T>(
   return alignColumns([head, ...rows.map(parseTemplate(template))].join('\n'));
 }
 
-function renderTable<T>(rows: readonly T[], columns: readonly Column<T>[]): string {
+function renderTable<T>(rows: readonly T[], all: readonly Column<T>[]): string {
+  const columns = all.filter((column) => !column.hidden);
   const table = new Table({
     head: columns.map((column) => column.heading),
     chars: borderless,
@@ -161,10 +152,6 @@ export function oneLine(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => (character === '\n' ? ' ' : escaped(character)));
 }
 
-function escaped(character: string): string {
-  return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
-}
-
 const recommended = { cluster: '', project: '' };
 
 /** Sets the flags that later messages insert into the commands that they recommend. */
@@ -176,7 +163,6 @@ function forPeople(text: string): string {
   return visible(withFlags(withProjectFlags(text, recommended.project), recommended.cluster));
 }
 
-/** Prints an error on standard error. */
 export function printError(message: string): void {
   process.stderr.write(`${colors.red('Error:')} ${forPeople(message)}\n`);
 }
@@ -204,7 +190,6 @@ export function printLines(lines: readonly string[]): void {
   else printExact(text);
 }
 
-/** Prints a list as renderList formats it. */
 export function printList<T>(
   rows: readonly T[],
   columns: readonly Column<T>[],

@@ -11,6 +11,7 @@ import type {
 } from '../../proto/objects/objects.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { fileLines } from './docker-summary.ts';
 import { ago, durationText } from './value-text.ts';
 
 export function prettyService(service: Service, nowMs: number): string {
@@ -35,14 +36,7 @@ export function prettyService(service: Service, nowMs: number): string {
     ...rollout('Update', Spec.UpdateConfig),
     ...rollout('Rollback', Spec.RollbackConfig),
     ...container(task.ContainerSpec),
-    ...files(
-      'Configs',
-      (task.ContainerSpec.Configs ?? []).map((one) => [one.File?.Name, one.ConfigName]),
-    ),
-    ...files(
-      'Secrets',
-      (task.ContainerSpec.Secrets ?? []).map((one) => [one.File?.Name, one.SecretName]),
-    ),
+    ...fileLines(task.ContainerSpec, (source) => source),
     ...logDriver(task),
     ...resources(task),
     ...((task.Networks ?? []).length > 0
@@ -116,14 +110,6 @@ function container(spec: ContainerSpec): string[] {
       `  ReadOnly:\t${mount.ReadOnly ?? false}`,
       `  Type:\t\t${mount.Type}`,
     ]),
-  ];
-}
-
-function files(heading: string, entries: readonly [string | undefined, string][]): string[] {
-  if (entries.length === 0) return [];
-  return [
-    `${heading}:`,
-    ...entries.flatMap(([target, source]) => [` Target:\t${target ?? source}`, `  Source:\t${source}`]),
   ];
 }
 

@@ -1,5 +1,5 @@
 /** Implements Docker's and Go's functions for `--format` templates. Pure. */
-import { GoBytes, GoNumber, GoStruct, GoValue, goText, htmlSafeJson } from './go-value.ts';
+import { GoBytes, GoNumber, GoStruct, goText, htmlSafeJson, isTrue } from './go-value.ts';
 
 /** A row of a list, with the fields that templates can use. */
 export class ListRow {
@@ -21,16 +21,6 @@ export class ListRow {
   toJSON(): Record<string, unknown> {
     return Object.fromEntries(this.#inJson.map((name) => [name, this.fields[name]]));
   }
-}
-
-/** Whether a template's `if` treats the value as true. A struct is always true, and a list or map is true unless it is empty. */
-export function isTrue(value: unknown): boolean {
-  if (value instanceof GoNumber) return value.value !== 0;
-  if (value instanceof GoBytes) return value.bytes.length > 0;
-  if (value instanceof GoValue || value instanceof ListRow) return true;
-  if (Array.isArray(value)) return value.length > 0;
-  if (typeof value === 'object' && value !== null) return Object.keys(value).length > 0;
-  return Boolean(value);
 }
 
 type TemplateFunction = (...args: unknown[]) => unknown;
@@ -66,7 +56,7 @@ function cutOut(value: unknown, start: unknown = 0, end?: unknown): unknown {
 }
 
 /** Concatenates values like Go's `print`, with a space between two values when neither is a string. */
-function printed(values: readonly unknown[]): string {
+function printed(...values: unknown[]): string {
   const isText = (value: unknown): boolean => typeof value === 'string';
   return values
     .map((value, index) => {
@@ -84,7 +74,7 @@ export const templateFunctions: TemplateFunctions = {
   lower: (text) => String(text).toLowerCase(),
   title: (text) => String(text).replace(/(?<![\p{L}\p{N}_])\p{L}/gu, (letter) => letter.toUpperCase()),
   println: (...values) => `${values.map(goText).join(' ')}\n`,
-  print: (...values) => printed(values),
+  print: printed,
   printf: (pattern, ...values) => printf(String(pattern), values),
   pad: (text, before, after) =>
     text === '' ? '' : `${' '.repeat(Number(before))}${text}${' '.repeat(Number(after))}`,
