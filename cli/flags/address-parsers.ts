@@ -14,7 +14,6 @@ export function normalAddress(text: string): string | undefined {
   }
 }
 
-/** The address of a DNS server. */
 export function parseNameserver(text: string): string {
   const address = normalAddress(text.trim());
   if (address !== undefined) return address;

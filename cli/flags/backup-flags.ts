@@ -5,6 +5,7 @@ import {
   defaultCheckSchedule,
   defaultRetentionText,
 } from '../../proto/options/backup-options.ts';
+import { definedOnly } from './value-parsers.ts';
 
 export interface BackupFlags {
   backupTarget?: string;
@@ -47,7 +48,7 @@ export function addBackupFlags(command: Command): void {
 
 export function backupLabelsOf(flags: BackupFlags): Record<string, string> {
   const { target, secret, schedule, timezone, keep, check } = backupSettingLabels;
-  const values = {
+  return definedOnly({
     [target]: flags.backupTarget,
     // Removing the backup target also removes the settings that depend on it.
     [secret]: flags.backupSecret ?? (flags.backupTarget === '' ? '' : undefined),
@@ -55,8 +56,5 @@ export function backupLabelsOf(flags: BackupFlags): Record<string, string> {
     [timezone]: flags.backupTimezone,
     [keep]: flags.backupKeep,
     [check]: flags.backupCheck,
-  };
-  return Object.fromEntries(
-    Object.entries(values).flatMap(([label, value]) => (value === undefined ? [] : [[label, value]])),
-  );
+  });
 }

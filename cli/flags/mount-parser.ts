@@ -8,7 +8,6 @@ type Reader = (mount: Mount, value: string, what: string) => void;
 
 const propagations = ['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave'] as const;
 
-/** What each field does to a mount. */
 const readers: Record<string, Reader> = {
   type: (mount, value, what) => {
     mount.Type = parseChoice(value.toLowerCase(), what, ['bind', 'volume', 'tmpfs'] as const);

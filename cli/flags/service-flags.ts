@@ -16,7 +16,7 @@ import { optionDescriptions } from '../../proto/options/service-options.ts';
 import { UsageError } from '../usage-error.ts';
 import {
   parseBytes,
-  parseChoiceOrDefault,
+  parseChoice,
   parseCount,
   parseCpus,
   parseDuration,
@@ -26,7 +26,7 @@ import {
 } from './value-parsers.ts';
 
 /** A flag with one value, the same for create and update. */
-export interface ScalarFlag {
+interface ScalarFlag {
   /** The flag in commander's notation, e.g. `--hostname <name>`. */
   readonly flags: string;
   readonly description: string;
@@ -34,19 +34,66 @@ export interface ScalarFlag {
 }
 
 /** A switch without a value. */
-interface SwitchFlag {
-  readonly flags: string;
-  readonly description: string;
+interface SwitchFlag extends Omit<ScalarFlag, 'apply'> {
   readonly apply: (spec: ServiceSpec, on: boolean) => ServiceSpec;
 }
 
+type Parse<Value> = (text: string, what: string) => Value;
+
+/** A flag whose value becomes one field of a spec. */
+interface FieldFlag<Value> extends Omit<ScalarFlag, 'apply'> {
+  readonly parse: Parse<Value>;
+}
+
+function flagKind<Value>(parse: Parse<Value>) {
+  return (flags: string, description: string): FieldFlag<Value> => ({ flags, description, parse });
+}
+
+const text = flagKind((value) => value);
+const words = flagKind(parseWords);
+const duration = flagKind(parseDuration);
+const count = flagKind(parseCount);
+/** Docker allows a plus sign in some counts. */
+const signedCount = flagKind((value, what) => parseCount(value.replace(/^\+/, ''), what));
+const integer = flagKind(parseInteger);
+const ratio = flagKind(parseRatio);
+const cpus = flagKind(parseCpus);
+const bytes = flagKind(parseBytes);
+const bytesOrUnlimited = flagKind((value, what) => (value === '-1' ? -1 : parseBytes(value, what)));
+
+/** An empty value selects `fallback`. */
+function choice<Value extends string>(choices: readonly Value[], fallback: Value) {
+  return flagKind((value, what) => parseChoice(value || fallback, what, choices));
+}
+
+/** Defines the flags for the fields of one part of a spec. `withPart` changes that part. */
+function fieldFlags<Part>(
+  withPart: (spec: ServiceSpec, change: Partial<Part>) => ServiceSpec,
+  fields: { readonly [Field in keyof Part]?: FieldFlag<Part[Field]> },
+): ScalarFlag[] {
+  const all: ScalarFlag[] = [];
+  for (const field in fields) {
+    const { flags, description, parse } = fields[field]!;
+    const apply: ScalarFlag['apply'] = (spec, value, what) => {
+      const change: Partial<Part> = {};
+      change[field] = parse(value, what);
+      return withPart(spec, change);
+    };
+    all.push({ flags, description, apply });
+  }
+  return all;
+}
+
 export function withContainer(spec: ServiceSpec, change: Partial<ContainerSpec>): ServiceSpec {
-  const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, ...change };
-  return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } };
+  return withTask(spec, { ContainerSpec: { ...spec.TaskTemplate.ContainerSpec, ...change } });
 }
 
 export function withTask(spec: ServiceSpec, change: Partial<TaskSpec>): ServiceSpec {
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ...change } };
+}
+
+export function withForcedUpdate(spec: ServiceSpec): ServiceSpec {
+  return withTask(spec, { ForceUpdate: (spec.TaskTemplate.ForceUpdate ?? 0) + 1 });
 }
 
 /** Sets a label of the spec. An empty value removes the label. */
@@ -93,69 +140,55 @@ function withoutNone(spec: ServiceSpec): HealthConfig {
   return Test && Test[0] !== 'NONE' ? { Test, ...rest } : rest;
 }
 
-/** Parses a count that may have a sign, as docker allows for some flags. */
-function parseSigned(text: string, what: string): number {
-  return parseCount(text.replace(/^\+/, ''), what);
-}
-
-type ConfigKey = 'UpdateConfig' | 'RollbackConfig';
-
-function withRollout(spec: ServiceSpec, key: ConfigKey, change: Partial<UpdateConfig>): ServiceSpec {
-  if (spec.Mode.ReplicatedJob || spec.Mode.GlobalJob) {
-    throw new UsageError('update and rollback configuration is not supported for jobs');
-  }
-  return { ...spec, [key]: { Parallelism: 1, ...spec[key], ...change } };
-}
-
 function rolloutFlags(
   prefix: string,
-  key: ConfigKey,
+  key: 'UpdateConfig' | 'RollbackConfig',
   actions: readonly ('pause' | 'continue' | 'rollback')[],
 ): ScalarFlag[] {
-  return [
-    {
-      flags: `--${prefix}-parallelism <count>`,
-      description: `maximum number of tasks in each ${prefix} step (0 for all at once; default 1)`,
-      apply: (spec, value, what) => withRollout(spec, key, { Parallelism: parseCount(value, what) }),
-    },
-    {
-      flags: `--${prefix}-delay <duration>`,
-      description: `delay between ${prefix} steps (default 0s)`,
-      apply: (spec, value, what) => withRollout(spec, key, { Delay: parseDuration(value, what) }),
-    },
-    {
-      flags: `--${prefix}-monitor <duration>`,
-      description: 'how long to monitor each new task for failure (default 5s)',
-      apply: (spec, value, what) => withRollout(spec, key, { Monitor: parseDuration(value, what) }),
-    },
-    {
-      flags: `--${prefix}-failure-action <action>`,
-      description: `action on ${prefix} failure: ${actions.join(', ')} (default pause)`,
-      apply: (spec, value, what) =>
-        withRollout(spec, key, { FailureAction: parseChoiceOrDefault(value, what, actions) ?? 'pause' }),
-    },
-    {
-      flags: `--${prefix}-max-failure-ratio <ratio>`,
-      description: `${prefix} failure rate to tolerate (default 0)`,
-      apply: (spec, value, what) => withRollout(spec, key, { MaxFailureRatio: parseRatio(value, what) }),
-    },
-    {
-      flags: `--${prefix}-order <order>`,
-      description: `${prefix} order: stop-first or start-first (default stop-first)`,
-      apply: (spec, value, what) =>
-        withRollout(spec, key, {
-          Order: parseChoiceOrDefault(value, what, ['stop-first', 'start-first'] as const) ?? 'stop-first',
-        }),
-    },
-  ];
+  const withRollout = (spec: ServiceSpec, change: Partial<UpdateConfig>): ServiceSpec => {
+    if (spec.Mode.ReplicatedJob || spec.Mode.GlobalJob) {
+      throw new UsageError('update and rollback configuration is not supported for jobs');
+    }
+    return { ...spec, [key]: { Parallelism: 1, ...spec[key], ...change } };
+  };
+  const action = choice(actions, 'pause');
+  const order = choice(['stop-first', 'start-first'], 'stop-first');
+  return fieldFlags<UpdateConfig>(withRollout, {
+    Parallelism: count(
+      `--${prefix}-parallelism <count>`,
+      `maximum number of tasks in each ${prefix} step (0 for all at once; default 1)`,
+    ),
+    Delay: duration(`--${prefix}-delay <duration>`, `delay between ${prefix} steps (default 0s)`),
+    Monitor: duration(
+      `--${prefix}-monitor <duration>`,
+      'how long to monitor each new task for failure (default 5s)',
+    ),
+    FailureAction: action(
+      `--${prefix}-failure-action <action>`,
+      `action on ${prefix} failure: ${actions.join(', ')} (default pause)`,
+    ),
+    MaxFailureRatio: ratio(
+      `--${prefix}-max-failure-ratio <ratio>`,
+      `${prefix} failure rate to tolerate (default 0)`,
+    ),
+    Order: order(
+      `--${prefix}-order <order>`,
+      `${prefix} order: stop-first or start-first (default stop-first)`,
+    ),
+  });
+}
+
+/** Returns undefined for a global service or job. */
+export function withReplicas(spec: ServiceSpec, Replicas: number): ServiceSpec | undefined {
+  const { Replicated, ReplicatedJob } = spec.Mode;
+  if (ReplicatedJob)
+    return { ...spec, Mode: { ReplicatedJob: { ...ReplicatedJob, TotalCompletions: Replicas } } };
+  return Replicated && { ...spec, Mode: { Replicated: { Replicas } } };
 }
 
 function replicas(spec: ServiceSpec, value: string, what: string): ServiceSpec {
-  const count = parseCount(value, what);
-  const { Replicated, ReplicatedJob } = spec.Mode;
-  if (ReplicatedJob)
-    return { ...spec, Mode: { ReplicatedJob: { ...ReplicatedJob, TotalCompletions: count } } };
-  if (Replicated) return { ...spec, Mode: { Replicated: { Replicas: count } } };
+  const scaled = withReplicas(spec, parseCount(value, what));
+  if (scaled) return scaled;
   throw new UsageError(`${what} can only be used with replicated or replicated-job mode`);
 }
 
@@ -174,48 +207,19 @@ function replicasPerNode(spec: ServiceSpec, value: string, what: string): Servic
   return withPlacement(spec, { MaxReplicas });
 }
 
-const containerFlags: ScalarFlag[] = [
-  {
-    flags: '--hostname <name>',
-    description: 'container hostname',
-    apply: (spec, value) => withContainer(spec, { Hostname: value }),
-  },
-  {
-    flags: '-u, --user <user>',
-    description: 'username or UID (format: NAME|UID[:GROUP|GID])',
-    apply: (spec, value) => withContainer(spec, { User: value }),
-  },
-  {
-    flags: '-w, --workdir <path>',
-    description: 'working directory inside the container',
-    apply: (spec, value) => withContainer(spec, { Dir: value }),
-  },
-  {
-    flags: '--entrypoint <command>',
-    description: 'overwrite the default ENTRYPOINT of the image',
-    apply: (spec, value, what) => withContainer(spec, { Command: parseWords(value, what) }),
-  },
-  {
-    flags: '--stop-grace-period <duration>',
-    description: 'time to wait before force killing a container (default 10s)',
-    apply: (spec, value, what) => withContainer(spec, { StopGracePeriod: parseDuration(value, what) }),
-  },
-  {
-    flags: '--stop-signal <signal>',
-    description: 'signal to stop the container',
-    apply: (spec, value) => withContainer(spec, { StopSignal: value }),
-  },
-  {
-    flags: '--oom-score-adj <score>',
-    description: 'tune the host’s OOM preferences (-1000 to 1000)',
-    apply: (spec, value, what) => withContainer(spec, { OomScoreAdj: parseInteger(value, what) }),
-  },
-  {
-    flags: '--isolation <isolation>',
-    description: 'container isolation technology',
-    apply: (spec, value) => withContainer(spec, { Isolation: value }),
-  },
-];
+const containerFlags = fieldFlags<ContainerSpec>(withContainer, {
+  Hostname: text('--hostname <name>', 'container hostname'),
+  User: text('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])'),
+  Dir: text('-w, --workdir <path>', 'working directory inside the container'),
+  Command: words('--entrypoint <command>', 'overwrite the default ENTRYPOINT of the image'),
+  StopGracePeriod: duration(
+    '--stop-grace-period <duration>',
+    'time to wait before force killing a container (default 10s)',
+  ),
+  StopSignal: text('--stop-signal <signal>', 'signal to stop the container'),
+  OomScoreAdj: integer('--oom-score-adj <score>', 'tune the host’s OOM preferences (-1000 to 1000)'),
+  Isolation: text('--isolation <isolation>', 'container isolation technology'),
+});
 
 const healthFlags: ScalarFlag[] = [
   {
@@ -223,70 +227,38 @@ const healthFlags: ScalarFlag[] = [
     description: 'command to run to check health',
     apply: withHealthCommand,
   },
-  {
-    flags: '--health-interval <duration>',
-    description: 'time between health checks',
-    apply: (spec, value, what) => withHealth(spec, { Interval: parseDuration(value, what) }),
-  },
-  {
-    flags: '--health-timeout <duration>',
-    description: 'maximum time to allow one health check to run',
-    apply: (spec, value, what) => withHealth(spec, { Timeout: parseDuration(value, what) }),
-  },
-  {
-    flags: '--health-start-period <duration>',
-    description: 'start period in which failed health checks do not count',
-    apply: (spec, value, what) => withHealth(spec, { StartPeriod: parseDuration(value, what) }),
-  },
-  {
-    flags: '--health-start-interval <duration>',
-    description: 'time between health checks during the start period',
-    apply: (spec, value, what) => withHealth(spec, { StartInterval: parseDuration(value, what) }),
-  },
-  {
-    flags: '--health-retries <count>',
-    description: 'consecutive failures needed to report unhealthy',
-    apply: (spec, value, what) => withHealth(spec, { Retries: parseSigned(value, what) }),
-  },
+  ...fieldFlags<HealthConfig>(withHealth, {
+    Interval: duration('--health-interval <duration>', 'time between health checks'),
+    Timeout: duration('--health-timeout <duration>', 'maximum time to allow one health check to run'),
+    StartPeriod: duration(
+      '--health-start-period <duration>',
+      'start period in which failed health checks do not count',
+    ),
+    StartInterval: duration(
+      '--health-start-interval <duration>',
+      'time between health checks during the start period',
+    ),
+    Retries: signedCount('--health-retries <count>', 'consecutive failures needed to report unhealthy'),
+  }),
 ];
 
 const resourceFlags: ScalarFlag[] = [
-  {
-    flags: '--limit-cpu <cpus>',
-    description: 'maximum number of CPUs',
-    apply: (spec, value, what) => withLimits(spec, { NanoCPUs: parseCpus(value, what) }),
-  },
-  {
-    flags: '--limit-memory <bytes>',
-    description: 'maximum amount of memory',
-    apply: (spec, value, what) => withLimits(spec, { MemoryBytes: parseBytes(value, what) }),
-  },
-  {
-    flags: '--limit-pids <count>',
-    description: 'maximum number of processes (0: unlimited)',
-    apply: (spec, value, what) => withLimits(spec, { Pids: parseSigned(value, what) }),
-  },
-  {
-    flags: '--reserve-cpu <cpus>',
-    description: 'number of CPUs to reserve',
-    apply: (spec, value, what) => withReservations(spec, { NanoCPUs: parseCpus(value, what) }),
-  },
-  {
-    flags: '--reserve-memory <bytes>',
-    description: 'amount of memory to reserve',
-    apply: (spec, value, what) => withReservations(spec, { MemoryBytes: parseBytes(value, what) }),
-  },
-  {
-    flags: '--memory-swap <bytes>',
-    description: 'swap on top of the memory limit (-1: unlimited)',
-    apply: (spec, value, what) =>
-      withResources(spec, { SwapBytes: value === '-1' ? -1 : parseBytes(value, what) }),
-  },
-  {
-    flags: '--memory-swappiness <percent>',
-    description: 'tune memory swappiness (0 to 100; -1 for the default)',
-    apply: (spec, value, what) => withResources(spec, { MemorySwappiness: parseInteger(value, what) }),
-  },
+  ...fieldFlags<ResourceLimits>(withLimits, {
+    NanoCPUs: cpus('--limit-cpu <cpus>', 'maximum number of CPUs'),
+    MemoryBytes: bytes('--limit-memory <bytes>', 'maximum amount of memory'),
+    Pids: signedCount('--limit-pids <count>', 'maximum number of processes (0: unlimited)'),
+  }),
+  ...fieldFlags<ResourceReservations>(withReservations, {
+    NanoCPUs: cpus('--reserve-cpu <cpus>', 'number of CPUs to reserve'),
+    MemoryBytes: bytes('--reserve-memory <bytes>', 'amount of memory to reserve'),
+  }),
+  ...fieldFlags<NonNullable<TaskSpec['Resources']>>(withResources, {
+    SwapBytes: bytesOrUnlimited('--memory-swap <bytes>', 'swap on top of the memory limit (-1: unlimited)'),
+    MemorySwappiness: integer(
+      '--memory-swappiness <percent>',
+      'tune memory swappiness (0 to 100; -1 for the default)',
+    ),
+  }),
   {
     flags: '--replicas-max-per-node <count>',
     description: 'maximum number of tasks per node (0: unlimited)',
@@ -294,31 +266,16 @@ const resourceFlags: ScalarFlag[] = [
   },
 ];
 
-const restartFlags: ScalarFlag[] = [
-  {
-    flags: '--restart-condition <condition>',
-    description: 'when to restart: none, on-failure or any (default any)',
-    apply: (spec, value, what) =>
-      withRestart(spec, {
-        Condition: parseChoiceOrDefault(value, what, ['none', 'on-failure', 'any'] as const) ?? 'any',
-      }),
-  },
-  {
-    flags: '--restart-delay <duration>',
-    description: 'delay between restart attempts (default 5s)',
-    apply: (spec, value, what) => withRestart(spec, { Delay: parseDuration(value, what) }),
-  },
-  {
-    flags: '--restart-max-attempts <count>',
-    description: 'maximum number of restarts before giving up',
-    apply: (spec, value, what) => withRestart(spec, { MaxAttempts: parseCount(value, what) }),
-  },
-  {
-    flags: '--restart-window <duration>',
-    description: 'window used to evaluate the restart policy',
-    apply: (spec, value, what) => withRestart(spec, { Window: parseDuration(value, what) }),
-  },
-];
+const condition = choice(['none', 'on-failure', 'any'], 'any');
+const restartFlags = fieldFlags<RestartPolicy>(withRestart, {
+  Condition: condition(
+    '--restart-condition <condition>',
+    'when to restart: none, on-failure or any (default any)',
+  ),
+  Delay: duration('--restart-delay <duration>', 'delay between restart attempts (default 5s)'),
+  MaxAttempts: count('--restart-max-attempts <count>', 'maximum number of restarts before giving up'),
+  Window: duration('--restart-window <duration>', 'window used to evaluate the restart policy'),
+});
 
 /** Each of these flags sets a label, which the managers check. Routes and their certificates are lists (route-flags.ts). */
 const optionFlags: ScalarFlag[] = optionDescriptions
@@ -360,7 +317,7 @@ export const scalarFlags: readonly ScalarFlag[] = [
       ...spec,
       EndpointSpec: {
         ...spec.EndpointSpec,
-        Mode: parseChoiceOrDefault(value.toLowerCase(), what, ['vip', 'dnsrr'] as const) ?? 'vip',
+        Mode: parseChoice(value.toLowerCase() || 'vip', what, ['vip', 'dnsrr'] as const),
       },
     }),
   },
@@ -390,6 +347,3 @@ export const switchFlags: readonly SwitchFlag[] = [
     apply: (spec, on) => withContainer(spec, { Healthcheck: on ? { Test: ['NONE'] } : withoutNone(spec) }),
   },
 ];
-
-/** Docker flags that `create` and `update` recognize but refuse as unsupported. */
-export const refusedFlags: readonly string[] = ['--credential-spec <spec>'];

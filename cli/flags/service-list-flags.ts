@@ -41,9 +41,16 @@ export interface ListFlag {
   readonly remove: Change;
 }
 
-/** Returns a copy of `map` without `keys`. */
 function without(map: Record<string, string> | undefined, keys: readonly string[]): Record<string, string> {
   return Object.fromEntries(Object.entries(map ?? {}).filter(([key]) => !keys.includes(key)));
+}
+
+export function withoutKeys<T>(
+  list: readonly T[] | undefined,
+  keys: readonly string[],
+  keyOf: (item: T) => string,
+): T[] {
+  return (list ?? []).filter((item) => !keys.includes(keyOf(item)));
 }
 
 /** Adds entries to a list, replacing any entry with the same key. */
@@ -53,7 +60,7 @@ export function merged<T>(
   keyOf: (item: T) => string,
 ): T[] {
   const last = new Map(added.map((item) => [keyOf(item), item]));
-  return [...(list ?? []).filter((item) => !last.has(keyOf(item))), ...last.values()];
+  return [...withoutKeys(list, [...last.keys()], keyOf), ...last.values()];
 }
 
 /** Like `merged`, for entries that each occupy one target. Throws UsageError when two different entries are given for the same target. */
@@ -71,30 +78,18 @@ export function mergedAt<T>(
   return merged(list, added, keyOf);
 }
 
-/**
- * Defines a flag for a list of strings in a container's spec. `read` turns a flag's value into an entry. Entries with the same
- * `meaning` count as equal.
- */
+export const containerOf = (spec: ServiceSpec): ContainerSpec => spec.TaskTemplate.ContainerSpec;
+
+/** Changes a list of strings in a spec. Entries with the same `meaning` count as equal. `read` turns a flag's value into an entry. */
 function textList(
-  flag: Pick<ListFlag, 'name' | 'short' | 'argument' | 'description' | 'removes'>,
-  get: (container: ContainerSpec) => readonly string[] | undefined,
-  set: (container: ContainerSpec, list: string[]) => Partial<ContainerSpec>,
-  read: (value: string) => string = (value) => value,
-  meaning: (value: string) => string = (value) => value,
-): ListFlag {
-  const change = (spec: ServiceSpec, list: string[]): ServiceSpec =>
-    withContainer(spec, set(spec.TaskTemplate.ContainerSpec, list));
+  get: (spec: ServiceSpec) => readonly string[] | undefined,
+  set: (spec: ServiceSpec, list: string[]) => ServiceSpec,
+  meaning = (value: string) => value,
+  read = (value: string) => value,
+): Pick<ListFlag, 'add' | 'remove'> {
   return {
-    ...flag,
-    add: (spec, values) =>
-      change(spec, merged(get(spec.TaskTemplate.ContainerSpec), values.map(read), meaning)),
-    remove: (spec, values) => {
-      const gone = values.map(meaning);
-      return change(
-        spec,
-        (get(spec.TaskTemplate.ContainerSpec) ?? []).filter((one) => !gone.includes(meaning(one))),
-      );
-    },
+    add: (spec, values) => set(spec, merged(get(spec), values.map(read), meaning)),
+    remove: (spec, values) => set(spec, withoutKeys(get(spec), values.map(meaning), meaning)),
   };
 }
 
@@ -110,12 +105,9 @@ const labelFlags: ListFlag[] = [
     removes: 'key',
     add: (spec, values) => {
       const entries = values.map((value) => envEntry(value, process.env));
-      return withContainer(spec, { Env: merged(spec.TaskTemplate.ContainerSpec.Env, entries, envKey) });
+      return withContainer(spec, { Env: merged(containerOf(spec).Env, entries, envKey) });
     },
-    remove: (spec, keys) =>
-      withContainer(spec, {
-        Env: (spec.TaskTemplate.ContainerSpec.Env ?? []).filter((entry) => !keys.includes(envKey(entry))),
-      }),
+    remove: (spec, keys) => withContainer(spec, { Env: withoutKeys(containerOf(spec).Env, keys, envKey) }),
   },
   {
     name: 'label',
@@ -133,10 +125,9 @@ const labelFlags: ListFlag[] = [
     removes: 'key',
     add: (spec, values) =>
       withContainer(spec, {
-        Labels: { ...spec.TaskTemplate.ContainerSpec.Labels, ...parseNamed(values, '--container-label') },
+        Labels: { ...containerOf(spec).Labels, ...parseNamed(values, '--container-label') },
       }),
-    remove: (spec, keys) =>
-      withContainer(spec, { Labels: without(spec.TaskTemplate.ContainerSpec.Labels, keys) }),
+    remove: (spec, keys) => withContainer(spec, { Labels: without(containerOf(spec).Labels, keys) }),
   },
   {
     name: 'sysctl',
@@ -144,11 +135,9 @@ const labelFlags: ListFlag[] = [
     description: 'sysctl options',
     removes: 'key',
     add: (spec, values) =>
-      withContainer(spec, {
-        Sysctls: { ...spec.TaskTemplate.ContainerSpec.Sysctls, ...parseLabels(values) },
-      }),
+      withContainer(spec, { Sysctls: { ...containerOf(spec).Sysctls, ...parseLabels(values) } }),
     remove: (spec, keys) =>
-      withContainer(spec, { Sysctls: without(spec.TaskTemplate.ContainerSpec.Sysctls, keys.map(envKey)) }),
+      withContainer(spec, { Sysctls: without(containerOf(spec).Sysctls, keys.map(envKey)) }),
   },
 ];
 
@@ -172,18 +161,11 @@ const placementFlags: ListFlag[] = [
     argument: '<constraint>',
     description: 'placement constraints, e.g. node.labels.disk==ssd',
     removes: 'constraint',
-    add: (spec, values) =>
-      withPlacement(spec, {
-        Constraints: merged(spec.TaskTemplate.Placement?.Constraints, values, constraintMeaning),
-      }),
-    remove: (spec, values) => {
-      const gone = values.map(constraintMeaning);
-      return withPlacement(spec, {
-        Constraints: (spec.TaskTemplate.Placement?.Constraints ?? []).filter(
-          (one) => !gone.includes(constraintMeaning(one)),
-        ),
-      });
-    },
+    ...textList(
+      (spec) => spec.TaskTemplate.Placement?.Constraints,
+      (spec, Constraints) => withPlacement(spec, { Constraints }),
+      constraintMeaning,
+    ),
   },
   {
     name: 'placement-pref',
@@ -198,10 +180,9 @@ const placementFlags: ListFlag[] = [
       const gone = values.map((value) =>
         value === 'spread=' ? '' : parsePreference(value).Spread.SpreadDescriptor,
       );
+      const before = spec.TaskTemplate.Placement?.Preferences;
       return withPlacement(spec, {
-        Preferences: (spec.TaskTemplate.Placement?.Preferences ?? []).filter(
-          (one) => !gone.includes(one.Spread.SpreadDescriptor),
-        ),
+        Preferences: withoutKeys(before, gone, (one) => one.Spread.SpreadDescriptor),
       });
     },
   },
@@ -216,7 +197,7 @@ const placementFlags: ListFlag[] = [
       }),
     remove: (spec, kinds) =>
       withReservations(spec, {
-        GenericResources: resourcesOf(spec).filter((one) => !kinds.includes(kindOf(one).split('=')[0]!)),
+        GenericResources: withoutKeys(resourcesOf(spec), kinds, (one) => envKey(kindOf(one))),
       }),
   },
 ];
@@ -246,20 +227,12 @@ const attachmentFlags: ListFlag[] = [
     removes: 'target path',
     add: (spec, values) =>
       withContainer(spec, {
-        Mounts: mergedAt(mountsOf(spec), values.map(parseMount), targetOf, '--mount'),
+        Mounts: mergedAt(containerOf(spec).Mounts, values.map(parseMount), targetOf, '--mount'),
       }),
-    remove: (spec, targets) => {
-      const gone = targets.map(placeOf);
-      return withContainer(spec, {
-        Mounts: mountsOf(spec).filter((mount) => !gone.includes(targetOf(mount))),
-      });
-    },
+    remove: (spec, targets) =>
+      withContainer(spec, { Mounts: withoutKeys(containerOf(spec).Mounts, targets.map(placeOf), targetOf) }),
   },
 ];
-
-function mountsOf(spec: ServiceSpec): Mount[] {
-  return spec.TaskTemplate.ContainerSpec.Mounts ?? [];
-}
 
 function dnsFlag(
   name: string,
@@ -268,14 +241,11 @@ function dnsFlag(
   key: 'Nameservers' | 'Options' | 'Search',
   read?: (value: string) => string,
   meaning?: (value: string) => string,
-) {
-  return textList(
-    { name, argument: `<${argument}>`, description, removes: argument },
-    (container) => container.DNSConfig?.[key],
-    (container, list) => ({ DNSConfig: { ...container.DNSConfig, [key]: list } }),
-    read,
-    meaning,
-  );
+): ListFlag {
+  const set = (spec: ServiceSpec, list: string[]) =>
+    withContainer(spec, { DNSConfig: { ...containerOf(spec).DNSConfig, [key]: list } });
+  const changes = textList((spec) => containerOf(spec).DNSConfig?.[key], set, meaning, read);
+  return { name, argument: `<${argument}>`, description, removes: argument, ...changes };
 }
 
 const containerListFlags: ListFlag[] = [
@@ -287,10 +257,10 @@ const containerListFlags: ListFlag[] = [
     // The first line for a name wins in /etc/hosts, so existing lines keep their positions.
     add: (spec, values) =>
       withContainer(spec, {
-        Hosts: [...new Set([...(spec.TaskTemplate.ContainerSpec.Hosts ?? []), ...values.map(parseHostLine)])],
+        Hosts: [...new Set([...(containerOf(spec).Hosts ?? []), ...values.map(parseHostLine)])],
       }),
     remove: (spec, values) =>
-      withContainer(spec, { Hosts: values.reduce(withoutHost, spec.TaskTemplate.ContainerSpec.Hosts ?? []) }),
+      withContainer(spec, { Hosts: values.reduce(withoutHost, containerOf(spec).Hosts ?? []) }),
   },
   dnsFlag(
     'dns',
@@ -304,11 +274,16 @@ const containerListFlags: ListFlag[] = [
   dnsFlag('dns-search', 'domain', 'custom DNS search domains', 'Search', parseSearchDomain, (value) =>
     value.trim().replace(/(?<=.)\.$/, ''),
   ),
-  textList(
-    { name: 'group', argument: '<group>', description: 'supplementary user groups', removes: 'group' },
-    (container) => container.Groups,
-    (_container, Groups) => ({ Groups }),
-  ),
+  {
+    name: 'group',
+    argument: '<group>',
+    description: 'supplementary user groups',
+    removes: 'group',
+    ...textList(
+      (spec) => containerOf(spec).Groups,
+      (spec, Groups) => withContainer(spec, { Groups }),
+    ),
+  },
   {
     name: 'ulimit',
     argument: '<name=soft:hard>',
@@ -316,14 +291,12 @@ const containerListFlags: ListFlag[] = [
     removes: 'name',
     add: (spec, values) =>
       withContainer(spec, {
-        Ulimits: merged(spec.TaskTemplate.ContainerSpec.Ulimits, values.map(parseUlimit), (one) => one.Name),
+        Ulimits: merged(containerOf(spec).Ulimits, values.map(parseUlimit), (one) => one.Name),
       }),
-    remove: (spec, names) => {
-      const gone = names.map(envKey);
-      return withContainer(spec, {
-        Ulimits: (spec.TaskTemplate.ContainerSpec.Ulimits ?? []).filter((one) => !gone.includes(one.Name)),
-      });
-    },
+    remove: (spec, names) =>
+      withContainer(spec, {
+        Ulimits: withoutKeys(containerOf(spec).Ulimits, names.map(envKey), (one) => one.Name),
+      }),
   },
 ];
 
@@ -363,7 +336,7 @@ export function withCapabilities(
   added: readonly string[],
   dropped: readonly string[],
 ): ServiceSpec {
-  const { CapabilityAdd = [], CapabilityDrop = [] } = spec.TaskTemplate.ContainerSpec;
+  const { CapabilityAdd = [], CapabilityDrop = [] } = containerOf(spec);
   const adds = added.map(capability);
   const drops = dropped.map(capability).filter((one) => one === 'RESET' || !adds.includes(one));
   return withContainer(spec, {

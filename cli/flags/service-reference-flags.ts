@@ -1,22 +1,18 @@
 /** Repeatable flags whose values refer to secrets, configs or networks, which are looked up by name. */
-import type { ConfigReference, FileTarget, SecretReference } from '../../proto/objects/objects.ts';
+
+import type { ConfigId, SecretId } from '../../proto/objects/ids.ts';
+import type { ConfigReference, SecretReference } from '../../proto/objects/objects.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
 import { withContainer, withTask } from './service-flags.ts';
-import { type ListFlag, merged, mergedAt } from './service-list-flags.ts';
+import { containerOf, type ListFlag, merged, mergedAt, withoutKeys } from './service-list-flags.ts';
 import { ignoredNetworkFields, parseFields, parseFileReference, parseNetwork } from './value-parsers.ts';
 
-interface FoundFile {
-  readonly ID: string;
-  readonly Name: string;
-  readonly File: FileTarget;
-}
-
-async function findFile(client: ApiClient, kind: 'secret' | 'config', text: string): Promise<FoundFile> {
+async function findFile<Id>(client: ApiClient, kind: 'secret' | 'config', text: string) {
   const { source, File } = parseFileReference(text, `--${kind}`);
   const path = `/${kind}s/${encodeURIComponent(source)}`;
-  const found = await client.get<{ ID: string; Spec: { Name: string } }>(path);
+  const found = await client.get<{ ID: Id; Spec: { Name: string } }>(path);
   return { ID: found.ID, Name: found.Spec.Name, File };
 }
 
@@ -38,7 +34,6 @@ function noteIgnored(network: string): void {
     );
 }
 
-/** The definitions of --secret, --config and --network. */
 export const referenceFlags: readonly ListFlag[] = [
   {
     name: 'secret',
@@ -46,19 +41,15 @@ export const referenceFlags: readonly ListFlag[] = [
     description: 'secrets, given as NAME or source=NAME,target=FILE,mode=0440',
     removes: 'secret',
     add: async (spec, values, client) => {
-      const found = await Promise.all(values.map((value) => findFile(client(), 'secret', value)));
-      const references = found.map(({ ID, Name, File }): SecretReference => {
-        return { File, SecretID: ID as SecretReference['SecretID'], SecretName: Name };
-      });
+      const found = await Promise.all(values.map((value) => findFile<SecretId>(client(), 'secret', value)));
+      const added = found.map(({ ID, Name, File }) => ({ File, SecretID: ID, SecretName: Name }));
       return withContainer(spec, {
-        Secrets: mergedAt(spec.TaskTemplate.ContainerSpec.Secrets, references, targetOf, '--secret'),
+        Secrets: mergedAt(containerOf(spec).Secrets, added, targetOf, '--secret'),
       });
     },
     remove: (spec, names) =>
       withContainer(spec, {
-        Secrets: (spec.TaskTemplate.ContainerSpec.Secrets ?? []).filter(
-          (one) => !names.includes(one.SecretName),
-        ),
+        Secrets: withoutKeys(containerOf(spec).Secrets, names, (one) => one.SecretName),
       }),
   },
   {
@@ -67,19 +58,15 @@ export const referenceFlags: readonly ListFlag[] = [
     description: 'configs, given as NAME or source=NAME,target=PATH,mode=0440',
     removes: 'config',
     add: async (spec, values, client) => {
-      const found = await Promise.all(values.map((value) => findFile(client(), 'config', value)));
-      const references = found.map(({ ID, Name, File }): ConfigReference => {
-        return { File, ConfigID: ID as ConfigReference['ConfigID'], ConfigName: Name };
-      });
+      const found = await Promise.all(values.map((value) => findFile<ConfigId>(client(), 'config', value)));
+      const added = found.map(({ ID, Name, File }) => ({ File, ConfigID: ID, ConfigName: Name }));
       return withContainer(spec, {
-        Configs: mergedAt(spec.TaskTemplate.ContainerSpec.Configs, references, targetOf, '--config'),
+        Configs: mergedAt(containerOf(spec).Configs, added, targetOf, '--config'),
       });
     },
     remove: (spec, names) =>
       withContainer(spec, {
-        Configs: (spec.TaskTemplate.ContainerSpec.Configs ?? []).filter(
-          (one) => !names.includes(one.ConfigName),
-        ),
+        Configs: withoutKeys(containerOf(spec).Configs, names, (one) => one.ConfigName),
       }),
   },
   {
@@ -95,16 +82,12 @@ export const referenceFlags: readonly ListFlag[] = [
           Target: await networkId(client(), network.Target),
         })),
       );
-      return withTask(spec, {
-        Networks: merged(spec.TaskTemplate.Networks, added, (network) => network.Target),
-      });
+      return withTask(spec, { Networks: merged(spec.TaskTemplate.Networks, added, (one) => one.Target) });
     },
     remove: async (spec, names, client) => {
-      const gone = new Set<string>(names);
-      for (const name of names) gone.add(await networkId(client(), name));
-      return withTask(spec, {
-        Networks: (spec.TaskTemplate.Networks ?? []).filter((network) => !gone.has(network.Target)),
-      });
+      const gone = [...names];
+      for (const name of names) gone.push(await networkId(client(), name));
+      return withTask(spec, { Networks: withoutKeys(spec.TaskTemplate.Networks, gone, (one) => one.Target) });
     },
   },
 ];

@@ -55,7 +55,6 @@ export function parseCount(text: string, what: string): number {
   return Number(text.replaceAll('_', ''));
 }
 
-/** A number from 0 to 1. */
 export function parseRatio(text: string, what: string): number {
   const ratio = Number(text);
   if (text.trim() === '' || !(ratio >= 0 && ratio <= 1))
@@ -63,16 +62,6 @@ export function parseRatio(text: string, what: string): number {
   return ratio;
 }
 
-/** Parses one of `choices`. An empty text returns undefined, which selects the default. */
-export function parseChoiceOrDefault<T extends string>(
-  text: string,
-  what: string,
-  choices: readonly T[],
-): T | undefined {
-  return text === '' ? undefined : parseChoice(text, what, choices);
-}
-
-/** Parses a value that must be one of `choices`. */
 export function parseChoice<T extends string>(text: string, what: string, choices: readonly T[]): T {
   const choice = choices.find((candidate) => candidate === text);
   if (choice === undefined) throw refuse(`${what}: "${text}" is not one of ${choices.join(', ')}`);
@@ -89,6 +78,12 @@ export function parseNamed(pairs: readonly string[], what: string): Record<strin
   const unnamed = pairs.find((pair) => /^\s*(?:=|$)/.test(pair));
   if (unnamed !== undefined) throw refuse(`${what} "${unnamed}": the name is missing; write NAME=VALUE`);
   return parseLabels(pairs);
+}
+
+export function definedOnly(values: Readonly<Record<string, string | undefined>>): Record<string, string> {
+  return Object.fromEntries(
+    Object.entries(values).filter((pair): pair is [string, string] => pair[1] !== undefined),
+  );
 }
 
 type Field = readonly [key: string, value: string];

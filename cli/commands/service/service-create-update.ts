@@ -10,10 +10,10 @@ import { type RegistryAccess, registryAccess } from '../../client/image-look-up.
 import { readEnvFile } from '../../flags/environment.ts';
 import { addCertificateFlag, routeFlag, withCertificates } from '../../flags/route-flags.ts';
 import {
-  refusedFlags,
   scalarFlags,
   switchFlags,
   withContainer,
+  withForcedUpdate,
   withTask,
 } from '../../flags/service-flags.ts';
 import {
@@ -31,7 +31,7 @@ import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 import { changeService, printWarnings, waitForConvergence } from './service-edit.ts';
 
-export type ServiceFlags = Record<string, unknown> & WaitFlags;
+export type ServiceFlags = Record<string, unknown> & WaitFlags & { readonly withRegistryAuth?: boolean };
 
 const listFlags = [...plainListFlags, ...referenceFlags, routeFlag];
 
@@ -46,7 +46,7 @@ function addSharedFlags(command: Command): Command {
     .option('--no-resolve-image', 'do not query the registry for the digest and platforms of the image')
     .option('--with-registry-auth', 'send registry authentication details from `docker login` to the nodes');
   addCertificateFlag(command);
-  refuseFlags(command, refusedFlags);
+  refuseFlags(command, ['--credential-spec <spec>']);
   return waitOptions(command);
 }
 
@@ -62,7 +62,11 @@ function applyShared(spec: ServiceSpec, flags: ServiceFlags): ServiceSpec {
     const { value, what } = flagValue(flags, flag.flags);
     if (typeof value === 'string') changed = flag.apply(changed, value, what);
   }
-  for (const flag of switchFlags) changed = applySwitch(changed, flag, flags);
+  for (const flag of switchFlags) {
+    const { value } = flagValue(flags, flag.flags);
+    // Even `--switch=false` applies. Commander stores a `--no-…` switch under its positive name, with the opposite value.
+    if (typeof value === 'boolean') changed = flag.apply(changed, value !== flag.flags.includes('--no-'));
+  }
   const options = list(flags, 'log-opt');
   if (options.length > 0) {
     const LogDriver = { Name: '', ...changed.TaskTemplate.LogDriver };
@@ -80,19 +84,6 @@ function refuseHealthConflict(flags: ServiceFlags): void {
   );
   if (other === undefined) return;
   throw new UsageError(`--no-healthcheck conflicts with ${new Option(other.flags).long}: leave one out`);
-}
-
-/**
- * Applies a switch if it was given, even as `--switch=false`. Commander stores a `--no-…` switch under its positive name, with
- * the opposite value.
- */
-function applySwitch(
-  spec: ServiceSpec,
-  flag: (typeof switchFlags)[number],
-  flags: ServiceFlags,
-): ServiceSpec {
-  const { value } = flagValue(flags, flag.flags);
-  return typeof value === 'boolean' ? flag.apply(spec, value !== flag.flags.includes('--no-')) : spec;
 }
 
 function list(flags: ServiceFlags, name: string): readonly string[] {
@@ -254,7 +245,7 @@ export async function updateSpec(
   let spec = before;
   if (typeof flags.image === 'string') spec = withContainer(spec, { Image: flags.image });
   if (typeof flags.args === 'string') spec = withContainer(spec, { Args: parseWords(flags.args, '--args') });
-  if (flags.force) spec = withTask(spec, { ForceUpdate: (spec.TaskTemplate.ForceUpdate ?? 0) + 1 });
+  if (flags.force) spec = withForcedUpdate(spec);
   spec = applyShared(spec, flags);
   for (const flag of listFlags) {
     for (const gone of list(flags, `${flag.name}-rm`)) {

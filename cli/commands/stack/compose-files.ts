@@ -7,6 +7,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { collect } from '../../client/command-context.ts';
 import { readTextFile } from '../../client/text-files.ts';
 import { unreadVariables, withDotEnv } from '../../compose/project/dot-env.ts';
+import { definedOnly } from '../../flags/value-parsers.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
@@ -81,12 +82,6 @@ function warnOfDotEnv(
   if (names.length === 0) return;
   printNote(
     `${path} is not read, so its values of ${names.join(', ')} are not used: add --env-file ${path}, or use \`shoal compose up\``,
-  );
-}
-
-function definedOnly(environment: NodeJS.ProcessEnv): Record<string, string> {
-  return Object.fromEntries(
-    Object.entries(environment).filter((pair): pair is [string, string] => pair[1] !== undefined),
   );
 }
 
