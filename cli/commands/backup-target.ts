@@ -14,15 +14,21 @@ import { type Snapshot, shortId, snapshotsMatching } from '../../proto/backup/sn
 import type { UploadedBackup } from '../../proto/objects/volume.ts';
 import { isBackupTarget, targetForm, withoutEndSlash } from '../../proto/options/backup-options.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
-import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import type { Context } from '../client/command-context.ts';
+import { readBytes } from '../client/text-files.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
 import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './volume/backup-checks.ts';
 
 interface TargetFlags {
   target: string;
   envFile: string;
+}
+
+interface FetchFlags extends TargetFlags {
+  snapshot: string;
+  force?: boolean;
 }
 
 const columns: readonly Column<Snapshot>[] = [
@@ -54,9 +60,7 @@ export function addTargetCommands(backup: Command, context: Context): void {
     .argument('<file>', 'the file to create')
     .option('--snapshot <id>', 'the snapshot to download', 'latest')
     .option('--force', 'replace an existing file')
-    .action((file: string, flags: TargetFlags & { snapshot: string; force?: boolean }) =>
-      fetch(context, file, flags),
-    );
+    .action((file: string, flags: FetchFlags) => fetch(context, file, flags));
 }
 
 function withTarget(command: Command): Command {
@@ -67,12 +71,7 @@ function withTarget(command: Command): Command {
 
 function resticFor({ clock }: Context, { target, envFile }: TargetFlags): Restic {
   if (!isBackupTarget(target)) throw new ShoalError('invalid-argument', `--target must be ${targetForm}`);
-  let content: Buffer;
-  try {
-    content = readFileSync(envFile);
-  } catch (cause) {
-    throw new ShoalError('not-found', `--env-file: ${messageOf(cause)}`, { cause });
-  }
+  const content = readBytes(envFile, 'not-found', '--env-file');
   const { access } = readBackupCredentials(envFile, content, withoutEndSlash(target));
   return new Restic({ access, repository: clusterRepository, clock });
 }
@@ -83,11 +82,7 @@ async function snapshotsIn(restic: Restic): Promise<Snapshot[]> {
   throw new ShoalError('not-found', `${restic.location} has no backup of a cluster: check --target`);
 }
 
-async function fetch(
-  context: Context,
-  file: string,
-  flags: TargetFlags & { snapshot: string; force?: boolean },
-) {
+async function fetch(context: Context, file: string, flags: FetchFlags) {
   if (existsSync(file) && !flags.force)
     throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
   const restic = resticFor(context, flags);

@@ -1,6 +1,6 @@
 /** shoal backup: saves the whole cluster in one encrypted file, verifies such files and restores them. */
 
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
@@ -23,6 +23,7 @@ import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
+import { readBytes } from '../client/text-files.ts';
 import { parseAvailability, parseDuration } from '../flags/value-parsers.ts';
 import { print } from '../output/output.ts';
 import { durationText } from '../output/value-text.ts';
@@ -78,7 +79,7 @@ export async function createBackup(
       `the directory ${dirname(file)} does not exist: create it, or choose another file`,
     );
   const client = context.client();
-  const key = await keyForCreate(context, flags);
+  const key = await keyForCreate(client, flags);
   const headers = key.isUnlockKey ? {} : { [keyHeader]: Buffer.from(key.text, 'utf8').toString('base64') };
   const response = await client.open('POST', '/swarm/backup', {}, undefined, headers);
   let outcome = `the backup failed, and ${file} was not changed`;
@@ -108,11 +109,10 @@ export async function createBackup(
 
 /** Chooses the key for a new backup. The result's `note` tells the user which key that is. */
 async function keyForCreate(
-  context: Context<ApiClient>,
+  client: ApiClient,
   flags: KeyFlags,
 ): Promise<{ text: string; note?: string; isUnlockKey?: true }> {
   if (flags.keyFile !== undefined) return { text: readKeyFile(flags.keyFile) };
-  const client = context.client();
   const cluster = await client.get<Cluster>('/swarm');
   if (!cluster.Spec.EncryptionConfig.AutoLockManagers) {
     const text = newBackupKey(realRandom);
@@ -232,8 +232,8 @@ function addRestore(backup: Command, context: Context): void {
         {
           availability,
           awaitNodesMs: String(Math.round(wait / nanosPerMillisecond)),
-          ...(flags.advertiseAddr ? { advertiseAddr: flags.advertiseAddr } : {}),
-          ...(flags.listenAddr ? { listenAddr: flags.listenAddr } : {}),
+          advertiseAddr: flags.advertiseAddr || undefined,
+          listenAddr: flags.listenAddr || undefined,
         },
         { [keyHeader]: Buffer.from(made.key, 'utf8').toString('base64') },
       );
@@ -265,20 +265,11 @@ async function openWithKey(file: string, flags: KeyFlags): Promise<Backup & { ke
 }
 
 function readBackupFile(file: string): Buffer {
-  try {
-    return readFileSync(file);
-  } catch (cause) {
-    throw new ShoalError('not-found', `the backup can't be read: ${messageOf(cause)}`, { cause });
-  }
+  return readBytes(file, 'not-found', "the backup can't be read");
 }
 
 function readKeyFile(path: string): string {
-  let key: string;
-  try {
-    key = readFileSync(path, 'utf8').trim();
-  } catch (cause) {
-    throw new ShoalError('not-found', `--key-file: ${messageOf(cause)}`, { cause });
-  }
+  const key = readBytes(path, 'not-found', '--key-file').toString().trim();
   if (key === '') throw new ShoalError('invalid-argument', `--key-file: ${path} is empty`);
   // The user may pass the backup target's whole credentials file as the key. In that case, extract the key's variable from the file.
   return new RegExp(`^\\s*${clusterKeyVariable}=(\\S+)`, 'm').exec(key)?.[1] ?? key;

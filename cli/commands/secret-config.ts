@@ -1,10 +1,8 @@
 /** shoal secret and shoal config: manage the files that are mounted into services' containers. */
 
-import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { Secret } from '../../proto/objects/objects.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import {
   type Context,
   collect,
@@ -13,6 +11,7 @@ import {
   type WaitFlags,
   waitOptions,
 } from '../client/command-context.ts';
+import { readBytes } from '../client/text-files.ts';
 import { parseLabels } from '../flags/value-parsers.ts';
 import { dockerConfig, dockerSecret } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
@@ -96,11 +95,7 @@ function addVersions(noun: Command, context: Context, kind: 'secret' | 'config')
 
 async function readData(kind: string, path: string): Promise<Buffer> {
   if (path === '-') return buffer(process.stdin);
-  try {
-    return readFileSync(path);
-  } catch (error) {
-    throw new ShoalError('invalid-argument', `the ${kind} can't be read from ${path}: ${messageOf(error)}`);
-  }
+  return readBytes(path, 'invalid-argument', `the ${kind} can't be read from ${path}`);
 }
 
 function fileColumns(kind: 'secret' | 'config', nowMs: number): Column<Secret>[] {
