@@ -18,7 +18,6 @@ import { ConnectionError, type Host, isService, nameOf, readCertificate, reasonO
 import { livenessTimeoutMs, watchForDeath, watchForSilence } from './silent-daemons.ts';
 import { SshAgent, SshError } from './ssh-connection.ts';
 
-/** The version of the API that the client speaks. */
 export const clientApiVersion = '1.47';
 const apiPrefix = `/v${clientApiVersion}`;
 

@@ -18,7 +18,6 @@ interface ListHelp {
   readonly quiet?: string;
 }
 
-/** Adds --format and -q/--quiet to a list command. */
 export function listOptions(command: Command, { filters, quiet = 'IDs' }: ListHelp = {}): Command {
   command
     .option('--format <format>', 'output format: table, json, or a Go template such as "{{.ID}}: {{.Name}}"')
@@ -41,7 +40,6 @@ export interface WaitFlags {
   readonly quiet?: boolean;
 }
 
-/** Adds -d/--detach and -q/--quiet to a command that waits for its result. */
 export function waitOptions(command: Command, awaited = 'the service to converge'): Command {
   return command
     .option('-d, --detach', `exit immediately instead of waiting for ${awaited}`)
@@ -68,15 +66,12 @@ export function splitFilter(filter: string): [string, string] {
   return [filter.slice(0, at).trim().toLowerCase(), filter.slice(at + 1).trim()];
 }
 
-/** Runs `action` for every name. A failure does not stop the others; failures are thrown at the end. */
-export async function forEach(
-  names: readonly string[],
-  action: (name: string) => Promise<void>,
-): Promise<void> {
+/** Runs `action` for every item. A failure does not stop the others; failures are thrown at the end. */
+export async function forEach<T>(items: readonly T[], action: (item: T) => Promise<void>): Promise<void> {
   const failures: unknown[] = [];
-  for (const name of names) {
+  for (const item of items) {
     try {
-      await action(name);
+      await action(item);
     } catch (error) {
       failures.push(error);
     }

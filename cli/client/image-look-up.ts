@@ -12,7 +12,7 @@ export interface RegistryAccess extends ImageSources {
 /** Reads the logins for all `images` in advance, so that an invalid login fails the command instead of becoming a warning. */
 export function registryAccess(
   client: ApiClient,
-  withRegistryAuth: boolean,
+  { withRegistryAuth }: { readonly withRegistryAuth?: boolean },
   images: readonly string[],
   warn: (warning: string) => void,
 ): RegistryAccess {

@@ -181,13 +181,7 @@ const endpointColumns: readonly Column<NetworkEndpoints['Endpoints'][number]>[] 
   { heading: 'HELD BY', field: 'Programmed', value: whereHeld },
 ];
 
-function whereHeld({
-  Programmed,
-  Missing,
-}: {
-  readonly Programmed: readonly string[];
-  readonly Missing: readonly string[];
-}): string {
+function whereHeld({ Programmed, Missing }: Record<'Programmed' | 'Missing', readonly string[]>): string {
   const all = Programmed.length + Missing.length;
   if (all === 0) return 'no node';
   return Missing.length === 0

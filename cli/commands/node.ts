@@ -30,7 +30,7 @@ import {
   removeCommand,
 } from '../client/command-context.ts';
 import { parseAvailability, parseChoice, parseLabels } from '../flags/value-parsers.ts';
-import { dockerNode } from '../output/docker-summary.ts';
+import { dockerNode, managerAndPlatformLines, pluginLines } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
@@ -179,8 +179,8 @@ function addInspect(node: Command, context: Context): void {
 }
 
 function pretty(node: ListedNode): string {
-  const { Description, Spec, Status, ManagerStatus } = node;
-  const { Platform, Resources, Engine, TLSInfo } = Description;
+  const { Description, Spec, Status } = node;
+  const { Resources, Engine, TLSInfo } = Description;
   return [
     `ID:\t\t\t${node.ID}`,
     ...(Spec.Name ? [`Name:\t\t\t${Spec.Name}`] : []),
@@ -192,21 +192,11 @@ function pretty(node: ListedNode): string {
     ...(Status.Message ? [` Message:\t\t${capital(Status.Message)}`] : []),
     ` Availability:         \t${capital(Spec.Availability)}`,
     ` Address:\t\t${Status.Addr}`,
-    ...(ManagerStatus
-      ? [
-          'Manager Status:',
-          ` Address:\t\t${ManagerStatus.Addr}`,
-          ` Raft Status:\t\t${capital(ManagerStatus.Reachability)}`,
-          ` Leader:\t\t${ManagerStatus.Leader ? 'Yes' : 'No'}`,
-        ]
-      : []),
-    'Platform:',
-    ` Operating System:\t${Platform.OS}`,
-    ` Architecture:\t\t${Platform.Architecture}`,
+    ...managerAndPlatformLines(node),
     'Resources:',
     ` CPUs:\t\t\t${Resources.NanoCPUs / 1e9}`,
     ` Memory:\t\t${binarySize(Resources.MemoryBytes)}`,
-    ...plugins(Engine.Plugins ?? []),
+    ...pluginLines(node),
     `Engine Version:\t\t${Engine.EngineVersion}`,
     ...labelLines('Engine Labels:', Engine.Labels),
     ...networkLines(node),
@@ -238,14 +228,6 @@ function networkLines({ Description, Problems = [] }: ListedNode): string[] {
   ];
 }
 
-function plugins(list: readonly { Type: string; Name: string }[]): string[] {
-  const types = [...new Set(list.map((plugin) => plugin.Type))].sort();
-  const names = (type: string) => list.filter((plugin) => plugin.Type === type).map((plugin) => plugin.Name);
-  return types.length === 0
-    ? []
-    : ['Plugins:', ...types.map((type) => ` ${type}:\t\t${names(type).join(', ')}`)];
-}
-
 function addTasks(node: Command, context: Context): void {
   taskListOptions(
     node
@@ -256,7 +238,8 @@ function addTasks(node: Command, context: Context): void {
     const client = context.client();
     const wanted = names.length > 0 ? names : ['self'];
     const nodes = await Promise.all(wanted.map((name) => client.get<ListedNode>(nodePath(name))));
-    await listTasks(context, { node: nodes.map((found) => found.ID) }, flags);
+    const scope = nodes.map(({ ID }) => `node=${ID}`);
+    await listTasks(context, scope, flags);
   });
 }
 
@@ -321,20 +304,10 @@ function updatedSpec(spec: NodeSpec, name: string, flags: UpdateFlags): NodeSpec
 
 function addRoles(node: Command, context: Context): void {
   const roles = [
-    {
-      verb: 'promote',
-      role: 'manager',
-      done: 'promoted to a manager in the swarm.',
-      already: 'is already a manager.',
-    },
-    {
-      verb: 'demote',
-      role: 'worker',
-      done: 'demoted in the swarm.',
-      already: 'is already a worker.',
-    },
+    { verb: 'promote', role: 'manager', done: 'promoted to a manager in the swarm.' },
+    { verb: 'demote', role: 'worker', done: 'demoted in the swarm.' },
   ] as const;
-  for (const { verb, role, done, already } of roles) {
+  for (const { verb, role, done } of roles) {
     const command = node.command(verb).description(`${verb} nodes to ${role}`).argument('<node...>');
     if (verb === 'promote') {
       command.option(
@@ -343,14 +316,11 @@ function addRoles(node: Command, context: Context): void {
       );
     }
     command.action(async (names: string[], flags: { demote?: string }) => {
-      if (flags.demote !== undefined) {
-        await replaceManager(context, names, flags.demote);
-        return;
-      }
+      if (flags.demote !== undefined) return replaceManager(context, names, flags.demote);
       await forEach(names, async (name) => {
         const changed = await changeNode(context, name, (spec) => ({ ...spec, Role: role }));
         const noun = changed && role === 'worker' ? 'Manager' : 'Node';
-        print(`${noun} ${name} ${changed ? done : already}`);
+        print(`${noun} ${name} ${changed ? done : `is already a ${role}.`}`);
         if (noun === 'Manager') await noteLayers(context, name);
       });
     });

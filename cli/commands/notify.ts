@@ -72,22 +72,18 @@ function checkedName(name: string): string {
 }
 
 function columns(nowMs: number): Column<ListedWebhook>[] {
+  const lastTime = (heading: string, field: 'LastSuccess' | 'LastFailure'): Column<ListedWebhook> => ({
+    heading,
+    field,
+    value: ({ [field]: last }) => (last ? ago(last.Time, nowMs) : ''),
+    raw: (row) => row[field]?.Time ?? '',
+  });
   return [
     { heading: 'NAME', field: 'Name', value: (row) => row.Name },
     { heading: 'HOST', field: 'Origin', value: (row) => row.Origin },
     { heading: 'FORMAT', field: 'Format', value: (row) => row.Format },
-    {
-      heading: 'LAST SUCCESS',
-      field: 'LastSuccess',
-      value: ({ LastSuccess: last }) => (last ? ago(last.Time, nowMs) : ''),
-      raw: (row) => row.LastSuccess?.Time ?? '',
-    },
-    {
-      heading: 'LAST FAILURE',
-      field: 'LastFailure',
-      value: ({ LastFailure: last }) => (last ? ago(last.Time, nowMs) : ''),
-      raw: (row) => row.LastFailure?.Time ?? '',
-    },
+    lastTime('LAST SUCCESS', 'LastSuccess'),
+    lastTime('LAST FAILURE', 'LastFailure'),
     { heading: 'ERROR', field: 'Error', value: (row) => row.LastFailure?.Answer ?? '' },
   ];
 }

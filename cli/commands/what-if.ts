@@ -44,7 +44,7 @@ function fetchWhatIf({ client }: Context, stack: string | undefined, nodes: stri
 }
 
 /** Prints the answer for a project that was just deployed with two copies. It never fails, because the deploy has succeeded. */
-export async function noteWhatIf(context: Context, stack: string, signal: AbortSignal): Promise<void> {
+export async function noteWhatIf(context: Context, stack: string, signal?: AbortSignal): Promise<void> {
   const { clock } = context;
   const isFilling = ({ Losses }: WhatIf) =>
     Losses.some(({ Services }) =>
@@ -54,11 +54,11 @@ export async function noteWhatIf(context: Context, stack: string, signal: AbortS
     const endMs = clock.monotonicMs() + fillingMs;
     let answer = await fetchWhatIf(context, stack);
     if (isFilling(answer)) printNote('Waiting for the second copies of the volumes.');
-    while (isFilling(answer) && clock.monotonicMs() < endMs && !signal.aborted) {
+    while (isFilling(answer) && clock.monotonicMs() < endMs && !signal?.aborted) {
       await delay(clock, pollMs);
       answer = await fetchWhatIf(context, stack);
     }
-    if (signal.aborted) return;
+    if (signal?.aborted) return;
     printNote(`\n${whatIfText(answer)}\n\nTo check again: shoal node what-if --stack ${stack}`);
   } catch (error) {
     printNote(

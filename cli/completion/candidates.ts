@@ -46,7 +46,7 @@ export function complete(program: Command, words: readonly string[]): Completion
     if (word === '--') return none;
     if (word.startsWith('-')) {
       const option = optionOf(command, word);
-      if (!option || !takesValue(option) || word.includes('=')) continue;
+      if (!option?.required || word.includes('=')) continue;
       at += 1;
       if (at === before.length) return valuesOf(option);
       continue;
@@ -72,10 +72,6 @@ function optionOf(command: Command, word: string): Option | undefined {
 /** The visible options of a command, with --help. */
 function optionsOf(command: Command): readonly Option[] {
   return command.createHelp().visibleOptions(command);
-}
-
-function takesValue(option: Option): boolean {
-  return option.required;
 }
 
 function valuesOf(option: Option): Completion {

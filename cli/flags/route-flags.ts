@@ -157,7 +157,7 @@ export async function withPinnedDnsHook<Flags extends RouteSettingFlags>(
   const Image = flags.acmeDnsImage;
   if (!Image) return flags;
   const job = { Name: 'dns-hook', Labels: {}, Mode: {}, TaskTemplate: { ContainerSpec: { Image } } };
-  const { spec, warnings, notes } = await resolveImage(job, registryAccess(client, false, [], printNote));
+  const { spec, warnings, notes } = await resolveImage(job, registryAccess(client, {}, [], printNote));
   for (const note of notes) printNote(note);
   if (warnings.length > 0)
     printNote(

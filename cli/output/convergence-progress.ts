@@ -2,6 +2,8 @@
  * Waits until a service has converged, and shows its progress. A terminal gets a bar for each task, and other outputs get a count. Like docker, it has
  * no time limit. It shows what prevents tasks from running, and fails when the service can no longer converge. Ctrl-C stops only the waiting.
  */
+
+import { once } from 'node:events';
 import colors from 'picocolors';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import {
@@ -21,7 +23,7 @@ import {
   whyUnreachable,
 } from './convergence.ts';
 import { oneLine } from './output.ts';
-import type { ListedTask } from './task-table.ts';
+import { fetchTasks } from './task-table.ts';
 import { cut } from './value-text.ts';
 
 const pollIntervalMs = 150;
@@ -46,15 +48,18 @@ export async function waitForService(
   serviceId: string,
   options: ProgressOptions,
 ): Promise<void> {
-  const screen = new Screen(options);
-  const interrupt = watchInterrupts();
+  const screen = options.quiet ? undefined : new Screen(options.output);
+  const interrupt = new AbortController();
+  const interrupted = once(interrupt.signal, 'abort');
+  const onInterrupt = () => interrupt.abort();
+  process.once('SIGINT', onInterrupt);
   let completeSince: number | undefined;
   let rollbackCause: string | undefined;
   try {
-    while (!interrupt.arrived()) {
+    while (!interrupt.signal.aborted) {
       const progress = await readServiceProgress(client, serviceId);
       if (progress.rollback && !progress.rollback.isOver) rollbackCause = progress.rollback.message;
-      screen.draw(progress);
+      screen?.draw(progress);
       if (progress.failure) throw new ShoalError('failed-precondition', progress.failure);
       if (progress.rollback?.isOver && !options.isRollback) {
         const message = rollbackCause ?? progress.rollback.message;
@@ -66,16 +71,16 @@ export async function waitForService(
       if (completeSince !== undefined && now - completeSince >= stableMs) {
         const problem = await fetchNodeProblem(client, serviceId, progress);
         if (problem === undefined)
-          return screen.say(progress.isJob ? 'job complete' : `verify: Service ${serviceId} converged`);
+          return screen?.say(progress.isJob ? 'job complete' : `verify: Service ${serviceId} converged`);
         if (now - completeSince >= problemWaitMs) throw new ShoalError('failed-precondition', problem);
       }
-      await Promise.race([delay(options.clock, pollIntervalMs), interrupt.promise]);
+      await Promise.race([delay(options.clock, pollIntervalMs), interrupted]);
     }
     options.output.write(
       `Operation continuing in background.\nUse \`shoal service ps ${serviceId}\` to check progress.\n`,
     );
   } finally {
-    interrupt.stop();
+    process.off('SIGINT', onInterrupt);
   }
 }
 
@@ -95,55 +100,32 @@ async function fetchNodeProblem(
 }
 
 export async function readServiceProgress(client: ApiClient, serviceId: string): Promise<ServiceProgress> {
-  const filtered = (more: Record<string, Record<string, true>>) =>
-    client.get<ListedTask[]>('/tasks', {
-      filters: JSON.stringify({ service: { [serviceId]: true }, ...more }),
-    });
   const service = await client.get<Service>(`/services/${serviceId}`);
   const [all, current, nodes] = await Promise.all([
-    filtered({}),
-    filtered({ '_up-to-date': { true: true } }),
+    fetchTasks(client, [`service=${serviceId}`]),
+    fetchTasks(client, [`service=${serviceId}`, '_up-to-date=true']),
     service.Spec.Mode.Global || service.Spec.Mode.GlobalJob ? client.get<ClusterNode[]>('/nodes') : [],
   ]);
   return serviceProgress(service, current, all, nodes);
-}
-
-/** Catches Ctrl-C, which would end the program. */
-function watchInterrupts() {
-  let arrived = false;
-  let settle: () => void = () => undefined;
-  const promise = new Promise<void>((resolve) => {
-    settle = resolve;
-  });
-  const note = (): void => {
-    arrived = true;
-    settle();
-  };
-  process.once('SIGINT', note);
-  return { arrived: () => arrived, promise, stop: () => process.removeListener('SIGINT', note) };
 }
 
 // ---------------------------------------------------------------- drawing
 
 class Screen {
   readonly #output: NodeJS.WriteStream;
-  readonly #quiet: boolean;
   #drawnLines = 0;
   #lastLine = '';
 
-  constructor(options: ProgressOptions) {
-    this.#output = options.output;
-    this.#quiet = options.quiet;
+  constructor(output: NodeJS.WriteStream) {
+    this.#output = output;
   }
 
   say(line: string): void {
-    if (!this.#quiet) this.#output.write(`${line}\n`);
+    this.#output.write(`${line}\n`);
   }
 
   draw(progress: ServiceProgress): void {
-    if (this.#quiet) return;
-    const lines = formatProgress(progress);
-    if (this.#output.isTTY) this.#redraw(lines);
+    if (this.#output.isTTY) this.#redraw(formatProgress(progress));
     else this.#drawLine(countLine(progress));
   }
 
@@ -157,7 +139,7 @@ class Screen {
   }
 
   #drawLine(line: string): void {
-    if (line !== this.#lastLine) this.#output.write(`${line}\n`);
+    if (line !== this.#lastLine) this.say(line);
     this.#lastLine = line;
   }
 }
@@ -167,15 +149,10 @@ function headOf(progress: ServiceProgress): string {
   return `${verb}${progress.done} out of ${progress.total} tasks`;
 }
 
-/** The first problem, for output on one line. */
-function mainProblem(progress: ServiceProgress): string | undefined {
-  const problem = progress.slots.find((slot) => slot.problem !== undefined)?.problem;
-  return problem && oneLine(problem);
-}
-
 function countLine(progress: ServiceProgress): string {
-  const problem = progress.done < progress.total ? mainProblem(progress) : undefined;
-  return problem ? `${headOf(progress)} (${cut(problem, longestProblem)})` : headOf(progress);
+  const problem =
+    progress.done < progress.total && progress.slots.find((slot) => slot.problem !== undefined)?.problem;
+  return problem ? `${headOf(progress)} (${cut(oneLine(problem), longestProblem)})` : headOf(progress);
 }
 
 /** Returns the lines for a terminal: the task count and a bar for each slot. With many slots, shows only the count and a problem. */

@@ -9,7 +9,8 @@ import { isTerminal } from '../../proto/objects/task-state.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { capital } from '../../proto/syntax/wording.ts';
-import { type Context, collect, listOptions, splitFilter } from '../client/command-context.ts';
+import type { ApiClient } from '../client/api-client.ts';
+import { type Context, collect, filterQuery, listOptions } from '../client/command-context.ts';
 import { type Column, type ListOptions, printList } from './output.ts';
 import { ago, cut, naturalOrder, shortImageName } from './value-text.ts';
 
@@ -34,7 +35,6 @@ export interface TaskListFlags extends ListOptions {
   readonly resolve?: boolean;
 }
 
-/** Adds the options that lists of tasks have. */
 export function taskListOptions(command: Command): Command {
   return listOptions(command)
     .option('-f, --filter <filter>', 'filter by id, name, node or desired-state (key=value)', collect)
@@ -48,55 +48,34 @@ interface Row {
   node: string;
 }
 
-/** Prints the tasks that match `scope` and the user's filters. Within each slot, the newest task comes first. */
+export function fetchTasks(client: ApiClient, filters: readonly string[]): Promise<ListedTask[]> {
+  return client.get('/tasks', { filters: filterQuery(filters) });
+}
+
+/** Prints the tasks that match the filters `scope` and the user's filters. Within each slot, the newest task comes first. */
 export async function listTasks(
   context: Context,
-  scope: Record<string, readonly string[]>,
+  scope: readonly string[],
   flags: TaskListFlags,
 ): Promise<void> {
   const client = context.client();
-  const filters: Record<string, Record<string, true>> = {};
-  const add = (key: string, value: string): void => {
-    filters[key] = { ...filters[key], [value]: true };
-  };
-  for (const [key, values] of Object.entries(scope)) for (const value of values) add(key, value);
-  for (const [key, value] of (flags.filter ?? []).map(splitFilter)) add(key, value);
   const [tasks, services, nodes] = await Promise.all([
-    client.get<ListedTask[]>('/tasks', { filters: JSON.stringify(filters) }),
+    fetchTasks(client, [...scope, ...(flags.filter ?? [])]),
     client.get<Service[]>('/services'),
     client.get<ClusterNode[]>('/nodes'),
   ]);
   const serviceNames = new Map<string, string>(services.map((service) => [service.ID, service.Spec.Name]));
   const nodeNames = new Map<string, string>(nodes.map((node) => [node.ID, node.Description.Hostname]));
+  const nameIn = (names: ReadonlyMap<string, string>, id: string) =>
+    flags.resolve === false ? id : (names.get(id) ?? id);
   const rows = tasks.map((task) => ({
     task,
-    name: taskName(
-      task,
-      flags.resolve === false ? task.ServiceID : (serviceNames.get(task.ServiceID) ?? task.ServiceID),
-    ),
-    node: task.NodeID
-      ? flags.resolve === false
-        ? task.NodeID
-        : (nodeNames.get(task.NodeID) ?? task.NodeID)
-      : '',
+    name: `${nameIn(serviceNames, task.ServiceID)}.${task.Slot || task.NodeID || ''}`,
+    node: task.NodeID ? nameIn(nodeNames, task.NodeID) : '',
   }));
-  const width = flags.trunc === false ? Number.POSITIVE_INFINITY : 60;
-  printList(
-    indentHistory(sortRows(rows), flags),
-    columns(width, context.clock.now()),
-    (row) => row.task.ID,
-    flags,
-  );
-}
-
-function taskName(task: ListedTask, service: string): string {
-  return `${service}.${task.Slot || task.NodeID || ''}`;
-}
-
-function sortRows(rows: Row[]): Row[] {
-  return rows.sort(
-    (a, b) => naturalOrder(a.name, b.name) || b.task.CreatedAt.localeCompare(a.task.CreatedAt),
-  );
+  rows.sort((a, b) => naturalOrder(a.name, b.name) || b.task.CreatedAt.localeCompare(a.task.CreatedAt));
+  const shown = columns(flags.trunc !== false, context.clock.now());
+  printList(indentHistory(rows, flags), shown, (row) => row.task.ID, flags);
 }
 
 /** Docker marks the earlier tasks of a slot with ` \_ ` before the name. */
@@ -107,19 +86,15 @@ function indentHistory(rows: Row[], flags: TaskListFlags): Row[] {
   );
 }
 
-function columns(width: number, nowMs: number): Column<Row>[] {
-  const isCut = width !== Number.POSITIVE_INFINITY;
+function columns(isCut: boolean, nowMs: number): Column<Row>[] {
   return [
-    {
-      heading: 'ID',
-      field: 'ID',
-      value: ({ task }) => (isCut ? task.ID.slice(0, 12) : task.ID),
-    },
+    { heading: 'ID', field: 'ID', value: ({ task }) => (isCut ? task.ID.slice(0, 12) : task.ID) },
     { heading: 'NAME', field: 'Name', value: ({ name }) => name },
     {
       heading: 'IMAGE',
       field: 'Image',
-      value: ({ task }) => imageName(task.Spec.ContainerSpec.Image, width),
+      value: ({ task: { Spec } }) =>
+        isCut ? Spec.ContainerSpec.Image.replace(/@sha256:[0-9a-f]+$/, '') : Spec.ContainerSpec.Image,
       raw: ({ task: { Spec } }) =>
         isCut ? shortImageName(Spec.ContainerSpec.Image) : Spec.ContainerSpec.Image,
     },
@@ -133,7 +108,8 @@ function columns(width: number, nowMs: number): Column<Row>[] {
     {
       heading: 'ERROR',
       field: 'Error',
-      value: ({ task }) => errorOf(task, width),
+      value: ({ task: { Status } }) =>
+        isCut ? cut(quoted(Status.Err), errorWidth(Status)) : quoted(Status.Err),
       raw: ({ task: { Status } }) => quoted(isCut ? cut(Status.Err ?? '', dockerErrorWidth) : Status.Err),
     },
     {
@@ -151,15 +127,9 @@ function quoted(text: string | undefined): string {
   return text ? `"${text}"` : '';
 }
 
-function imageName(image: string, width: number): string {
-  return width === Number.POSITIVE_INFINITY ? image : image.replace(/@sha256:[0-9a-f]+$/, '');
-}
-
-/** Returns why the task waits or has ended. The reason for waiting is truncated less than the error of an ended task. */
-function errorOf(task: ListedTask, width: number): string {
-  const text = task.Status.Err ?? '';
-  if (text === '') return '';
-  return cut(`"${text}"`, isTerminal(task.Status.State) ? width : Math.max(width, 100));
+/** The reason why a task waits is truncated less than the error of an ended task. */
+function errorWidth({ State }: TaskStatus): number {
+  return isTerminal(State) ? 60 : 100;
 }
 
 /** Formats a published port, such as `*:8080->80/tcp` or `127.0.0.1:8080->80/tcp`. */

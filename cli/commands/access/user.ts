@@ -95,7 +95,8 @@ async function issue(
 ): Promise<void> {
   const { browser, output = `${name}.dockercontext` } = flags;
   const Expiry = parseDuration(flags.expiry, '--expiry');
-  if (browser) requireOpenssl();
+  // A missing openssl must fail the command before a certificate is issued.
+  if (browser) openssl(['version']);
   // Imported on demand, so that other commands don't load the X.509 library.
   const { requestPem, keyPem } = await (await import('../../../proto/pki/x509.ts')).makeRequest();
   // Projects that have x-shoal-context need the same name on every machine. It is read first, because the caller may be renewing its own certificate.
@@ -194,11 +195,6 @@ function columns(nowMs: number): Column<UserResponse>[] {
     { heading: 'CERTIFICATE', field: 'Certificate', value: status },
     { heading: 'ENDPOINT', field: 'Endpoint', value: (row) => row.Endpoint, hidden: true },
   ];
-}
-
-/** Throws when openssl is missing. It is needed to write the certificate file for browsers. */
-function requireOpenssl(): void {
-  openssl(['version']);
 }
 
 /** Builds a PKCS #12 file for browsers, encrypted with `password`. */

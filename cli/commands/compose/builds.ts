@@ -129,7 +129,7 @@ async function findSource(
   if (source !== 'ask') return source;
   if (flags.resolveImage === false) return 'pull';
   // The deploy step warns about a missing login, so no warning is needed here.
-  const access = registryAccess(context.client(), flags.withRegistryAuth === true, [build.image], () => {});
+  const access = registryAccess(context.client(), flags, [build.image], () => {});
   const isInRegistry = imageOf((await resolveImage(specs[0]!, access)).spec).includes('@');
   if (!isInRegistry)
     printNote(`The cluster can't find ${build.image} in a registry, so the image is not pulled.`);

@@ -46,7 +46,7 @@ export class ComposePlugin {
    * and restricts the command to the project's cluster.
    */
   project(services: readonly string[] = []): Project {
-    const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
+    const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services]);
     for (const warning of warnings) printNote(warning);
     this.#context.client().restrictTo(clusterOf(project));
     return this.#withRouteSecrets(this.#withCreateHostPath(project));
@@ -58,11 +58,7 @@ export class ComposePlugin {
       routeSecretsOf(deploy?.labels ?? {}),
     );
     if (names.length === 0) return project;
-    const { secrets = {} } = this.#config(
-      [...this.#projectFlags(), '--all-resources'],
-      [],
-      this.#input,
-    ).project;
+    const { secrets = {} } = this.#config([...this.#projectFlags(), '--all-resources'], []).project;
     const named = Object.entries(secrets).filter(
       ([key, { name }]) => names.includes(key) || names.includes(name ?? key),
     );
@@ -91,7 +87,7 @@ export class ComposePlugin {
   withPathsAsWritten(services: readonly string[]): Project {
     const more = ['--no-path-resolution', '--', ...services];
     try {
-      return this.#config(this.#projectFlags(), more, this.#input).project;
+      return this.#config(this.#projectFlags(), more).project;
     } catch (error) {
       if (!isShoalError(error, 'invalid-argument')) throw error;
     }
@@ -110,8 +106,7 @@ export class ComposePlugin {
   /** Returns the project with the services of all profiles, or undefined when a profile needs a missing file or variable. */
   withAllProfiles(): Project | undefined {
     try {
-      return this.#config([...this.#projectFlags(), '--profile=*'], ['--no-consistency'], this.#input)
-        .project;
+      return this.#config([...this.#projectFlags(), '--profile=*'], ['--no-consistency']).project;
     } catch (error) {
       if (isShoalError(error, 'invalid-argument')) return undefined;
       throw error;
@@ -120,22 +115,13 @@ export class ComposePlugin {
 
   /** Returns the project, without substituting variables if some are missing. */
   asFarAsReadable(): Project {
-    return (
-      this.withAllProfiles() ?? this.#config(this.#projectFlags(), ['--no-interpolate'], this.#input).project
-    );
+    return this.withAllProfiles() ?? this.#config(this.#projectFlags(), ['--no-interpolate']).project;
   }
 
   /** Builds the images of `services` for `platform`, with Compose's output on standard error. Returns false when the build fails. */
   build(services: readonly string[], platform: string, project: Project, words: readonly string[]): boolean {
     const narrowed = withSinglePlatform(project, platform);
-    const flags = narrowed
-      ? [
-          '--file=-',
-          `--project-name=${project.name}`,
-          `--project-directory=${this.directory()}`,
-          ...this.#envFileFlags(),
-        ]
-      : this.#projectFlags();
+    const flags = narrowed ? this.#inputFlags(project.name, this.directory()) : this.#projectFlags();
     const [program, ...args] = [...this.#command, ...flags, 'build', ...words, '--', ...services];
     const env = {
       // Disable attestations, which the cluster never receives. Docker then reports the configuration's digest without a `docker save`.
@@ -190,15 +176,20 @@ export class ComposePlugin {
     const probes = names
       .filter((name) => /^[A-Za-z_]\w*$/.test(name))
       .map((name) => [name, `\${${name}+set}`, `\${${name}-}`]);
-    const flags = [
-      '--file=-',
-      '--project-name=variables',
-      `--project-directory=${directory}`,
-      ...this.#envFileFlags(),
-    ];
+    const flags = this.#inputFlags('variables', directory);
     const { project } = this.#config(flags, [], JSON.stringify({ services: {}, 'x-values': probes }));
     const values = withoutEscapes((project as Project & { 'x-values'?: string[][] })['x-values'] ?? []);
     return Object.fromEntries(values.filter(([, isSet]) => isSet).map(([name, , value]) => [name, value]));
+  }
+
+  /** The flags for a generated project on standard input. */
+  #inputFlags(name: string, directory: string): string[] {
+    return [
+      '--file=-',
+      `--project-name=${name}`,
+      `--project-directory=${directory}`,
+      ...this.#envFileFlags(),
+    ];
   }
 
   #envFileFlags({ envFile = [] } = this.#flags): string[] {
@@ -216,7 +207,7 @@ export class ComposePlugin {
     ];
   }
 
-  #config(flags: readonly string[], more: readonly string[], input: string, cwd?: string) {
+  #config(flags: readonly string[], more: readonly string[], input = this.#input, cwd?: string) {
     const { status, stdout, stderr, error } = run(
       [...this.#command, ...flags, 'config', '--format=json', ...more],
       input,
@@ -277,7 +268,6 @@ function messagesOf(stderr: string): string[] {
   return [...new Set(lines.map((line) => messageOf(line) ?? line))];
 }
 
-/** Returns the name of the project's stack. */
 export function stackNameOf(context: Context, flags: ProjectFlags): string {
   return givenName(context, flags) ?? new ComposePlugin(context, flags).project().name;
 }

@@ -10,8 +10,7 @@ import type { ApiClient } from '../../client/api-client.ts';
 import type { Context } from '../../client/command-context.ts';
 import { copyFiles } from '../../client/local-docker.ts';
 import { UsageError } from '../../usage-error.ts';
-import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
-import { fetchStack, notRunning, parseIndex, replicaAt, replicasOf, servicesNamed } from './stack-state.ts';
+import { fetchReplicas, notRunning, parseIndex } from './stack-state.ts';
 
 interface CopyFlags {
   readonly archive?: boolean;
@@ -36,17 +35,12 @@ export function addCp(compose: Command, context: Context): void {
       const [from, to] = [source, destination].map((text) => /^([\w-][\w.-]*):(.*)$/s.exec(text));
       if (!from === !to) throw new UsageError('write exactly one of the two paths as SERVICE:PATH');
       const [, name = '', path] = (from ?? to)!;
-      const named = servicesNamed(
-        await fetchStack(context, stackNameOf(context, compose.opts<ProjectFlags>())),
-        [name],
-      );
-      const replicas =
-        flags.index === undefined ? replicasOf(named[0]!) : [replicaAt(named[0]!, flags.index)];
+      const { service, replicas } = await fetchReplicas(context, compose.opts(), name, flags.index);
       const running = replicas.filter(({ state }) => state === 'running');
       const chosen = from
         ? [...running, ...replicas.filter(({ state }) => state === 'exited')].slice(0, 1)
         : running;
-      if (chosen.length === 0) throw notRunning(named[0]!);
+      if (chosen.length === 0) throw notRunning(service);
       if (source === '-' && chosen.length > 1)
         throw new UsageError('standard input can go to only one replica: add --index');
       const options = [

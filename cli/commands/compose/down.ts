@@ -44,11 +44,7 @@ export function addDown(compose: Command, context: Context): void {
     .option('-y, --yes', 'do not ask before volumes are removed')
     .option('--remove-orphans', 'also remove services that are no longer in the project')
     .option('--dry-run', 'show what would be removed');
-  refuseFlags(
-    command,
-    ['-t, --timeout <seconds>'],
-    'is not supported: set stop_grace_period in the compose file',
-  );
+  refuseTimeout(command);
   refuseFlags(
     command,
     ['--rmi <type>'],
@@ -56,6 +52,14 @@ export function addDown(compose: Command, context: Context): void {
   );
   command.action((names: string[], flags: DownFlags) =>
     down(context, compose.opts<ProjectFlags>(), names, flags),
+  );
+}
+
+export function refuseTimeout(command: Command): void {
+  refuseFlags(
+    command,
+    ['-t, --timeout <seconds>'],
+    'is not supported: set stop_grace_period in the compose file',
   );
 }
 
@@ -89,7 +93,7 @@ async function down(
   await removeServices(context, stack, removed, names);
   if (!project || !flags.volumes) return;
   const gone = volumes.map(({ Name }) => Name);
-  await forEach(gone, (name) => removeVolume(context, volumes.find(({ Name }) => Name === name)!));
+  await forEach(volumes, (volume) => removeVolume(context, volume));
   // Reserved volumes are skipped, because the leader removes their records automatically.
   const recorded = (await getVolumes(context.client()))
     .filter(({ Stack, State }) => Stack === stack.name && State !== 'reserved')
@@ -118,7 +122,7 @@ export async function removeAnonymousVolumes(
   project: Project,
   names: readonly string[],
   flags: DownFlags,
-  checkDeploy: () => Promise<void>,
+  checkDeploy: () => Promise<unknown>,
 ): Promise<void> {
   const named = stack.services.filter(({ name }) => names.includes(name));
   const all = named.length === 0 ? [] : await findVolumes(context, project, names, named, () => {});

@@ -1,9 +1,8 @@
 /** shoal compose exec: runs a command in a service's container on any node. */
 import { type Command, Option } from 'commander';
-import { type Context, collect } from '../../client/command-context.ts';
-import { type ExecFlags, execInTask } from '../service/task-exec.ts';
-import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
-import { fetchStack, notRunning, parseIndex, replicaAt, replicasOf, servicesNamed } from './stack-state.ts';
+import type { Context } from '../../client/command-context.ts';
+import { type ExecFlags, envOption, execInTask, noTtyOption } from '../service/task-exec.ts';
+import { fetchReplicas, notRunning, parseIndex } from './stack-state.ts';
 
 export function addExec(compose: Command, context: Context): void {
   compose
@@ -13,16 +12,9 @@ export function addExec(compose: Command, context: Context): void {
     .argument('<command...>', 'the program and its arguments')
     .passThroughOptions()
     .option('-d, --detach', 'run the command in the background')
-    .option(
-      '-e, --env <variable>',
-      'environment variable: NAME=VALUE, or NAME to take its value from this shell',
-      collect,
-    )
+    .option(...envOption)
     .option('--index <number>', 'number of the replica (default: the first running replica)', parseIndex)
-    .option(
-      '-T, --no-tty',
-      'do not allocate a pseudo-TTY (by default, one is allocated if you use a terminal)',
-    )
+    .option(...noTtyOption)
     .option('--privileged', 'give extended privileges to the command (see swarm update --allow-privileges)')
     .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])')
     .option('-w, --workdir <folder>', 'working directory inside the container')
@@ -31,9 +23,7 @@ export function addExec(compose: Command, context: Context): void {
     .addOption(new Option('-t').hideHelp())
     .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp())
     .action(async (name: string, words: string[], flags: ExecFlags & { readonly index?: number }) => {
-      const stack = await fetchStack(context, stackNameOf(context, compose.opts<ProjectFlags>()));
-      const service = servicesNamed(stack, [name])[0]!;
-      const replicas = flags.index === undefined ? replicasOf(service) : [replicaAt(service, flags.index)];
+      const { service, replicas } = await fetchReplicas(context, compose.opts(), name, flags.index);
       const running = replicas.find(({ state }) => state === 'running');
       if (!running) {
         throw notRunning(service);

@@ -1,6 +1,5 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
-import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import {
   dependencyNames,
   namesOfDependency,
@@ -10,13 +9,14 @@ import {
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { type Project, scaleOf } from '../../compose/project/project.ts';
+import { withForcedUpdate } from '../../flags/service-flags.ts';
 import { print } from '../../output/output.ts';
-import { refuseFlags } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
 import { changeService, printWarnings } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import type { ComposePlugin, ProjectFlags } from './compose-plugin.ts';
+import { refuseTimeout } from './down.ts';
 import type { Goal } from './readiness.ts';
 import {
   needsNewRun,
@@ -46,30 +46,21 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
       .description(description)
       .argument('[service...]')
       .action(async (names: string[], flags: Flags) => {
-        const { plugin, project, stack, named } = await selectServices(
-          context,
-          compose.opts<ProjectFlags>(),
-          names,
-        );
+        const selection = await selectServices(context, compose.opts<ProjectFlags>(), names);
+        const { project, named } = selection;
         // As with Compose, orphans and the services of inactive profiles must be named.
         const isActive = ({ name }: ServiceState) =>
           names.length > 0 || !project || Object.hasOwn(project.services, name);
-        await action({ plugin, project, stack, named: named.filter(isActive) }, flags);
+        await action({ ...selection, named: named.filter(isActive) }, flags);
       });
-  const withoutTimeout = (command: Command) =>
-    refuseFlags(
-      command,
-      ['-t, --timeout <seconds>'],
-      'is not supported: set stop_grace_period in the compose file',
-    );
 
-  withoutTimeout(
+  refuseTimeout(
     add('stop', 'stop services, and keep their settings and volumes', ({ named }) => stop(context, named)),
   );
   add<{ wait?: boolean }>('start', 'start stopped services and their dependencies', (selection, { wait }) =>
     start(context, selection, wait ? 'healthy' : 'started'),
   ).option('--wait', 'exit when the services are running and healthy');
-  withoutTimeout(
+  refuseTimeout(
     add(
       'restart',
       "replace the containers of services, following each service's update_config",
@@ -136,17 +127,13 @@ async function startServices(
   { started, renewed, goal }: Start,
 ): Promise<void> {
   await requireDependencies(context, started);
-  const change = (spec: ServiceSpec) => ({
-    ...spec,
-    TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: (spec.TaskTemplate.ForceUpdate ?? 0) + 1 },
-  });
   // Dependencies come first, because their dependents would otherwise not wait for their new tasks.
   for (const state of stopOrder(started).reverse().flat()) {
     const { ID, Spec, IsStopped } = state.service;
     // A scheduled job waits for its next run.
     if (renewed.includes(state) && !(optionLabel('cron') in Spec.Labels)) {
       print(`Restarting service ${Spec.Name}`);
-      await changeService(context, ID, { change });
+      await changeService(context, ID, { change: withForcedUpdate });
     } else if (IsStopped) print(`Starting service ${Spec.Name}`);
     await startService(context, ID);
   }
@@ -156,12 +143,7 @@ async function startServices(
   // The command fails instead of waiting for a broken dependency. The dependencies of a working dependency don't matter.
   const unready = stack.services.filter(({ progress }) => progress.done === 0);
   const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);
-  await waitUntil(context, goal, {
-    before: stack,
-    selected,
-    routes: [],
-    signal: new AbortController().signal,
-  });
+  await waitUntil(context, goal, { before: stack, selected });
 }
 
 /** The services would wait forever for a dependency that `down` has removed. */

@@ -91,7 +91,7 @@ async function pull(
       say(`${name}: skipped, because the project has ${image} and its pull_policy is ${pull_policy}`);
       continue;
     }
-    const access = registryAccess(context.client(), flags.withRegistryAuth === true, [image], printNote);
+    const access = registryAccess(context.client(), flags, [image], printNote);
     const { spec } = await resolveImage(tagged, access);
     const found = imageOf(spec);
     if (found.includes('@')) {

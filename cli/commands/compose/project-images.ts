@@ -46,12 +46,7 @@ export async function withResolvedImages(
     known.find((one) => one.Name === spec.Name && isPinnedFrom(imageOf(one), imageOf(spec)));
   const open = specs.filter((spec) => pulled.has(spec.Name) || !knownOf(spec));
   // The deploy step warns about a missing login.
-  const access = registryAccess(
-    context.client(),
-    flags.withRegistryAuth === true,
-    open.map(imageOf),
-    () => {},
-  );
+  const access = registryAccess(context.client(), flags, open.map(imageOf), () => {});
   const when = flags.resolveImage === false ? 'never' : pulled.size > 0 ? 'always' : 'changed';
   const deployed = [...known, ...stack.services.map(({ service }) => service.Spec)];
   const answer = await resolveStackImages(open, deployed, when, access);

@@ -7,6 +7,7 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { isAnonymousVolumeOf } from '../../compose/project/project.ts';
+import { withContainer } from '../../flags/service-flags.ts';
 import { printNote } from '../../output/output.ts';
 import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
 import { deployStack } from '../stack/deploy.ts';
@@ -39,37 +40,24 @@ export function addRun(compose: Command, context: Context): void {
     await startExited(context, before, selected, printNote);
     const oneOffSpec = await prepared.resolveOneOff();
     const dependencies = serviceOption(oneOffSpec.Labels, 'dependsOn');
-    const waiting = { before, routes: [], signal: new AbortController().signal };
     const awaited = dependencies
       .filter(({ condition }) => condition !== 'service_started')
       .map(({ service }) => service);
-    await waitUntil(context, 'started', { ...waiting, selected, awaited });
+    await waitUntil(context, 'started', { before, selected, awaited });
     await waitForRemoved(context, before);
 
-    const access = registryAccess(
-      context.client(),
-      flags.withRegistryAuth === true,
-      [imageOf(oneOffSpec)],
-      printNote,
-    );
+    const access = registryAccess(context.client(), flags, [imageOf(oneOffSpec)], printNote);
     const Spec = withNewAnonymousVolumes(oneOffSpec, before.name, name);
-    await runOneOff(
-      context,
-      { Spec },
-      words,
-      flags,
-      flags.withRegistryAuth ? access.headersOf(imageOf(Spec)) : {},
-    );
+    await runOneOff(context, { Spec }, words, flags, access.headersOf(imageOf(Spec)));
   });
 }
 
 /** As under Compose, the container doesn't share the anonymous volumes of the service's replicas. */
 function withNewAnonymousVolumes(spec: ServiceSpec, stack: string, name: string): ServiceSpec {
-  const { ContainerSpec } = spec.TaskTemplate;
-  const Mounts = (ContainerSpec.Mounts ?? []).map((mount) =>
+  const Mounts = (spec.TaskTemplate.ContainerSpec.Mounts ?? []).map((mount) =>
     isAnonymousVolumeOf(stack, name, mount.Source?.replace(/\{\{.*\}\}$/, '1') ?? '')
       ? { Type: mount.Type, Target: mount.Target }
       : mount,
   );
-  return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { ...ContainerSpec, Mounts } } };
+  return withContainer(spec, { Mounts });
 }

@@ -4,14 +4,14 @@ import { type ClusterNode, type Service, stackLabel } from '../../../proto/objec
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, filterQuery } from '../../client/command-context.ts';
+import type { Context } from '../../client/command-context.ts';
 import { type Project, projectServiceLabel } from '../../compose/project/project.ts';
 import { lostReason, type ServiceProgress, serviceProgress, tasksBySlot } from '../../output/convergence.ts';
-import type { ListedTask } from '../../output/task-table.ts';
+import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
-import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
+import { ComposePlugin, givenName, type ProjectFlags, stackNameOf } from './compose-plugin.ts';
 
 export interface ServiceState {
   /** The service's name in the project. */
@@ -38,9 +38,9 @@ export async function fetchStack(context: Context, name: string, project?: Proje
   const label = `label=${stackLabel}=${name}`;
   const services = (await fetchServices(context, [label])).filter(({ Spec }) => !isOneOff(Spec));
   // Fetch all tasks in one request, because a task may change between two requests.
-  const all = await client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) });
+  const all = await fetchTasks(client, [label]);
   const [upToDate, nodes] = await Promise.all([
-    client.get<ListedTask[]>('/tasks', { filters: filterQuery([label, '_up-to-date=true']) }),
+    fetchTasks(client, [label, '_up-to-date=true']),
     client.get<ClusterNode[]>('/nodes'),
   ]);
   const currentIds = new Set(upToDate.map(({ ID }) => ID));
@@ -76,6 +76,12 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
     );
   }
   return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
+}
+
+/** Fetches a deployed service of the project, with the replica `index` or else with all replicas. */
+export async function fetchReplicas(context: Context, flags: ProjectFlags, name: string, index?: number) {
+  const service = servicesNamed(await fetchStack(context, stackNameOf(context, flags)), [name])[0]!;
+  return { service, replicas: index === undefined ? replicasOf(service) : [replicaAt(service, index)] };
 }
 
 /** Fetches the project's stack and the services that a command names. As with Compose, a service of the files need not be deployed. */
@@ -152,7 +158,6 @@ export function indexOf({ Spec: { Mode } }: Service, task: ListedTask): number |
   return Mode.ReplicatedJob ? (task.Slot ?? 0) + 1 : task.Slot;
 }
 
-/** Reads the value of `--index`. */
 export function parseIndex(text: string): number {
   if (/^[1-9]\d*$/.test(text)) return Number(text);
   throw new UsageError(`--index "${text}": write the number of a replica, starting with 1`);

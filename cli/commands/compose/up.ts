@@ -12,10 +12,10 @@ import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
-import { checkDeploy, deployStack, printPlan } from '../stack/deploy.ts';
+import { deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
 import { noteWhatIf } from '../what-if.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
-import { removeAnonymousVolumes } from './down.ts';
+import { refuseTimeout, removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
@@ -117,7 +117,7 @@ function refuseUnsupported(command: Command): void {
   );
   refuse(['--always-recreate-deps'], 'name the dependencies too, and use --force-recreate');
   refuse(['--no-start'], 'use --dry-run, or --scale SERVICE=0');
-  refuse(['-t, --timeout <seconds>'], 'set stop_grace_period in the compose file');
+  refuseTimeout(command);
 }
 
 async function up(
@@ -142,7 +142,7 @@ async function up(
       prepared.project,
       services.length > 0 ? services : selected,
       flags,
-      () => checkDeploy(context, before.name, compiled, request),
+      () => fetchPlan(context, before.name, compiled, request, { isQuiet: true }),
     );
   if (flags.dryRun) {
     printExited(before, selected);
@@ -185,7 +185,7 @@ async function up(
 }
 
 async function noteSurvival(context: Context, { before, signal }: Waiting, flags: UpFlags): Promise<void> {
-  if (flags.volumeCopies === '2' && !signal.aborted) await noteWhatIf(context, before.name, signal);
+  if (flags.volumeCopies === '2' && !signal?.aborted) await noteWhatIf(context, before.name, signal);
 }
 
 /** As with Compose, the command ends only when the containers of orphans and of surplus replicas have stopped. */
@@ -208,8 +208,8 @@ interface Waiting {
   /** Selected services that must become healthy or complete, whatever the goal is. */
   readonly awaited?: readonly string[];
   /** The names of the new routes. */
-  readonly routes: readonly string[];
-  readonly signal: AbortSignal;
+  readonly routes?: readonly string[];
+  readonly signal?: AbortSignal;
 }
 
 const pollMs = 250;
@@ -222,7 +222,7 @@ const recoveryMs = 60_000;
 export async function waitUntil(
   context: Context,
   goal: Goal,
-  { before, selected, awaited, routes, signal }: Waiting,
+  { before, selected, awaited, routes = [], signal }: Waiting,
   timeoutSeconds = 0,
 ): Promise<void> {
   const { clock } = context;
@@ -231,7 +231,7 @@ export async function waitUntil(
   const crashed = new Set<string>();
   let [waitingAtMs, startingAtMs, reachableAtMs] = [startMs, startMs, startMs];
   let earlier: StackState | undefined;
-  while (!signal.aborted) {
+  while (!signal?.aborted) {
     const stack = await fetchStack(context, before.name);
     earlier ??= withRetries(before, stack);
     const states = readinessOf(stack, earlier, selected, goal, awaited);
@@ -291,7 +291,7 @@ async function follow(
           progress.slots.every(({ task }) => hasExited(task)),
       );
     // Poll once more after the containers exit, so that their last log lines can arrive.
-    for (let rounds = 0; rounds < 2 && !signal.aborted; await delay(context.clock, stableMs)) {
+    for (let rounds = 0; rounds < 2 && !signal?.aborted; await delay(context.clock, stableMs)) {
       rounds = isOver(await fetchStack(context, before.name)) ? rounds + 1 : 0;
     }
   };

@@ -7,13 +7,17 @@ import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { certificateNotes, nodeNotes } from './route-notes.ts';
 
 const nodesWaitMs = 10_000;
 const certificateWaitMs = 20_000;
 const pollMs = 300;
+
+interface RouteWait extends WaitFlags {
+  readonly signal?: AbortSignal | undefined;
+}
 
 type Labelled = Pick<ServiceSpec, 'Labels'>;
 
@@ -33,7 +37,7 @@ export function newRoutes(before: readonly Labelled[], after: readonly Labelled[
 export async function printNewRoutes(
   context: Context,
   names: readonly string[],
-  flags: { readonly detach?: boolean; readonly quiet?: boolean; readonly signal?: AbortSignal } = {},
+  flags: RouteWait = {},
 ): Promise<RouteList['Routes']> {
   if (flags.detach || names.length === 0) return [];
   try {
@@ -60,7 +64,7 @@ function orderingHosts({ Routes }: RouteList): string {
 async function waitForRoutes(
   { client, clock }: Context,
   names: ReadonlySet<string>,
-  { quiet, signal }: { readonly quiet?: boolean; readonly signal?: AbortSignal },
+  { quiet, signal }: RouteWait,
 ): Promise<RouteList> {
   const startMs = clock.monotonicMs();
   let isAnnounced = quiet === true;

@@ -8,7 +8,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { rebootLabel } from '../../../proto/options/reboot.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { firstItems } from '../../../proto/syntax/wording.ts';
-import type { Context } from '../../client/command-context.ts';
+import { type Context, filterQuery } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { moveVolumesAway } from '../volume/volume-move.ts';
 import { requireSomeCanLeave, warnOfWaitingServices } from '../volume/volume-notes.ts';
@@ -58,9 +58,8 @@ async function waitUntilEmpty(context: Context, nodeId: string, isAtOnce: boolea
   const client = context.client();
   let printed = '';
   for (;;) {
-    const left = (
-      await client.get<Task[]>('/tasks', { filters: JSON.stringify({ node: { [nodeId]: true } }) })
-    ).filter((task) => !isTerminal(task.Status.State));
+    const tasks = await client.get<Task[]>('/tasks', { filters: filterQuery([`node=${nodeId}`]) });
+    const left = tasks.filter((task) => !isTerminal(task.Status.State));
     if (left.length === 0) return;
     const serviceIds = [...new Set(left.map((task) => task.ServiceID))];
     const lines = await Promise.all(serviceIds.map((id) => lineOf(context, id, left)));
@@ -85,10 +84,7 @@ async function lineOf(context: Context, serviceId: string, left: readonly Task[]
 }
 
 interface AnsweredMove {
-  readonly TaskID: string;
   readonly Slot: number;
-  readonly From: string;
-  readonly To: string;
   readonly Reason: string;
 }
 

@@ -135,13 +135,8 @@ export class LineWriter {
   }
 }
 
-interface LogSource {
-  readonly path: string;
-  readonly isTerminal: boolean;
-}
-
 /** Finds the logs of the service with this name or id, or else of the task with this id. */
-async function findLogs(name: string, context: Context): Promise<LogSource> {
+async function findLogs(name: string, context: Context): Promise<{ path: string; isTerminal: boolean }> {
   const client = context.client();
   const key = encodeURIComponent(name);
   const service = await client.get<Service>(`/services/${key}`).catch(ignoring('not-found'));

@@ -7,12 +7,21 @@ import { hasRunningContainer, isActive, isTerminal } from '../../../proto/object
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
-import { type Context, collect, filterQuery } from '../../client/command-context.ts';
+import type { Context } from '../../client/command-context.ts';
 import { parseDetachKeys } from '../../client/detach-keys.ts';
 import { printNote } from '../../output/output.ts';
-import type { ListedTask } from '../../output/task-table.ts';
+import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 import { refuseFlags } from '../../usage-error.ts';
-import { attach, type ExecFlags, exitCodeOf, sendSize, startSession, variablesOf } from './task-exec.ts';
+import {
+  attach,
+  type ExecFlags,
+  envOption,
+  exitCodeOf,
+  noTtyOption,
+  sendSize,
+  startSession,
+  variablesOf,
+} from './task-exec.ts';
 
 export interface RunFlags extends ExecFlags {
   readonly entrypoint?: string;
@@ -40,15 +49,8 @@ export function runCommand(parent: Command): Command {
     .argument('[command...]', "the program and its arguments (default: the service's command)")
     .passThroughOptions()
     .option('--entrypoint <command>', 'override the entrypoint of the image')
-    .option(
-      '-e, --env <variable>',
-      'environment variable: NAME=VALUE, or NAME to take its value from this shell',
-      collect,
-    )
-    .option(
-      '-T, --no-tty',
-      'do not allocate a pseudo-TTY (by default, one is allocated if you use a terminal)',
-    )
+    .option(...envOption)
+    .option(...noTtyOption)
     .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])')
     .option('-w, --workdir <folder>', 'working directory inside the container')
     .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp());
@@ -125,9 +127,7 @@ async function preparedTask(context: Context, serviceId: string): Promise<Listed
   const startMs = clock.monotonicMs();
   let shown = '';
   for (; ; await delay(clock, pollMs)) {
-    const [task] = await context
-      .client()
-      .get<ListedTask[]>('/tasks', { filters: filterQuery([`service=${serviceId}`]) });
+    const [task] = await fetchTasks(context.client(), [`service=${serviceId}`]);
     if (!task) continue;
     const { State, Err = '' } = task.Status;
     if (State === 'ready' && isActive(task)) return task;

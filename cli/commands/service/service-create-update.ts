@@ -113,7 +113,7 @@ export function addCreate(service: Command, context: Context): void {
     const given = await createSpec(image, args, flags, context.client);
     const client = context.client();
     if (hasRouteFlags(flags)) await client.requireShoal();
-    const access = registryAccess(client, flags.withRegistryAuth === true, [image], printNote);
+    const access = registryAccess(client, flags, [image], printNote);
     const spec = await withResolvedImage(given, flags, access);
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
     printWarnings(answer.Warnings);
@@ -205,7 +205,7 @@ export function addUpdate(service: Command, context: Context): void {
     if (flags.rollback) requireAlone(command, flags);
     if (hasRouteFlags(flags)) await context.client().requireShoal();
     const images = typeof flags.image === 'string' ? [flags.image] : [];
-    const access = registryAccess(context.client(), flags.withRegistryAuth === true, images, printNote);
+    const access = registryAccess(context.client(), flags, images, printNote);
     let routes: string[] = [];
     const changed = await changeService(context, name, {
       change: async (before) => {

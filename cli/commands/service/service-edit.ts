@@ -15,12 +15,10 @@ export function servicePath(name: string): string {
   return `/services/${encodeURIComponent(name)}`;
 }
 
-/** Prints a response's warnings on standard error. */
 export function printWarnings(warnings: readonly string[] | null | undefined): void {
   for (const warning of warnings ?? []) printNote(warning);
 }
 
-/** Waits until the service has converged, unless --detach was given. */
 export async function waitForConvergence(
   context: Context,
   serviceId: string,
@@ -30,10 +28,8 @@ export async function waitForConvergence(
   const service = await context.client().get<Service>(`/services/${serviceId}`);
   const { Spec } = service;
   if (service.IsStopped) return printNote(`${Spec.Name}: ${stoppedText(service)}`);
-  if ('shoal.cron' in Spec.Labels) {
-    printNote(`The job runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
-    return;
-  }
+  if ('shoal.cron' in Spec.Labels)
+    return printNote(`The job runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
   await waitForService(context.client(), serviceId, {
     quiet: flags.quiet ?? false,
     clock: context.clock,
@@ -53,29 +49,27 @@ export interface ServiceChange {
 }
 
 /** Reads the service, changes its spec and writes it, and retries when something else has changed it meanwhile. */
-export function changeService(context: Context, name: string, change: ServiceChange): Promise<Service> {
-  return retryOnConflict(() => changeOnce(context, name, change));
-}
-
-async function changeOnce(
+export function changeService(
   context: Context,
   name: string,
   { change, query = {}, headers = () => ({}), isDryRun = false, showValues }: ServiceChange,
 ): Promise<Service> {
-  const client = context.client();
-  const service = await client.get<Service>(servicePath(name));
-  const spec = await change(service.Spec);
-  const answer = await client.post<{ Warnings?: string[] | null; Services?: PlannedService[] }>(
-    `/services/${service.ID}/${isDryRun ? 'plan' : 'update'}`,
-    spec,
-    { version: String(service.Version.Index), ...query },
-    headers(spec),
-  );
-  printWarnings(answer?.Warnings);
-  if (isDryRun) {
-    printServices(answer.Services ?? [], showValues);
-    print('Nothing was changed.');
-  } else if (spec.Labels?.[optionLabel('backup')] !== service.Spec.Labels[optionLabel('backup')])
-    await warnOfUnsavedImageVolumes(client, [spec]);
-  return service;
+  return retryOnConflict(async () => {
+    const client = context.client();
+    const service = await client.get<Service>(servicePath(name));
+    const spec = await change(service.Spec);
+    const answer = await client.post<{ Warnings?: string[] | null; Services?: PlannedService[] }>(
+      `/services/${service.ID}/${isDryRun ? 'plan' : 'update'}`,
+      spec,
+      { version: String(service.Version.Index), ...query },
+      headers(spec),
+    );
+    printWarnings(answer?.Warnings);
+    if (isDryRun) {
+      printServices(answer.Services ?? [], showValues);
+      print('Nothing was changed.');
+    } else if (spec.Labels?.[optionLabel('backup')] !== service.Spec.Labels[optionLabel('backup')])
+      await warnOfUnsavedImageVolumes(client, [spec]);
+    return service;
+  });
 }

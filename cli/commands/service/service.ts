@@ -15,6 +15,7 @@ import {
   type WaitFlags,
   waitOptions,
 } from '../../client/command-context.ts';
+import { withReplicas } from '../../flags/service-flags.ts';
 import { dockerService } from '../../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -35,7 +36,7 @@ import { addHistory, rollBackTo } from './history.ts';
 import { addLogs } from './logs.ts';
 import { addRun } from './run.ts';
 import { addCreate, addUpdate } from './service-create-update.ts';
-import { changeService, servicePath, waitForConvergence } from './service-edit.ts';
+import { changeService, type ServiceChange, servicePath, waitForConvergence } from './service-edit.ts';
 import { addRuns } from './service-runs.ts';
 import { addStopAndStart } from './stop-start.ts';
 import { addServiceWhy } from './why.ts';
@@ -65,7 +66,6 @@ export function addServiceCommands(program: Command, context: Context): void {
     .action((names: string[]) => removeAll(context, '/services', names));
 }
 
-/** Columns of a list of services. */
 export const serviceColumns: readonly Column<ListedService>[] = [
   { heading: 'ID', field: 'ID', value: (row) => row.ID.slice(0, 12) },
   { heading: 'NAME', field: 'Name', value: (row) => row.Spec.Name },
@@ -129,7 +129,8 @@ function addTasks(service: Command, context: Context): void {
     const found = await Promise.all(names.map((name) => context.client().get<Service>(servicePath(name))));
     // As in docker, `service ps` is the only task list that always prints full ids with --quiet.
     const shown = flags.quiet ? { ...flags, trunc: false } : flags;
-    await listTasks(context, { service: found.map((one) => one.ID) }, shown);
+    const scope = found.map(({ ID }) => `service=${ID}`);
+    await listTasks(context, scope, shown);
   });
 }
 
@@ -170,7 +171,7 @@ function addScale(service: Command, context: Context): void {
         async (name) => {
           const { replicas } = wanted.find((one) => one.name === name)!;
           changed.push(
-            await changeService(context, name, { change: (spec) => withReplicas(spec, name, replicas) }),
+            await changeService(context, name, { change: (spec) => scaled(spec, name, replicas) }),
           );
           print(`${name} scaled to ${replicas}`);
         },
@@ -185,12 +186,9 @@ function addScale(service: Command, context: Context): void {
     });
 }
 
-function withReplicas(spec: ServiceSpec, name: string, replicas: number): ServiceSpec {
-  const { Replicated, ReplicatedJob } = spec.Mode;
-  if (Replicated) return { ...spec, Mode: { Replicated: { Replicas: replicas } } };
-  if (ReplicatedJob) {
-    return { ...spec, Mode: { ReplicatedJob: { ...ReplicatedJob, TotalCompletions: replicas } } };
-  }
+function scaled(spec: ServiceSpec, name: string, replicas: number): ServiceSpec {
+  const changed = withReplicas(spec, replicas);
+  if (changed) return changed;
   throw new ShoalError(
     'invalid-argument',
     `${name}: scale can only be used with replicated or replicated-job mode`,
@@ -211,16 +209,12 @@ function addRollback(service: Command, context: Context): void {
       .argument('<service>')
       .option('--to <number>', 'revision to roll back to (see `service history`)'),
   ).action(async (name: string, flags: WaitFlags & { readonly to?: string }) => {
-    if (flags.to !== undefined) {
-      const id = await rollBackTo(context, name, flags.to);
-      print(name);
-      return waitForConvergence(context, id, { ...flags, rollback: true });
-    }
-    const changed = await changeService(context, name, {
-      change: (spec) => spec,
-      query: { rollback: 'previous' },
-    });
+    const toPrevious: ServiceChange = { change: (spec) => spec, query: { rollback: 'previous' } };
+    const id =
+      flags.to === undefined
+        ? (await changeService(context, name, toPrevious)).ID
+        : await rollBackTo(context, name, flags.to);
     print(name);
-    await waitForConvergence(context, changed.ID, { ...flags, rollback: true });
+    await waitForConvergence(context, id, { ...flags, rollback: true });
   });
 }

@@ -3,9 +3,9 @@ import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts'
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
-import { type Context, filterQuery } from '../../client/command-context.ts';
+import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
-import type { ListedTask } from '../../output/task-table.ts';
+import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 
 const pollMs = 200;
 
@@ -15,9 +15,7 @@ const pollMs = 200;
  */
 export async function liveTasks(context: Context, stack: string): Promise<ListedTask[]> {
   const client = context.client();
-  const tasks = await client.get<ListedTask[]>('/tasks', {
-    filters: filterQuery([`label=${stackLabel}=${stack}`]),
-  });
+  const tasks = await fetchTasks(client, [`label=${stackLabel}=${stack}`]);
   const nodes = await client.get<ClusterNode[]>('/nodes');
   const up = new Set(nodes.filter(({ Status }) => Status.State !== 'down').map(({ ID }) => ID as string));
   return tasks.filter(({ Status, NodeID }) => !isTerminal(Status.State) && up.has(NodeID ?? ''));

@@ -23,6 +23,16 @@ export interface ExecFlags {
   readonly workdir?: string;
 }
 
+export const envOption = [
+  '-e, --env <variable>',
+  'environment variable: NAME=VALUE, or NAME to take its value from this shell',
+  collect,
+] as const;
+export const noTtyOption = [
+  '-T, --no-tty',
+  'do not allocate a pseudo-TTY (by default, one is allocated if you use a terminal)',
+] as const;
+
 export function addTaskExec(task: Command, context: Context): void {
   task
     .command('exec')
@@ -32,11 +42,7 @@ export function addTaskExec(task: Command, context: Context): void {
     .passThroughOptions()
     .option('-d, --detach', 'run the command in the background')
     .option('--detach-keys <keys>', 'key sequence for detaching (default ctrl-p,ctrl-q)')
-    .option(
-      '-e, --env <variable>',
-      'environment variable: NAME=VALUE, or NAME to take its value from this shell',
-      collect,
-    )
+    .option(...envOption)
     .option('--env-file <file>', 'read in a file of environment variables', collect)
     .option('-i, --interactive', 'keep standard input open')
     .option('--privileged', 'give extended privileges to the command (see swarm update --allow-privileges)')
@@ -57,21 +63,7 @@ export async function execInTask(
     throw new UsageError('the input device is not a TTY');
   const keys = parseDetachKeys(flags.detachKeys ?? '');
   const client = context.client();
-  const { Id } = await client.post<{ Id: string }>(
-    `/tasks/${encodeURIComponent(name)}/exec`,
-    buildExecRequest(words, flags),
-  );
-  if (flags.detach) {
-    await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
-    return print(Id);
-  }
-  await attach(client, Id, await startSession(client, Id, flags), flags, keys);
-  process.exitCode = await exitCodeOf(client, Id);
-}
-
-/** Builds the body of the API's exec request. */
-export function buildExecRequest(words: readonly string[], flags: ExecFlags): Record<string, unknown> {
-  return {
+  const { Id } = await client.post<{ Id: string }>(`/tasks/${encodeURIComponent(name)}/exec`, {
     Cmd: words,
     Env: variablesOf(flags),
     User: flags.user ?? '',
@@ -82,7 +74,13 @@ export function buildExecRequest(words: readonly string[], flags: ExecFlags): Re
     AttachStderr: !flags.detach,
     DetachKeys: flags.detachKeys ?? '',
     Privileged: flags.privileged === true,
-  };
+  });
+  if (flags.detach) {
+    await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
+    return print(Id);
+  }
+  await attach(client, Id, await startSession(client, Id, flags), flags, keys);
+  process.exitCode = await exitCodeOf(client, Id);
 }
 
 export function variablesOf({ envFile = [], env = [] }: ExecFlags): string[] {

@@ -1,8 +1,13 @@
 /** Plans and deploys a compiled stack, and prints what changes. */
 
 import type { Plan } from '../../../proto/api/services.ts';
-import type { CompiledStack } from '../../../proto/api/stacks.ts';
-import { type DeployAnswer, deployBody, type ObjectName, servicesFilter } from '../../../proto/api/stacks.ts';
+import {
+  type CompiledStack,
+  type DeployAnswer,
+  deployBody,
+  type ObjectName,
+  servicesFilter,
+} from '../../../proto/api/stacks.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
@@ -70,15 +75,16 @@ export async function deployStack(
   return { routes };
 }
 
-/** Throws if the managers would refuse the deploy. The deploy that follows prints the warnings. */
-export async function checkDeploy(
+/** Throws if the managers would refuse the deploy. `isQuiet` leaves the warnings to the deploy that follows. */
+export async function fetchPlan(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: RequestFlags,
-): Promise<void> {
-  const { body } = await requestOf(context, name, compiled, flags, { isQuiet: true });
-  await context.client().post(`${stackPath(name)}/plan`, body, keepQuery(compiled));
+  { isQuiet = false } = {},
+): Promise<DeployAnswer & Plan> {
+  const { body } = await requestOf(context, name, compiled, flags, { isQuiet });
+  return context.client().post(`${stackPath(name)}/plan`, body, keepQuery(compiled));
 }
 
 /** Prints the plan. `howToApply` returns the advice for the flag that applies the plan, and is null when a deploy would differ from the plan. */
@@ -90,10 +96,7 @@ export async function printPlan(
   howToApply: ((flag: string) => string) | null = (flag) =>
     `run shoal stack deploy ${flag} with the same arguments`,
 ): Promise<void> {
-  const { body } = await requestOf(context, name, compiled, flags);
-  const plan = await context
-    .client()
-    .post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body, keepQuery(compiled));
+  const plan = await fetchPlan(context, name, compiled, flags);
   if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
   printWarnings(plan.Warnings);
   const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');
@@ -118,15 +121,16 @@ async function requestOf(
   client.restrictTo(compiled.cluster);
   const access = registryAccess(
     client,
-    flags.withRegistryAuth === true,
+    flags,
     compiled.services.map(imageOf),
     isQuiet ? () => {} : printNote,
   );
   const { resolveImage = 'always', prune = false } = flags;
-  const deployed = await client.get<Service[]>('/services', { filters: servicesFilter(name) });
+  const listed = await client.get<Service[]>('/services', { filters: servicesFilter(name) });
+  const deployed = listed.map(({ Spec }) => Spec);
   const { specs, warnings, notes } = await resolveStackImages(
     compiled.services,
-    deployed.map(({ Spec }) => Spec),
+    deployed,
     resolveImage,
     access,
   );
@@ -142,10 +146,7 @@ async function requestOf(
   const body = deployBody({ ...compiled, services }, prune);
   return {
     body: flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body,
-    routes: newRoutes(
-      deployed.map(({ Spec }) => Spec),
-      services,
-    ),
+    routes: newRoutes(deployed, services),
   };
 }
 

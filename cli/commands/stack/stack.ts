@@ -49,7 +49,7 @@ export function addStackCommands(program: Command, context: Context): void {
   taskListOptions(stack.command('ps').description('list the tasks in the stack').argument('<stack>')).action(
     async (name: string, flags: TaskListFlags) => {
       await requireStack(context, name);
-      await listTasks(context, { label: [`${stackLabel}=${name}`] }, flags);
+      await listTasks(context, [`label=${stackLabel}=${name}`], flags);
     },
   );
   listOptions(stack.command('services').description('list the services in the stack').argument('<stack>'), {
