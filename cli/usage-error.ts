@@ -73,6 +73,5 @@ export function takeSwitchValues(program: Command, words: readonly string[]): st
 
 /** Whether the words after the command's first argument belong to a container's command. */
 function takesContainerWords(command: Command): boolean {
-  const path = `${command.parent?.name()} ${command.name()}`;
-  return ['service create', 'task exec', 'compose exec'].includes(path);
+  return command.registeredArguments.some((argument) => ['command', 'args'].includes(argument.name()));
 }

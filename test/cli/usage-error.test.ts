@@ -119,6 +119,10 @@ describe('cli: usage', function () {
     assert.deepEqual(take('service create --env A=true --tty=t img --flag=false'), [
       ...['service', 'create', '--env', 'A=true', '--tty', 'img', '--flag=false'],
     ]);
+    for (const name of ['service run', 'compose run', 'compose exec', 'task exec']) {
+      const line = `${name} web tool --no-tty=false --rm=false --detach=maybe`;
+      assert.equal(take(line).join(' '), line);
+    }
     assert.deepEqual(take('service update --env-add --x=false web'), [
       'service',
       'update',
