@@ -166,16 +166,10 @@ function addScale(service: Command, context: Context): void {
       const wanted = pairs.map(parseScale);
       const changed: Service[] = [];
       let failure: unknown;
-      await forEach(
-        wanted.map(({ name }) => name),
-        async (name) => {
-          const { replicas } = wanted.find((one) => one.name === name)!;
-          changed.push(
-            await changeService(context, name, { change: (spec) => scaled(spec, name, replicas) }),
-          );
-          print(`${name} scaled to ${replicas}`);
-        },
-      ).catch((error: unknown) => {
+      await forEach(wanted, async ({ name, replicas }) => {
+        changed.push(await changeService(context, name, { change: (spec) => scaled(spec, name, replicas) }));
+        print(`${name} scaled to ${replicas}`);
+      }).catch((error: unknown) => {
         failure = error;
       });
       for (const one of changed) {

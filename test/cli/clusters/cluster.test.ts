@@ -99,6 +99,8 @@ describe('cli: a cluster of two nodes', function () {
     assert.match(made.stdout, /^\w{25}\n$/);
     assert.match(made.stderr, /overall progress: 3 out of 3 tasks\nverify: Service \w{25} converged\n$/);
     assert.match(await first.out('service', 'scale', 'web=4'), /^web scaled to 4$/);
+    const twice = await first.out('service', 'scale', 'web=3', 'web=4');
+    assert.equal(twice, 'web scaled to 3\nweb scaled to 4');
     assert.equal((await rowsOf('service', 'ls'))[0]?.Replicas, '4/4');
     assert.equal(
       await first.out('service', 'update', '--image', 'busybox:2', '--update-monitor', '100ms', '-q', 'web'),
