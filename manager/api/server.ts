@@ -28,53 +28,54 @@ import { type AuditOptions, AuditTrail } from './access/audit-trail.ts';
 import { peerOf } from './access/connections.ts';
 import { isChange, mayUseEngine } from './access/request-rights.ts';
 import type { ApiHost } from './api-host.ts';
-import { eventHandlers } from './docker/events.ts';
-import { logHandlers } from './docker/logs.ts';
-import { networkHandlers } from './docker/networks.ts';
-import { nodeHandlers } from './docker/nodes.ts';
-import { secretAndConfigHandlers } from './docker/secrets-and-configs.ts';
-import { serviceHandlers } from './docker/services.ts';
-import { swarmHandlers } from './docker/swarm.ts';
-import { systemHandlers } from './docker/system.ts';
-import { taskHandlers } from './docker/tasks.ts';
+import { addEventHandlers } from './docker/events.ts';
+import { addLogHandlers } from './docker/logs.ts';
+import { addNetworkHandlers } from './docker/networks.ts';
+import { addNodeHandlers } from './docker/nodes.ts';
+import { addSecretAndConfigHandlers } from './docker/secrets-and-configs.ts';
+import { addServiceHandlers } from './docker/services.ts';
+import { addSwarmHandlers } from './docker/swarm.ts';
+import { addSystemHandlers } from './docker/system.ts';
+import { addTaskHandlers } from './docker/tasks.ts';
 import { createContainer, makesContainer } from './engine/container-create.ts';
 import { ContainerNetworkIds, showsContainers } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { formatRequestHead, hijackConnection, refuseConnection } from './engine/hijack.ts';
-import { auditHandlers } from './extensions/audit.ts';
-import { backupHandlers } from './extensions/backups.ts';
-import { dataVersionHandlers } from './extensions/config-secret-versions.ts';
+import { addAuditHandlers } from './extensions/audit.ts';
+import { addBackupHandlers } from './extensions/backups.ts';
+import { addDataVersionHandlers } from './extensions/config-secret-versions.ts';
 import {
-  execHandlers,
+  addExecHandlers,
   hijackExec,
   parseExecId,
   remoteTask,
   serveExecWebSocket,
   taskCommands,
 } from './extensions/execs.ts';
-import { historyHandlers } from './extensions/history.ts';
-import { imageHandlers } from './extensions/images/images.ts';
-import { projectImageHandlers } from './extensions/images/project-images.ts';
-import { blobUploadHandlers } from './extensions/images/push.ts';
-import { importHandlers } from './extensions/imports.ts';
-import { maintenanceHandlers } from './extensions/maintenance.ts';
-import { networkEndpointHandlers } from './extensions/network-endpoints.ts';
-import { notificationHandlers } from './extensions/notifications/notifications.ts';
-import { oneOffHandlers } from './extensions/one-offs.ts';
-import { overviewHandlers } from './extensions/overview/overview.ts';
-import { routeListHandlers } from './extensions/route-list.ts';
-import { serviceStateHandlers } from './extensions/service-state.ts';
-import { stackHandlers } from './extensions/stacks.ts';
-import { taskContainerHandlers } from './extensions/task-containers.ts';
-import { networkTraceHandlers } from './extensions/trace/trace.ts';
-import { usageHandlers } from './extensions/usage.ts';
-import { type TcpService, userHandlers } from './extensions/users.ts';
-import { volumeArchiveHandlers } from './extensions/volumes/archives.ts';
-import { volumeHandlers } from './extensions/volumes/volumes.ts';
-import { whatIfHandlers } from './extensions/what-if.ts';
-import { whyHandlers } from './extensions/why.ts';
+import { addHistoryHandlers } from './extensions/history.ts';
+import { addImageHandlers } from './extensions/images/images.ts';
+import { addProjectImageHandlers } from './extensions/images/project-images.ts';
+import { addBlobUploadHandlers } from './extensions/images/push.ts';
+import { addImportHandlers } from './extensions/imports.ts';
+import { addMaintenanceHandlers } from './extensions/maintenance.ts';
+import { addNetworkEndpointHandlers } from './extensions/network-endpoints.ts';
+import { addNotificationHandlers } from './extensions/notifications/notifications.ts';
+import { addOneOffHandlers } from './extensions/one-offs.ts';
+import { addOverviewHandlers } from './extensions/overview/overview.ts';
+import { addRouteListHandlers } from './extensions/route-list.ts';
+import { addServiceStateHandlers } from './extensions/service-state.ts';
+import { addStackHandlers } from './extensions/stacks.ts';
+import { addTaskContainerHandlers } from './extensions/task-containers.ts';
+import { addNetworkTraceHandlers } from './extensions/trace/trace.ts';
+import { addUsageHandlers } from './extensions/usage.ts';
+import { addUserHandlers, type TcpService } from './extensions/users.ts';
+import { addVolumeArchiveHandlers } from './extensions/volumes/archives.ts';
+import { addVolumeHandlers } from './extensions/volumes/volumes.ts';
+import { addWhatIfHandlers } from './extensions/what-if.ts';
+import { addWhyHandlers } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
 import { whenClosed } from './http/response-stream.ts';
+import { routerOf } from './http/router.ts';
 import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-destination.ts';
 
 /** This limit fits any spec: a config of 1000 KiB is about 1.3 MiB in base64. */
@@ -207,45 +208,45 @@ export function createApp(
   app.use(commonHeaders(host, engine));
   app.use(versionPrefix);
   app.use(refuseWhileLocked(host));
-  app.use(backupHandlers(host));
-  app.use(importHandlers(host));
-  app.use(volumeArchiveHandlers(host));
-  app.use(blobUploadHandlers(host));
-  app.use(taskContainerHandlers(host));
+  app.use(routerOf(addBackupHandlers, host));
+  app.use(routerOf(addImportHandlers, host));
+  app.use(routerOf(addVolumeArchiveHandlers, host));
+  app.use(routerOf(addBlobUploadHandlers, host));
+  app.use(routerOf(addTaskContainerHandlers, host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
-  app.use(systemHandlers(host, engine));
+  app.use(routerOf(addSystemHandlers, host, engine));
   app.use(handlersWithEngine(host, engine));
-  app.use(userHandlers(host, tcp));
-  app.use(whatIfHandlers(host, engine));
+  app.use(routerOf(addUserHandlers, host, tcp));
+  app.use(routerOf(addWhatIfHandlers, host, engine));
   const resources = [
-    swarmHandlers,
-    nodeHandlers,
+    addSwarmHandlers,
+    addNodeHandlers,
     // The log handlers come before those for services and tasks, because the paths have the same prefixes.
-    logHandlers,
-    serviceHandlers,
-    serviceStateHandlers,
-    oneOffHandlers,
-    taskHandlers,
-    execHandlers,
-    whyHandlers,
-    maintenanceHandlers,
-    overviewHandlers,
-    routeListHandlers,
-    usageHandlers,
-    networkEndpointHandlers,
-    networkTraceHandlers,
-    dataVersionHandlers,
-    historyHandlers,
-    secretAndConfigHandlers,
-    stackHandlers,
-    projectImageHandlers,
-    volumeHandlers,
-    imageHandlers,
-    notificationHandlers,
-    auditHandlers,
+    addLogHandlers,
+    addServiceHandlers,
+    addServiceStateHandlers,
+    addOneOffHandlers,
+    addTaskHandlers,
+    addExecHandlers,
+    addWhyHandlers,
+    addMaintenanceHandlers,
+    addOverviewHandlers,
+    addRouteListHandlers,
+    addUsageHandlers,
+    addNetworkEndpointHandlers,
+    addNetworkTraceHandlers,
+    addDataVersionHandlers,
+    addHistoryHandlers,
+    addSecretAndConfigHandlers,
+    addStackHandlers,
+    addProjectImageHandlers,
+    addVolumeHandlers,
+    addImageHandlers,
+    addNotificationHandlers,
+    addAuditHandlers,
   ];
-  for (const handlers of resources) app.use(handlers(host));
+  for (const add of resources) app.use(routerOf(add, host));
   app.use(respondNotFound);
   app.use(sendError(host));
   return app;
@@ -260,7 +261,11 @@ function handlersWithEngine(host: ApiHost, engine: EngineClient): Router[] {
   return [engine, closed].map((client) => {
     const choose: RequestHandler = (request, _response, next) =>
       next(mayUseEngine(scopeOf(request).caller) === (client === engine) ? undefined : 'router');
-    return Router().use(choose, networkHandlers(host, client), eventHandlers(host, client));
+    return Router().use(
+      choose,
+      routerOf(addNetworkHandlers, host, client),
+      routerOf(addEventHandlers, host, client),
+    );
   });
 }
 

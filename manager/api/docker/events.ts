@@ -2,7 +2,7 @@
  * GET /events: past and future events of the cluster and of this node's engine. Cluster events have the format of Docker's swarm events. The store keeps
  * the most recent cluster events (see EventLog).
  */
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClusterEvent, Commit } from '../../model/store-event.ts';
@@ -24,6 +24,7 @@ import {
 } from '../http/filters.ts';
 import { apiVersion, managedCluster, query, requestedVersion } from '../http/request.ts';
 import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { readTime } from './logs.ts';
 
 /** The events that a client requested. Times are in ms since the epoch. */
@@ -52,12 +53,10 @@ const nameFilters = [
   ...['container', 'image', 'volume', 'plugin', 'daemon'],
 ];
 
-export function eventHandlers(host: ApiHost, engine: EngineClient): Router {
-  const router = Router();
+export function addEventHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
   router.get('/events', (request, response) =>
     streamResponse(response, (stream) => sendEvents(host, engine, request, stream)),
   );
-  return router;
 }
 
 /**

@@ -1,5 +1,5 @@
 /** /networks: the networks of the cluster and of this node's engine in one list. */
-import { type Request, type Response, Router } from 'express';
+import type { Request, Response } from 'express';
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -44,6 +44,7 @@ import {
   requireOwnStack,
   strictFlag,
 } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { type NetworkCreateRequest, readNetworkCreate } from '../validation/cluster-schema.ts';
 import { checkNetwork } from '../validation/network-validation.ts';
 import { networkUser } from '../validation/removal-check.ts';
@@ -51,8 +52,7 @@ import { networkRemoval } from '../validation/removal-intents.ts';
 import { pruneNetworks } from './network-prune.ts';
 import { servicesOnNetwork } from './network-services.ts';
 
-export function networkHandlers(host: ApiHost, engine: EngineClient): Router {
-  const router = Router();
+export function addNetworkHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
   router.get('/networks', async (request, response) => {
     response.json(await listNetworks(host, engine, request));
   });
@@ -61,10 +61,9 @@ export function networkHandlers(host: ApiHost, engine: EngineClient): Router {
     response.json({ NetworksDeleted: await pruneNetworks(host, engine, request) });
   });
   router.get('/networks/:id', (request, response) => inspectNetwork(host, engine, request, response));
-  router.post('/networks/:id/remove/plan', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+  router.answer('post', '/networks/:id/remove/plan', ({ store }, request) => {
     const network = lookup(store, 'network', pathParameter(request, 'id'));
-    response.json(actionPlan(networkRemoval(network), () => requireUnused(store, network)));
+    return actionPlan(networkRemoval(network), () => requireUnused(store, network));
   });
   router.delete('/networks/:id', (request, response) => removeNetwork(host, engine, request, response));
   for (const verb of ['connect', 'disconnect'] as const) {
@@ -72,7 +71,6 @@ export function networkHandlers(host: ApiHost, engine: EngineClient): Router {
       changeConnection(host, engine, request, response, verb),
     );
   }
-  return router;
 }
 
 /** Returns the cluster's networks, or undefined on a non-manager. Such a node knows only the networks on its own engine. */

@@ -1,6 +1,6 @@
 /** Handlers for /nodes. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
 import { hasVote, nodeName } from '../../../proto/objects/node.ts';
@@ -37,14 +37,14 @@ import {
   versionParameter,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
 import { nodeRemoval } from '../validation/removal-intents.ts';
 
 const roles: readonly NodeRole[] = ['worker', 'manager'];
 const availabilities: readonly NodeAvailability[] = ['active', 'pause', 'drain'];
 
-export function nodeHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addNodeHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/nodes', async (request, response) => {
     const filters = readFilters(request);
     const { store } = await managedCluster(host, request);
@@ -53,16 +53,14 @@ export function nodeHandlers(host: ApiHost): Router {
       listNodes(store, filters).map((node) => nodeResponse(store, node)),
     );
   });
-  router.get('/nodes/:id', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    response.json(nodeResponse(cluster.store, lookupNode(cluster, pathParameter(request, 'id'))));
-  });
+  router.answer('get', '/nodes/:id', (cluster, request) =>
+    nodeResponse(cluster.store, lookupNode(cluster, pathParameter(request, 'id'))),
+  );
   router.post('/nodes/:id/update', async (request, response) => {
     await updateNode(host, request);
     response.status(200).end();
   });
-  router.post('/nodes/:id/promote', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('post', '/nodes/:id/promote', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const { demote } = request.query;
     if (typeof demote !== 'string' || demote === '') {
@@ -73,26 +71,21 @@ export function nodeHandlers(host: ApiHost): Router {
     plan();
     await requireReachable(cluster, node);
     await commit(cluster, plan());
-    response.status(200).end();
   });
-  router.post('/nodes/:id/remove/plan', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('post', '/nodes/:id/remove/plan', (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const check = () =>
       removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host));
-    response.json(actionPlan(nodeRemoval(cluster.store, node), check));
+    return actionPlan(nodeRemoval(cluster.store, node), check);
   });
-  router.delete('/nodes/:id', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('delete', '/nodes/:id', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     requireShownPlan(request, () => nodeRemoval(cluster.store, node));
     await commit(
       cluster,
       removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host)),
     );
-    response.status(200).end();
   });
-  return router;
 }
 
 function listNodes(view: View, filters: Filters): ClusterNode[] {

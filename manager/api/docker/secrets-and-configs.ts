@@ -1,6 +1,6 @@
 /** Handlers for /secrets and /configs. Both kinds share the same rules, except for those in `differences`. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/objects/objects.ts';
@@ -32,6 +32,7 @@ import {
   specBody,
   versionParameter,
 } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { refuseUsedData } from '../validation/removal-check.ts';
 import { dataRemoval } from '../validation/removal-intents.ts';
@@ -53,8 +54,7 @@ const differences: Readonly<Record<DataKind, Difference>> = {
   config: { readSpec: readConfigSpec, checkSpec: checkConfig, toResponse: (config) => config },
 };
 
-export function secretAndConfigHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addSecretAndConfigHandlers(router: ApiRouter, host: ApiHost): void {
   for (const kind of ['secret', 'config'] as const) {
     const { toResponse } = differences[kind];
     router.get(`/${kind}s`, async (request, response) => {
@@ -66,25 +66,22 @@ export function secretAndConfigHandlers(host: ApiHost): Router {
       const ID = await createObject(host, kind, request);
       response.status(201).json({ ID });
     });
-    router.get(`/${kind}s/:id`, async (request, response) => {
-      const { store } = await managedCluster(host, request);
-      response.json(toResponse(lookup(store, kind, pathParameter(request, 'id'))));
-    });
+    router.answer('get', `/${kind}s/:id`, ({ store }, request) =>
+      toResponse(lookup(store, kind, pathParameter(request, 'id'))),
+    );
     router.post(`/${kind}s/:id/update`, async (request, response) => {
       await updateLabels(host, kind, request);
       response.status(200).end();
     });
-    router.post(`/${kind}s/:id/remove/plan`, async (request, response) => {
-      const { store } = await managedCluster(host, request);
+    router.answer('post', `/${kind}s/:id/remove/plan`, ({ store }, request) => {
       const object = lookup(store, kind, pathParameter(request, 'id'));
-      response.json(actionPlan(dataRemoval(store, kind, object), () => requireUnused(store, kind, object)));
+      return actionPlan(dataRemoval(store, kind, object), () => requireUnused(store, kind, object));
     });
     router.delete(`/${kind}s/:id`, async (request, response) => {
       await removeObject(host, kind, request);
       response.status(204).end();
     });
   }
-  return router;
 }
 
 function listObjects(view: View, kind: DataKind, filters: Filters): DataObject[] {

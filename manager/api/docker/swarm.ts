@@ -1,6 +1,6 @@
 /** /swarm: the cluster's settings, and this node's membership in it. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
@@ -39,6 +39,7 @@ import {
   strictFlag,
   versionParameter,
 } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import {
   readInit,
   readJoin,
@@ -56,16 +57,14 @@ const minimumHeartbeatNs = 10e6;
 const minimumCertificateExpiryNs = 3600e9;
 const defaultSubnetSize = 24;
 
-export function swarmHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/swarm', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    response.json(clusterResponse(clusterObject(cluster.store), { tokens: true }));
-  });
-  router.get('/swarm/unlockkey', async (request, response) => {
-    const cluster = clusterObject((await managedCluster(host, request)).store);
+export function addSwarmHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/swarm', (cluster) =>
+    clusterResponse(clusterObject(cluster.store), { tokens: true }),
+  );
+  router.answer('get', '/swarm/unlockkey', ({ store }) => {
+    const cluster = clusterObject(store);
     const isLocking = cluster.Spec.EncryptionConfig.AutoLockManagers;
-    response.json({ UnlockKey: isLocking ? (cluster.Private.UnlockKey ?? '') : '' });
+    return { UnlockKey: isLocking ? (cluster.Private.UnlockKey ?? '') : '' };
   });
   router.post('/swarm/init', async (request, response) => {
     const init = initForVersion(jsonBody(request), apiVersion(request));
@@ -119,7 +118,6 @@ export function swarmHandlers(host: ApiHost): Router {
     await updateSwarm(host, request);
     response.status(200).end();
   });
-  return router;
 }
 
 function refuseInSwarm(host: ApiHost, forceNewCluster: boolean): void {

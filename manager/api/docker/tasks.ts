@@ -1,6 +1,5 @@
 /** Handlers for /tasks. */
 
-import { Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
@@ -24,9 +23,9 @@ import { lookup, lookupNode } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
 import { commit, managedCluster, pathParameter } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
+import type { ApiRouter } from '../http/router.ts';
 
-export function taskHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addTaskHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/tasks', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
@@ -35,10 +34,9 @@ export function taskHandlers(host: ApiHost): Router {
       listTasks(cluster, filters).map((task) => taskResponse(cluster.store, task, host.clock.now())),
     );
   });
-  router.get('/tasks/:id', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    response.json(taskResponse(store, lookup(store, 'task', pathParameter(request, 'id')), host.clock.now()));
-  });
+  router.answer('get', '/tasks/:id', ({ store }, request) =>
+    taskResponse(store, lookup(store, 'task', pathParameter(request, 'id')), host.clock.now()),
+  );
   // Not part of Docker's API. The orchestrator creates the new task.
   router.post('/tasks/:id/restart', async (request, response) => {
     await retryOnConflict(async () =>
@@ -46,7 +44,6 @@ export function taskHandlers(host: ApiHost): Router {
     );
     response.json({});
   });
-  return router;
 }
 
 async function requestRestart(cluster: ManagedCluster, id: string): Promise<void> {

@@ -1,13 +1,12 @@
 /** GET /audit: the cluster's audit records, oldest first. Not part of Docker's API. */
-import { Router } from 'express';
 import { type AuditRecord, auditResults } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiHost } from '../api-host.ts';
 import { readTime } from '../docker/logs.ts';
 import { managedCluster, query } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 
-export function auditHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addAuditHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/audit', async (request, response) => {
     const [user, object = '', result, limit] = ['user', 'object', 'result', 'limit'].map((name) =>
       query(request, name),
@@ -29,7 +28,6 @@ export function auditHandlers(host: ApiHost): Router {
     });
     response.json(limit ? found.slice(Math.max(0, found.length - Number(limit))) : found);
   });
-  return router;
 }
 
 /** Records of refused requests list no changes, so also search the request and the reason for the object's name. */

@@ -8,7 +8,7 @@ import { on } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import { type Duplex, PassThrough } from 'node:stream';
-import { type Request, type RequestHandler, type Response, Router } from 'express';
+import type { Request, RequestHandler, Response } from 'express';
 import type { WebSocket } from 'ws';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
@@ -29,6 +29,7 @@ import { refuseConnection } from '../engine/hijack.ts';
 import { lookupTask } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
+import type { ApiRouter } from '../http/router.ts';
 
 const maxPayload = 1024 * 1024;
 const maximumStartBytes = 64 * 1024;
@@ -58,10 +59,7 @@ export function remoteTask(host: ApiHost, path: string): Task | undefined {
   return task && (task.NodeID !== nodeId || name === id) ? task : undefined;
 }
 
-export function execHandlers(host: ApiHost): Router {
-  const router = Router();
-  const commands = async (request: Request): Promise<TaskExec> =>
-    (await managedCluster(host, request)).commands;
+export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
   const create: RequestHandler = async (request, response) => {
     const cluster = await managedCluster(host, request);
     const command = readForward(jsonBody(request)) ?? readCommand(jsonBody(request));
@@ -75,31 +73,24 @@ export function execHandlers(host: ApiHost): Router {
   router.post('/tasks/:id/exec', create);
   router.post('/containers/:id/exec', create);
   // Docker's CLI inspects a container before it runs a command in it.
-  router.get('/containers/:id/json', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+  router.answer('get', '/containers/:id/json', ({ store }, request) => {
     const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
-    response.json(containerAnswer(store, lookupTask(store, task)));
+    return containerAnswer(store, lookupTask(store, task));
   });
   router.post('/exec/:id/start', async (request, response) => {
     const id = pathParameter(request, 'id');
     const isDetached = (jsonBody(request) as { Detach?: unknown } | null)?.Detach === true;
-    const all = await commands(request);
-    if (!isDetached) return sendOutput(all, id, response);
-    await all.start(id, { write: async () => {}, end: () => {} }, { detach: true });
+    const { commands } = await managedCluster(host, request);
+    if (!isDetached) return sendOutput(commands, id, response);
+    await commands.start(id, { write: async () => {}, end: () => {} }, { detach: true });
     response.status(200).end();
   });
-  router.post('/exec/:id/resize', async (request, response) => {
-    await (await commands(request)).resize(
-      pathParameter(request, 'id'),
-      sizeOf(request, 'h'),
-      sizeOf(request, 'w'),
-    );
-    response.status(200).end();
+  router.answer('post', '/exec/:id/resize', async ({ commands }, request) => {
+    await commands.resize(pathParameter(request, 'id'), sizeOf(request, 'h'), sizeOf(request, 'w'));
   });
-  router.get('/exec/:id/json', async (request, response) => {
-    response.json(factsAnswer(await commands(request), pathParameter(request, 'id')));
-  });
-  return router;
+  router.answer('get', '/exec/:id/json', ({ commands }, request) =>
+    factsAnswer(commands, pathParameter(request, 'id')),
+  );
 }
 
 /** Describes a task's container on another node from the cluster's store, with fewer fields than its engine would return. */
@@ -225,7 +216,7 @@ function readCommand(body: unknown): ExecCommand {
   };
 }
 
-function sizeOf(request: Parameters<typeof query>[0], name: string): number {
+function sizeOf(request: Request, name: string): number {
   const value = Number(query(request, name));
   if (Number.isSafeInteger(value) && value >= 0 && value < 65536) return value;
   throw new ShoalError('invalid-argument', `${name} must be a number of characters, below 65536`);

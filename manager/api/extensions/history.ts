@@ -1,6 +1,6 @@
 /** Handlers for /services/{id}/history, /stacks/{name}/history and rollbacks to a history entry. Not part of Docker's API. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -20,14 +20,13 @@ import {
   query,
   versionParameter,
 } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { buildStackPlan, commitStackChanges, type StackChanges, stackSummaryAnswer } from './stacks.ts';
 
-export function historyHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/services/:id/history', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/services/:id/history', ({ store }, request) => {
     const service = lookup(store, 'service', pathParameter(request, 'id'));
     const entries = (service.Private.History ?? []).map(
       (one): HistoryEntry => ({
@@ -39,7 +38,7 @@ export function historyHandlers(host: ApiHost): Router {
         IsKept: store.get('revision', one.RevisionID) !== undefined,
       }),
     );
-    response.json(entries.reverse());
+    return entries.reverse();
   });
   router.post('/services/:id/rollback', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
@@ -85,7 +84,6 @@ export function historyHandlers(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     response.json(buildStackPlan(cluster, plan(cluster)));
   });
-  return router;
 }
 
 async function planServiceRollback(host: ApiHost, request: Request) {

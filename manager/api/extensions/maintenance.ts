@@ -1,5 +1,4 @@
 /** Endpoints for `shoal doctor` (problems, checks of all hosts, safe repairs), the dry run of the cleanup policy, and reboots. */
-import { Router } from 'express';
 import {
   checkClusterSettings,
   cleanupAfterLabel,
@@ -7,37 +6,27 @@ import {
   cleanupPolicyOf,
 } from '../../../proto/options/cluster-settings.ts';
 import { askedToRenew } from '../../ca/rotation.ts';
-import type { ApiHost } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
-import { commit, managedCluster, pathParameter, query, strictFlag } from '../http/request.ts';
+import { commit, pathParameter, query, strictFlag } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 
-export function maintenanceHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/swarm/problems', async (request, response) => {
-    response.json((await managedCluster(host, request)).problems());
-  });
-  router.get('/swarm/checks', async (request, response) => {
-    const { maintenance } = await managedCluster(host, request);
-    response.json(await maintenance.checkHosts(strictFlag(request, 'wireguard')));
-  });
-  router.post('/nodes/:id/renew-certificate', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+export function addMaintenanceHandlers(router: ApiRouter): void {
+  router.answer('get', '/swarm/problems', (cluster) => cluster.problems());
+  router.answer('get', '/swarm/checks', ({ maintenance }, request) =>
+    maintenance.checkHosts(strictFlag(request, 'wireguard')),
+  );
+  router.answer('post', '/nodes/:id/renew-certificate', async (cluster, request) => {
     await commit(cluster, [askedToRenew(lookupNode(cluster, pathParameter(request, 'id')))]);
-    response.status(200).end();
   });
-  router.post('/nodes/:id/prune-images', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('post', '/nodes/:id/prune-images', async (cluster, request) => {
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
-    response.json({ Removed: await cluster.maintenance.pruneImages(ID) });
+    return { Removed: await cluster.maintenance.pruneImages(ID) };
   });
-  router.post('/nodes/:id/reboot', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('post', '/nodes/:id/reboot', async (cluster, request) => {
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
     await cluster.maintenance.reboot(ID, strictFlag(request, 'force'));
-    response.status(200).end();
   });
-  router.get('/nodes/:id/cleanup-plan', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('get', '/nodes/:id/cleanup-plan', (cluster, request) => {
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
     const [after, minFree] = [query(request, 'after'), query(request, 'min-free')];
     const proposed = {
@@ -46,7 +35,6 @@ export function maintenanceHandlers(host: ApiHost): Router {
     };
     checkClusterSettings(proposed);
     const policy = cleanupPolicyOf({ Labels: { ...cluster.store.cluster()?.Spec.Labels, ...proposed } });
-    response.json(await cluster.maintenance.planCleanup(ID, policy));
+    return cluster.maintenance.planCleanup(ID, policy);
   });
-  return router;
 }

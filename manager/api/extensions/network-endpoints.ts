@@ -3,7 +3,6 @@
  * /nodes/{id}/network-difference shows how a node's kernel differs from the desired state. Not part of Docker's API.
  */
 
-import { Router } from 'express';
 import type { NetworkDifference, NetworkEndpoints, Programming } from '../../../proto/api/networks.ts';
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
@@ -14,29 +13,24 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../../model/view.ts';
-import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
-import { managedCluster, pathParameter } from '../http/request.ts';
+import { pathParameter } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 
-export function networkEndpointHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/networks/:id/endpoints', async (request, response) => {
-    const { store, dataPlanes } = await managedCluster(host, request);
+export function addNetworkEndpointHandlers(router: ApiRouter): void {
+  router.answer('get', '/networks/:id/endpoints', async ({ store, dataPlanes }, request) => {
     const network = lookup(store, 'network', pathParameter(request, 'id'));
-    response.json(networkEndpoints(store, network, await dataPlanes.programmed(network.ID)));
+    return networkEndpoints(store, network, await dataPlanes.programmed(network.ID));
   });
-  router.get('/nodes/:id/network-difference', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('get', '/nodes/:id/network-difference', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const { revision, operations } = await cluster.dataPlanes.ask(node.ID, { difference: {} });
-    const answer: NetworkDifference = {
+    return {
       Node: nodeName(node),
       Version: Number(revision || 0),
       Operations: operations ?? [],
-    };
-    response.json(answer);
+    } satisfies NetworkDifference;
   });
-  return router;
 }
 
 /** Lists a network's endpoints. `programmed` is the leader's report of what each node has applied. */

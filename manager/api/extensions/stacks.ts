@@ -3,7 +3,7 @@
  * deployed has no stack object, only labels on its services and other objects. Such a stack is listed and removed like any other.
  */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
@@ -31,6 +31,7 @@ import {
   strictFlag,
   uncheckedBody,
 } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -50,16 +51,11 @@ const conflicts: readonly ErrorCode[] = ['out-of-sequence', 'already-exists', 'n
 /** Kinds of objects that belong to stacks, in the order in which they are removed. */
 const parts = ['service', 'network', 'secret', 'config'] as const;
 
-export function stackHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/stacks', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    response.json(stackNames(store).map((name) => summary(store, name)));
-  });
-  router.get('/stacks/:name', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+export function addStackHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/stacks', ({ store }) => stackNames(store).map((name) => summary(store, name)));
+  router.answer('get', '/stacks/:name', ({ store }, request) => {
     const name = requireStack(store, pathParameter(request, 'name'));
-    response.json({ ...summary(store, name), ...contents(store, name) });
+    return { ...summary(store, name), ...contents(store, name) };
   });
   router.put('/stacks/:name', async (request, response) => {
     response.json(await deploy(host, request));
@@ -70,14 +66,12 @@ export function stackHandlers(host: ApiHost): Router {
     const planned = plan(cluster);
     response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
   });
-  router.post('/stacks/:name/remove/plan', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    response.json(buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))));
-  });
+  router.answer('post', '/stacks/:name/remove/plan', (cluster, request) =>
+    buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))),
+  );
   router.delete('/stacks/:name', async (request, response) => {
     response.json(stackSummaryAnswer(await remove(host, request)));
   });
-  return router;
 }
 
 /** Deploys the stack atomically in one log entry. With planVersion, the deploy is refused unless its changes still match that plan. */

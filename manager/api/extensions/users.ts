@@ -1,6 +1,6 @@
 /** /users: who may use the API over TCP, and with which rights. Not part of Docker's API. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import * as z from 'zod';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { checkStackName } from '../../../proto/api/stacks.ts';
@@ -16,6 +16,7 @@ import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../http/plans.ts';
 import { jsonBody, managedCluster, pathParameter, scopeOf } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 import { check } from '../validation/fields.ts';
 import { userRemoval } from '../validation/removal-intents.ts';
 
@@ -57,16 +58,14 @@ const createRequest = z.strictObject({
   ...renewRequest.shape,
 });
 
-export function userHandlers(host: ApiHost, tcp: TcpService): Router {
-  const router = Router();
+export function addUserHandlers(router: ApiRouter, host: ApiHost, tcp: TcpService): void {
   router.get('/users/me', (request, response) => {
     const { Name, Role, Stacks, Grants } = scopeOf(request).caller;
     response.json({ Name, Role, Stacks, Grants });
   });
-  router.get('/users', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    response.json(listUsers(store).map((user) => userResponse(clusterObject(store), user)));
-  });
+  router.answer('get', '/users', ({ store }) =>
+    listUsers(store).map((user) => userResponse(clusterObject(store), user)),
+  );
   router.post('/users/create', async (request, response) => {
     const body = check<z.infer<typeof createRequest>>(createRequest, jsonBody(request), 'User');
     const { Name } = body;
@@ -99,10 +98,9 @@ export function userHandlers(host: ApiHost, tcp: TcpService): Router {
   });
   const removalOf = (view: View, request: Request) =>
     userRemoval(userIn(view, request), scopeOf(request).caller.Name);
-  router.post('/users/:name/remove/plan', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    response.json(actionPlan(removalOf(store, request)));
-  });
+  router.answer('post', '/users/:name/remove/plan', ({ store }, request) =>
+    actionPlan(removalOf(store, request)),
+  );
   router.delete('/users/:name', async (request, response) => {
     await retryOnConflict(async () => {
       const managed = await managedCluster(host, request);
@@ -111,7 +109,6 @@ export function userHandlers(host: ApiHost, tcp: TcpService): Router {
     });
     response.status(204).end();
   });
-  return router;
 }
 
 function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Caller, 'Name'> {

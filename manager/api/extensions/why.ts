@@ -1,6 +1,5 @@
 /** /tasks/{id}/why and /services/{id}/why: explains the state of tasks. Not part of Docker's API. */
 
-import { Router } from 'express';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
@@ -14,31 +13,27 @@ import { explainLimit, explainTask, problemsWith } from '../../model/task-reason
 import { nodeNameById, type View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupTask } from '../http/lookup.ts';
-import { managedCluster, pathParameter } from '../http/request.ts';
+import { pathParameter } from '../http/request.ts';
+import type { ApiRouter } from '../http/router.ts';
 
 const reportedClockDifferenceMs = 60_000;
 
-export function whyHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/tasks/:id/why', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+export function addWhyHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/tasks/:id/why', ({ store }, request) => {
     const task = lookupTask(store, pathParameter(request, 'id'));
-    response.json(taskWhy(store, task, host.clock.now()));
+    return taskWhy(store, task, host.clock.now());
   });
-  router.get('/services/:id/why', async (request, response) => {
-    const { store, problems } = await managedCluster(host, request);
+  router.answer('get', '/services/:id/why', ({ store, problems }, request) => {
     const service = lookup(store, 'service', pathParameter(request, 'id'));
-    const answer: ServiceWhy = {
+    return {
       ID: service.ID,
       Name: service.Spec.Name,
       Reasons: service.IsStopped ? [stoppedText(service)] : serviceReasons(store, service, host.clock.now()),
       Problems: problems().filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
-    };
-    response.json(answer);
+    } satisfies ServiceWhy;
   });
-  return router;
 }
 
 function serviceReasons(view: View, service: Service, now: number): string[] {

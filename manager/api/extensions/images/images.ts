@@ -1,6 +1,6 @@
 /** Handlers for /swarm/images, the images stored in the cluster. The requests and responses are in proto/api/images.ts. */
 
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { z } from 'zod';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { ImagePush, ListedImage, MissingBlobsRequest } from '../../../../proto/api/images.ts';
@@ -16,6 +16,7 @@ import { stackByLabel } from '../../../model/kinds/kind.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { commit, jsonBody, managedCluster, query, scopeOf, strictFlag } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { check } from '../../validation/fields.ts';
 import { visibleStore } from '../volumes/volume-lookup.ts';
 import { missingBlobs, storeImage } from './push.ts';
@@ -29,10 +30,8 @@ const pushSchema = z.strictObject({
   IsTagged: z.boolean(),
 });
 
-export function imageHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/swarm/images', async (request, response) => {
-    const { store, images } = await managedCluster(host, request);
+export function addImageHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/swarm/images', async ({ store, images }, request) => {
     const copiesOf =
       strictFlag(request, 'copies') && store.count('image') > 0 && (await images.countCopies());
     const { caller } = scopeOf(request);
@@ -40,7 +39,7 @@ export function imageHandlers(host: ApiHost): Router {
       ...listed(store, caller, image),
       ...(copiesOf && { Copies: copiesOf(image) }),
     });
-    response.json(store.list('image').map(entryOf));
+    return store.list('image').map(entryOf);
   });
   router.post('/swarm/images/missing', async (request, response) => {
     const { Digests } = check<MissingBlobsRequest>(missingSchema, jsonBody(request), 'the request');
@@ -57,19 +56,17 @@ export function imageHandlers(host: ApiHost): Router {
   router.delete('/swarm/images', async (request, response) => {
     response.json(await retryOnConflict(() => remove(host, request)));
   });
-  router.get(`/distribution/${clusterHost}/*name/json`, async (request, response) => {
-    const { store } = await managedCluster(host, request);
+  router.answer('get', `/distribution/${clusterHost}/*name/json`, ({ store }, request) => {
     const given = `${clusterHost}/${(request.params.name as string[]).join('/')}`;
     const name = nameIn(given);
     const images = given.includes('@') ? imagesFor(store, given) : taggedImages(store, name);
     const image = images.find((one) => isTrusted(scopeOf(request).caller, one)) ?? images[0];
     if (!image) throw new ShoalError('not-found', `the cluster keeps no image ${name}: ${pushAgain(name)}`);
-    response.json({
+    return {
       Descriptor: { mediaType: manifestType, digest: image.Digest, size: formatManifest(image).length },
       Platforms: [{ architecture: image.Platform.Architecture, os: image.Platform.OS }],
-    });
+    };
   });
-  return router;
 }
 
 function nameIn(text: string): string {

@@ -1,5 +1,5 @@
 /** Handlers for /stacks/NAME/images, the images that a Compose project's tags stand for. Not part of Docker's API. */
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { z } from 'zod';
 import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
@@ -10,14 +10,8 @@ import { imagesFor } from '../../../model/images/image-use.ts';
 import { withImages } from '../../../model/images/project-images.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
-import {
-  idMaker,
-  jsonBody,
-  managedCluster,
-  pathParameter,
-  scopeOf,
-  unrestrictedCluster,
-} from '../../http/request.ts';
+import { idMaker, jsonBody, pathParameter, scopeOf, unrestrictedCluster } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { check } from '../../validation/fields.ts';
 import { commitPlanned } from '../stacks.ts';
 import { isTrusted } from './images.ts';
@@ -29,8 +23,7 @@ const platform = z.object({
 const image = z.string().regex(/^[\w.:/-]{1,400}@sha256:[0-9a-f]{64}$/, 'write NAME:TAG@DIGEST');
 const imagesSchema = z.array(z.object({ Image: image, Platforms: z.array(platform).max(50) })).max(500);
 
-export function projectImageHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addProjectImageHandlers(router: ApiRouter, host: ApiHost): void {
   const stackOf = (view: View, request: Request): Stack => {
     const Name = pathParameter(request, 'name');
     checkStackName(Name);
@@ -42,8 +35,7 @@ export function projectImageHandlers(host: ApiHost): Router {
     };
     return view.find('stack', 'name', Name)[0] ?? empty;
   };
-  router.get('/stacks/:name/images', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+  router.answer('get', '/stacks/:name/images', ({ store }, request) => {
     const { caller } = scopeOf(request);
     // Without the trust, a user could choose the code of a service that only an admin may deploy.
     const isUsable = (name: string) =>
@@ -54,7 +46,7 @@ export function projectImageHandlers(host: ApiHost): Router {
       ...(ChosenBy && ChosenBy !== caller.Name && { ChosenBy }),
       IsUsable: isUsable(one.Image),
     });
-    response.json(Tags.map(listed));
+    return Tags.map(listed);
   });
   router.post('/stacks/:name/images', async (request, response) => {
     const given = check<PinnedImage[]>(imagesSchema, jsonBody(request), 'the request');
@@ -70,5 +62,4 @@ export function projectImageHandlers(host: ApiHost): Router {
     });
     response.json({});
   });
-  return router;
 }

@@ -1,5 +1,4 @@
 /** /swarm/webhooks: the receivers of notifications about problems. URLs arrive in request bodies and never appear in responses. */
-import { Router } from 'express';
 import * as z from 'zod';
 import {
   type ListedWebhook,
@@ -14,6 +13,7 @@ import { deliveryField, type Webhook } from '../../../model/kinds/webhooks.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { check } from '../../validation/fields.ts';
 import { newWebhook } from './new-webhook.ts';
 
@@ -29,12 +29,8 @@ const addRequest = z.strictObject({
   Format: z.enum(webhookFormats).optional(),
 });
 
-export function notificationHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/swarm/webhooks', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    response.json(store.list('webhook').map(listed));
-  });
+export function addNotificationHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/swarm/webhooks', ({ store }) => store.list('webhook').map(listed));
   router.post('/swarm/webhooks', async (request, response) => {
     const body = check<WebhookRequest>(addRequest, jsonBody(request), 'Webhook');
     const cluster = await managedCluster(host, request);
@@ -43,8 +39,7 @@ export function notificationHandlers(host: ApiHost): Router {
     await cluster.propose([{ op: 'create', kind: 'webhook', object }]);
     response.status(201).json(listed(cluster.store.get('webhook', id) ?? object));
   });
-  router.post('/swarm/webhooks/test', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('post', '/swarm/webhooks/test', async (cluster, request) => {
     const name = query(request, 'name');
     const webhooks = name ? [named(cluster.store, name)] : cluster.store.list('webhook');
     if (webhooks.length === 0)
@@ -62,14 +57,12 @@ export function notificationHandlers(host: ApiHost): Router {
         }),
       ),
     );
-    response.json(
-      results.map(
-        ({ webhook: { Spec }, delivery }): TestedWebhook => ({
-          Name: Spec.Name,
-          Origin: Spec.Origin,
-          ...delivery,
-        }),
-      ),
+    return results.map(
+      ({ webhook: { Spec }, delivery }): TestedWebhook => ({
+        Name: Spec.Name,
+        Origin: Spec.Origin,
+        ...delivery,
+      }),
     );
   });
   router.delete('/swarm/webhooks/:name', async (request, response) => {
@@ -79,7 +72,6 @@ export function notificationHandlers(host: ApiHost): Router {
     ]);
     response.status(204).end();
   });
-  return router;
 }
 
 function named(view: View, name: string): Webhook {

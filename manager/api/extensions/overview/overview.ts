@@ -2,20 +2,20 @@
  * GET /swarm/overview. In: the store and its commits. Out: JSON lines with a short row for each node, service, task, network and secret. With `follow`,
  * changed rows are streamed too. Not part of Docker's API, which has no task events.
  */
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { type Clock, delay } from '../../../../proto/runtime/runtime.ts';
 import type { WatchQueue } from '../../../store/watch-queue.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { looseFlag, managedCluster } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { ChangedRows } from './changed-rows.ts';
 
 /** Changes within this interval are sent in one message. */
 const coalesceMs = 50;
 const heartbeatMs = 2_000;
 
-export function overviewHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addOverviewHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/swarm/overview', async (request, response) => {
     const { store, problems } = await managedCluster(host, request);
     const rows = new ChangedRows(store, problems);
@@ -25,7 +25,6 @@ export function overviewHandlers(host: ApiHost): Router {
       else await send(host.clock, stream, rows);
     });
   });
-  return router;
 }
 
 /** Streams changed rows. The stream ends when changes may have been missed, and the client then starts over. */

@@ -3,7 +3,6 @@
  * source node and to the nodes of the possible target tasks. A real DNS query and real connections then test what the nodes report (trace-probes.ts).
  */
 
-import { Router } from 'express';
 import {
   type NetworkTrace,
   outcomeOf,
@@ -26,7 +25,8 @@ import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost, DataPlanes } from '../../api-host.ts';
 import { lookupNode, lookupTask } from '../../http/lookup.ts';
-import { looseFlag, managedCluster, pathParameter, query, scopeOf } from '../../http/request.ts';
+import { looseFlag, pathParameter, query, scopeOf } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { probeFromOutside, probeFromTask } from './trace-probes.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
@@ -48,26 +48,22 @@ export function readTraceTo(text: string, isIpv6: boolean): TraceTo {
   return { name, port: number, protocol: protocol === 'udp' ? 'udp' : 'tcp', isIpv6 };
 }
 
-export function networkTraceHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.get('/tasks/:id/trace', async (request, response) => {
-    const { store, dataPlanes } = await managedCluster(host, request);
+export function addNetworkTraceHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('get', '/tasks/:id/trace', async ({ store, dataPlanes }, request) => {
     const task = lookupTask(store, pathParameter(request, 'id'));
     const to = readTraceTo(query(request, 'to'), looseFlag(request, 'ipv6'));
     const trace = await traceOf(store, dataPlanes, task, to, host.clock.now());
     const { caller } = scopeOf(request);
-    response.json(await probeFromTask({ view: store, dataPlanes, caller }, trace, task, to));
+    return probeFromTask({ view: store, dataPlanes, caller }, trace, task, to);
   });
-  router.get('/nodes/:id/trace', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('get', '/nodes/:id/trace', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const to = readTracePort(query(request, 'port'), looseFlag(request, 'ipv6'));
     const { store: view, dataPlanes } = cluster;
     const trace = await publishedTraceOf(view, dataPlanes, node, to);
     const { caller } = scopeOf(request);
-    response.json(await probeFromOutside({ view, dataPlanes, caller }, trace, node, to));
+    return probeFromOutside({ view, dataPlanes, caller }, trace, node, to);
   });
-  return router;
 }
 
 /** A published port, as seen by a client outside the cluster. */

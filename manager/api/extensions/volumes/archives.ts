@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -22,6 +22,7 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, managedCluster, pathParameter, query, strictFlag } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { type ArchiveStart, exportChange, importChange } from './archive-plan.ts';
 import { cancelOperation } from './moves.ts';
 import { volumeNameOf } from './volume-lookup.ts';
@@ -29,8 +30,7 @@ import { volumeNameOf } from './volume-lookup.ts';
 const outcomeWaitMs = 3_000;
 
 /** These handlers must be installed before the middleware that limits and reads request bodies. */
-export function volumeArchiveHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addVolumeArchiveHandlers(router: ApiRouter, host: ApiHost): void {
   router.post('/swarm/volumes/:name/import', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const start = startOf(host, cluster, request);
@@ -69,7 +69,6 @@ export function volumeArchiveHandlers(host: ApiHost): Router {
       );
     });
   });
-  return router;
 }
 
 function sizeOf(request: Request): number {

@@ -1,5 +1,5 @@
 /** Starts backups and restores of volumes, and lists their snapshots. The leader runs the operations; clients poll. */
-import { type Request, Router } from 'express';
+import type { Request } from 'express';
 import type {
   ListedSnapshot,
   RestoreVolumeRequest,
@@ -35,6 +35,7 @@ import {
   scopeOf,
   unrestrictedCluster,
 } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { volumeRestore } from './intents.ts';
 import { requireSources } from './moves.ts';
 import {
@@ -56,25 +57,18 @@ import {
   volumeNameOf,
 } from './volume-lookup.ts';
 
-export function volumeBackupHandlers(host: ApiHost): Router {
-  const router = Router();
-  router.post('/swarm/volumes/:name/backup', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    response.json(
-      await retryOnConflict(() =>
-        backUp(host, cluster, pathParameter(request, 'name'), query(request, 'check')),
-      ),
-    );
-  });
-  router.get('/swarm/volumes/:name/snapshots', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+export function addVolumeBackupHandlers(router: ApiRouter, host: ApiHost): void {
+  router.answer('post', '/swarm/volumes/:name/backup', (cluster, request) =>
+    retryOnConflict(() => backUp(host, cluster, pathParameter(request, 'name'), query(request, 'check'))),
+  );
+  router.answer('get', '/swarm/volumes/:name/snapshots', async (cluster, request) => {
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const wanted = query(request, 'node');
     const node = wanted
       ? lookupNode(cluster, wanted)
       : nodeForSnapshots(cluster.store, [name], cluster.nodeId);
     const snapshots = await snapshotsOf(host, request, name, node);
-    response.json(snapshots.map(listedSnapshot));
+    return snapshots.map(listedSnapshot);
   });
   router.post('/swarm/volumes/:name/restore', async (request, response) => {
     response.json(await restore(host, request, readRestoreRequest(jsonBody(request))));
@@ -83,7 +77,6 @@ export function volumeBackupHandlers(host: ApiHost): Router {
     const { intent, start } = await prepareRestore(host, request, readRestoreRequest(jsonBody(request)));
     response.json(actionPlan(intent(), start));
   });
-  return router;
 }
 
 async function backUp(

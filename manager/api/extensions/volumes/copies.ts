@@ -2,7 +2,6 @@
  * Lists and removes volume copies other than a recorded volume's current data. The removal has its own URL path, because an older manager would ignore a
  * query parameter and remove the volume itself.
  */
-import { Router } from 'express';
 import type { RemoveResponse } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
@@ -17,14 +16,14 @@ import type { ApiHost } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { otherCopies, otherCopy } from './copy-listing.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 import { listLimitMs, withSizes } from './volume-sizes.ts';
 
 const removalWaitMs = 300_000;
 
-export function copyHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addCopyHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/swarm/volume-copies', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const copies = otherCopies(cluster.store);
@@ -34,8 +33,7 @@ export function copyHandlers(host: ApiHost): Router {
       hasSizes ? await withSizes(cluster, host.clock, copies, ({ Name }) => Name, listLimitMs) : copies,
     );
   });
-  router.delete('/swarm/volumes/:name/copies/:node', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('delete', '/swarm/volumes/:name/copies/:node', async (cluster, request) => {
     const { store, volumeHosts } = cluster;
     const [name, node] = [
       pathParameter(request, 'name'),
@@ -51,9 +49,8 @@ export function copyHandlers(host: ApiHost): Router {
     const Warnings = Path
       ? [`the directory ${Path} stays on ${Node}, because the cluster never deletes host directories`]
       : ofVolume;
-    response.json({ Warnings } satisfies RemoveResponse);
+    return { Warnings } satisfies RemoveResponse;
   });
-  return router;
 }
 
 export function unusedCopyWarning(what: string, name: string, node: string): string {

@@ -3,7 +3,6 @@
  * the same time either prevents the removal or gets a new volume.
  */
 
-import { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { type RemoveResponse, userName, type VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -33,6 +32,7 @@ import { liveTasksOf, presentUsersOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
 import { idMaker, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
+import type { ApiRouter } from '../../http/router.ts';
 import { unusedCopyWarning } from './copies.ts';
 import { volumeRemoval } from './intents.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
@@ -41,8 +41,7 @@ import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.
 const stopWaitMs = 20_000;
 const removalWaitMs = 300_000;
 
-export function removalHandlers(host: ApiHost): Router {
-  const router = Router();
+export function addRemovalHandlers(router: ApiRouter, host: ApiHost): void {
   router.post('/swarm/volumes/:name/remove/plan', async (request, response) => {
     const isForced = strictFlag(request, 'force');
     const cluster = await managedCluster(host, request);
@@ -73,7 +72,6 @@ export function removalHandlers(host: ApiHost): Router {
     if (!isSlotPin(volume.Spec.Name)) await until(store, host.clock, stopWaitMs, isSettled);
     response.json(await retryOnConflict(() => remove(host, cluster, unused(), isForced)));
   });
-  return router;
 }
 
 /** Throws 'in-use' or 'conflict'. The message names only the services in `visible`. */

@@ -3,7 +3,6 @@
  * proto/api/volumes.ts, and changes of records. Each operation has its own router in this folder.
  */
 
-import { Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -24,37 +23,37 @@ import {
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, jsonBody, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
+import { type ApiRouter, routerOf } from '../../http/router.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
-import { backupUploadHandlers } from './backup-upload.ts';
-import { volumeBackupHandlers } from './backups.ts';
-import { conversionHandlers } from './conversions.ts';
-import { copyHandlers } from './copies.ts';
-import { hostPathHandlers } from './host-paths.ts';
-import { imageVolumeHandlers } from './image-volumes.ts';
-import { moveHandlers } from './moves.ts';
-import { removalHandlers } from './removal.ts';
+import { addBackupUploadHandlers } from './backup-upload.ts';
+import { addVolumeBackupHandlers } from './backups.ts';
+import { addConversionHandlers } from './conversions.ts';
+import { addCopyHandlers } from './copies.ts';
+import { addHostPathHandlers } from './host-paths.ts';
+import { addImageVolumeHandlers } from './image-volumes.ts';
+import { addMoveHandlers } from './moves.ts';
+import { addRemovalHandlers } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
-const routers: readonly ((host: ApiHost) => Router)[] = [
-  readingHandlers,
-  assignHandlers,
-  removalHandlers,
-  copyHandlers,
-  moveHandlers,
-  conversionHandlers,
-  volumeBackupHandlers,
-  backupUploadHandlers,
-  hostPathHandlers,
-  imageVolumeHandlers,
+const groups = [
+  addReadingHandlers,
+  addAssignHandlers,
+  addRemovalHandlers,
+  addCopyHandlers,
+  addMoveHandlers,
+  addConversionHandlers,
+  addVolumeBackupHandlers,
+  addBackupUploadHandlers,
+  addHostPathHandlers,
+  addImageVolumeHandlers,
 ];
 
-export function volumeHandlers(host: ApiHost): Router {
-  return Router().use(routers.map((handlers) => handlers(host)));
+export function addVolumeHandlers(router: ApiRouter, host: ApiHost): void {
+  router.use(groups.map((add) => routerOf(add, host)));
 }
 
-function readingHandlers(host: ApiHost): Router {
-  const router = Router();
+function addReadingHandlers(router: ApiRouter, host: ApiHost): void {
   router.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
@@ -67,21 +66,19 @@ function readingHandlers(host: ApiHost): Router {
       hasSizes ? await withSizes(cluster, host.clock, volumes, ({ Name }) => Name, listLimitMs) : volumes,
     );
   });
-  router.get('/swarm/volumes/:name', async (request, response) => {
-    const cluster = await managedCluster(host, request);
+  router.answer('get', '/swarm/volumes/:name', async (cluster, request) => {
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const found = inspectedVolume(cluster.store, name);
     if (!found) throw new ShoalError('not-found', `volume ${name} not found`);
     const volume = withProtection(cluster, withAdvice(cluster, [found])[0]!);
-    if (!strictFlag(request, 'size')) return void response.json(volume);
+    if (!strictFlag(request, 'size')) return volume;
     const [Copies, OldCopies] = await Promise.all([
       withSizes(cluster, host.clock, volume.Copies, () => name, copiesLimitMs),
       withSizes(cluster, host.clock, volume.OldCopies, ({ Name }) => Name, copiesLimitMs),
     ]);
     const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
-    response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
+    return { ...volume, Size, ChangedAt, Copies, OldCopies };
   });
-  return router;
 }
 
 function withProtection<V extends Pick<ListedVolume, 'Name' | 'Mirrors'>>(
@@ -107,8 +104,8 @@ function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(
   );
 }
 
-function assignHandlers(host: ApiHost): Router {
-  return Router().post('/swarm/volumes/:name/assign', async (request, response) => {
+function addAssignHandlers(router: ApiRouter, host: ApiHost): void {
+  router.post('/swarm/volumes/:name/assign', async (request, response) => {
     const { Node, Empty } = readAssignRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
     const { store } = cluster;
