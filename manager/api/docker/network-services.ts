@@ -21,6 +21,13 @@ export function servicesOnNetwork(view: View, network: Network): Record<string, 
         .list('service')
         .filter((service) => clusterAttachments(view, service.Spec).some((one) => one.network === network));
   const tasks = view.find('task', 'network', network.ID).filter((task) => !isTerminal(task.Status.State));
+  const describe = ({ Spec }: Service, task: Task): ServiceOnNetwork['Tasks'] => {
+    const address = task.NetworksAttachments?.find((one) => one.NetworkID === network.ID)?.Addresses[0];
+    const node = view.get('node', task.NodeID);
+    if (!address || !node) return [];
+    const Name = `${Spec.Name}.${task.Slot ?? node.ID}.${task.ID}`;
+    return [{ Name, EndpointID: '', EndpointIP: hostOf(address), Info: { 'Host IP': node.Status.Addr } }];
+  };
   return Object.fromEntries(
     services.map((service) => [
       service.Spec.Name,
@@ -30,7 +37,7 @@ export function servicesOnNetwork(view: View, network: Network): Record<string, 
         LocalLBIndex: 0,
         Tasks: tasks
           .filter((task) => task.ServiceID === service.ID)
-          .flatMap((task) => taskOnNetwork(view, service, task, network)),
+          .flatMap((task) => describe(service, task)),
       },
     ]),
   );
@@ -43,23 +50,4 @@ function virtualAddress(service: Service, network: Network): string {
 
 function describePort(port: PortConfig): string {
   return `Target: ${port.TargetPort}, Publish: ${port.PublishedPort ?? 0}`;
-}
-
-function taskOnNetwork(
-  view: View,
-  service: Service,
-  task: Task,
-  network: Network,
-): ServiceOnNetwork['Tasks'] {
-  const address = task.NetworksAttachments?.find((one) => one.NetworkID === network.ID)?.Addresses[0];
-  const node = view.get('node', task.NodeID);
-  if (!address || !node) return [];
-  return [
-    {
-      Name: `${service.Spec.Name}.${task.Slot ?? node.ID}.${task.ID}`,
-      EndpointID: '',
-      EndpointIP: hostOf(address),
-      Info: { 'Host IP': node.Status.Addr },
-    },
-  ];
 }

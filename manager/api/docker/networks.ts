@@ -52,32 +52,38 @@ import { networkRemoval } from '../validation/removal-intents.ts';
 import { pruneNetworks } from './network-prune.ts';
 import { servicesOnNetwork } from './network-services.ts';
 
+/** One request, with the engine client that its caller may use. */
+interface Call {
+  readonly host: ApiHost;
+  readonly engine: EngineClient;
+  readonly request: Request;
+  readonly response: Response;
+}
+
 export function addNetworkHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
+  const handler = (handle: (call: Call) => Promise<void>) => (request: Request, response: Response) =>
+    handle({ host, engine, request, response });
   router.get('/networks', async (request, response) => {
-    response.json(await listNetworks(host, engine, request));
+    response.json(await listNetworks({ host, engine, request, response }));
   });
-  router.post('/networks/create', (request, response) => createNetwork(host, engine, request, response));
+  router.post('/networks/create', handler(createNetwork));
   router.post('/networks/prune', async (request, response) => {
     response.json({ NetworksDeleted: await pruneNetworks(host, engine, request) });
   });
-  router.get('/networks/:id', (request, response) => inspectNetwork(host, engine, request, response));
+  router.get('/networks/:id', handler(inspectNetwork));
   router.answer('post', '/networks/:id/remove/plan', ({ store }, request) => {
     const network = lookup(store, 'network', pathParameter(request, 'id'));
     return actionPlan(networkRemoval(network), () => requireUnused(store, network));
   });
-  router.delete('/networks/:id', (request, response) => removeNetwork(host, engine, request, response));
+  router.delete('/networks/:id', handler(removeNetwork));
   for (const verb of ['connect', 'disconnect'] as const) {
-    router.post(`/networks/:id/${verb}`, (request, response) =>
-      changeConnection(host, engine, request, response, verb),
-    );
+    const change = handler((call) => changeConnection(call, verb));
+    router.post(`/networks/:id/${verb}`, change);
   }
 }
 
 /** Returns the cluster's networks, or undefined on a non-manager. Such a node knows only the networks on its own engine. */
-async function clusterNetworks(
-  host: ApiHost,
-  request: Request,
-): Promise<{ view: View; networks: Network[] } | undefined> {
+async function clusterNetworks({ host, request }: Call) {
   if (host.membership().kind !== 'manager') return undefined;
   const { store } = await managedCluster(host, request);
   return { view: store, networks: store.list('network') };
@@ -85,13 +91,14 @@ async function clusterNetworks(
 
 // ---------------------------------------------------------------- lists
 
-async function listNetworks(host: ApiHost, engine: EngineClient, request: Request): Promise<unknown[]> {
+async function listNetworks(call: Call): Promise<unknown[]> {
+  const { engine, request } = call;
   const filters = readFilters(request);
   checkFilters(filters, ['dangling', 'driver', 'id', 'label', 'name', 'scope', 'type']);
   const types = filterWords(filters, 'type', ['builtin', 'custom']);
   const dangling = filterWords(filters, 'dangling', ['true', 'false', '1', '0']);
   const [cluster, local] = await Promise.all([
-    clusterNetworks(host, request),
+    clusterNetworks(call),
     engineNetworks(engine, request, query(request, 'filters')),
   ]);
   const passes = (one: NetworkResource): boolean =>
@@ -105,7 +112,7 @@ async function listNetworks(host: ApiHost, engine: EngineClient, request: Reques
     return filterByPattern(filters, 'id', named, ({ Id }) => Id);
   };
   const own = local.filter((one) => clusterNetworkId(one) === undefined);
-  if (!cluster) return matching([...(await implementedNetworks(host, engine, request)), ...own]);
+  if (!cluster) return matching([...(await implementedNetworks(call)), ...own]);
   const wantsUsed = dangling.map((word) => word === 'false' || word === '0');
   const ofCluster = cluster.networks
     .filter(
@@ -122,11 +129,7 @@ function listedResponse(network: Network): Record<string, unknown> {
   return { ...networkResponse(network), Containers: null, Labels };
 }
 
-async function implementedNetworks(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-): Promise<NetworkResource[]> {
+async function implementedNetworks({ host, engine, request }: Call): Promise<NetworkResource[]> {
   const implemented = await engineNetworks(engine, request, JSON.stringify({ label: [networkIdLabel] }));
   return implemented.flatMap((one) => {
     const id = clusterNetworkId(one);
@@ -156,16 +159,10 @@ interface Candidate {
 }
 
 /** Finds a cluster or engine network by its full id, then by its full name, then by an id prefix. Errors have Docker's messages. */
-async function find(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  input: string,
-  scope = '',
-): Promise<Found> {
+async function find(call: Call, input: string, scope = ''): Promise<Found> {
   const [cluster, local] = await Promise.all([
-    clusterNetworks(host, request),
-    engineNetworks(engine, request, ''),
+    clusterNetworks(call),
+    engineNetworks(call.engine, call.request, ''),
   ]);
   const localByClusterId = new Map(local.map((one) => [clusterNetworkId(one), one]));
   const ofEngine = local.flatMap((network): Candidate[] => {
@@ -204,12 +201,8 @@ async function find(
   throw new ShoalError('not-found', `network ${input} not found`);
 }
 
-async function inspectNetwork(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  response: Response,
-): Promise<void> {
+async function inspectNetwork(call: Call): Promise<void> {
+  const { host, request, response } = call;
   const input = pathParameter(request, 'id');
   const scope = query(request, 'scope');
   const predefined = predefinedNetworks.find((network) => network.name === input);
@@ -218,18 +211,14 @@ async function inspectNetwork(
     response.json({ ...localNetwork(predefined.name, predefined.driver), Scope: 'swarm' });
     return;
   }
-  const found = await find(host, engine, request, input, scope);
+  const found = await find(call, input, scope);
   if (found.kind === 'engine') {
     // The engine is unreachable and this network comes from the fallback list, so the engine is not queried for details.
     if (found.network.Id === found.network.Name) response.json(found.network);
-    else
-      sendEngineResponse(
-        await forwardRequest(engine, request, 'GET', enginePath(found.network, request)),
-        response,
-      );
+    else await passToEngine(call, 'GET', found.network);
     return;
   }
-  const local = found.local && (await inspectLocal(engine, request, found.local));
+  const local = found.local && (await inspectLocal(call, found.local));
   if (found.kind === 'local-only')
     response.json(clusterNetworkResponse(local ?? found.local, found.id, host.membership()));
   else {
@@ -242,37 +231,35 @@ async function inspectNetwork(
   }
 }
 
-/** The path of a network in the engine's API, with the client's query. */
-function enginePath(network: NetworkResource, request: Request, rest = ''): string {
+/** Sends the request with the client's query to a network of the engine, and the engine's response to the client. */
+async function passToEngine(
+  { engine, request, response }: Call,
+  method: 'GET' | 'POST' | 'DELETE',
+  network: NetworkResource,
+  rest = '',
+): Promise<void> {
   const at = request.url.indexOf('?');
-  return `/networks/${encodeURIComponent(network.Id)}${rest}${at < 0 ? '' : request.url.slice(at)}`;
+  const path = `/networks/${encodeURIComponent(network.Id)}${rest}${at < 0 ? '' : request.url.slice(at)}`;
+  sendEngineResponse(await forwardRequest(engine, request, method, path), response);
 }
 
 /** Returns the engine's network with its containers; undefined if the network was removed in the meantime. */
-async function inspectLocal(
-  engine: EngineClient,
-  request: Request,
-  local: NetworkResource,
-): Promise<NetworkResource | undefined> {
+async function inspectLocal({ engine, request }: Call, local: NetworkResource) {
   const answer = await forwardRequest(engine, request, 'GET', `/networks/${encodeURIComponent(local.Id)}`);
   return answer.status === 200 ? (answer.json as NetworkResource) : undefined;
 }
 
 // ---------------------------------------------------------------- changes
 
-async function createNetwork(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  response: Response,
-): Promise<void> {
+async function createNetwork(call: Call): Promise<void> {
+  const { engine, request, response } = call;
   const raw = jsonBody(request);
   if (!isClusterNetwork(raw)) {
-    await refuseTakenName(host, request, nameOf(raw));
+    await refuseTakenName(call, nameOf(raw));
     sendEngineResponse(await forwardRequest(engine, request, 'POST', '/networks/create'), response);
     return;
   }
-  response.status(201).json(await createClusterNetwork(host, engine, request, readNetworkCreate(raw)));
+  response.status(201).json(await createClusterNetwork(call, readNetworkCreate(raw)));
 }
 
 /** Whether the request is for a cluster network, meaning that it has the overlay driver, a cluster scope or `Ingress`. */
@@ -293,17 +280,12 @@ function nameTaken(name: string): ShoalError {
   return new ShoalError('conflict', `network with name ${name} already exists`);
 }
 
-async function refuseTakenName(host: ApiHost, request: Request, name: string): Promise<void> {
-  const cluster = await clusterNetworks(host, request);
+async function refuseTakenName(call: Call, name: string): Promise<void> {
+  const cluster = await clusterNetworks(call);
   if (cluster && cluster.view.find('network', 'name', name).length > 0) throw nameTaken(name);
 }
 
-async function createClusterNetwork(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  body: NetworkCreateRequest,
-): Promise<{ Id: string; Warning: string }> {
+async function createClusterNetwork({ host, engine, request }: Call, body: NetworkCreateRequest) {
   const Spec = specOf(body);
   requireOwnStack(request, 'network', Spec);
   const cluster = await managedCluster(host, request);
@@ -374,24 +356,14 @@ function requireUnused(view: View, network: Network): void {
   }
 }
 
-async function removeNetwork(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  response: Response,
-): Promise<void> {
+async function removeNetwork(call: Call): Promise<void> {
+  const { host, request, response } = call;
   const input = pathParameter(request, 'id');
   if (isPredefined(input)) {
     throw new ShoalError('permission-denied', `${input} is a pre-defined network and cannot be removed`);
   }
-  const found = await find(host, engine, request, input);
-  if (found.kind === 'engine') {
-    sendEngineResponse(
-      await forwardRequest(engine, request, 'DELETE', enginePath(found.network, request)),
-      response,
-    );
-    return;
-  }
+  const found = await find(call, input);
+  if (found.kind === 'engine') return passToEngine(call, 'DELETE', found.network);
   const cluster = await managedCluster(host, request);
   if (found.kind === 'local-only') throw new ShoalError('not-found', `network ${input} not found`);
   await forgetRemovedContainers(host, cluster);
@@ -402,53 +374,32 @@ async function removeNetwork(
 }
 
 /** Connects a standalone container to a network, or disconnects it. Works for engine networks and attachable cluster networks. */
-async function changeConnection(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  response: Response,
-  verb: 'connect' | 'disconnect',
-): Promise<void> {
-  const found = await find(host, engine, request, pathParameter(request, 'id'));
-  if (found.kind === 'engine') {
-    sendEngineResponse(
-      await forwardRequest(engine, request, 'POST', enginePath(found.network, request, `/${verb}`)),
-      response,
-    );
-    return;
-  }
+async function changeConnection(call: Call, verb: 'connect' | 'disconnect'): Promise<void> {
+  const found = await find(call, pathParameter(call.request, 'id'));
+  if (found.kind === 'engine') return passToEngine(call, 'POST', found.network, `/${verb}`);
   const { local } = found;
   const name = found.kind === 'cluster' ? found.network.Spec.Name : found.local.Name;
   if (verb === 'connect' && found.kind === 'cluster' && !found.network.Spec.Attachable) {
     const reason = `rpc error: code = PermissionDenied desc = network ${name} not manually attachable`;
     throw new ShoalError('permission-denied', `Could not attach to network ${name}: ${reason}`);
   }
-  if (verb === 'connect' && (await connectToClusterNetwork(host, engine, request, response, found))) return;
+  const id = found.kind === 'cluster' ? found.network.ID : found.id;
+  if (verb === 'connect' && (await connectToClusterNetwork(call, id, name))) return;
   if (!local) {
     throw new ShoalError(
       'not-found',
       `network ${name} is not on this node: containers can be connected only on nodes that run one of its tasks`,
     );
   }
-  sendEngineResponse(
-    await forwardRequest(engine, request, 'POST', enginePath(local, request, `/${verb}`)),
-    response,
-  );
+  await passToEngine(call, 'POST', local, `/${verb}`);
 }
 
 /**
  * Connects a container with addresses that the managers reserve. Returns false when this node has no data plane, in which case
  * the engine must connect the container by itself.
  */
-async function connectToClusterNetwork(
-  host: ApiHost,
-  engine: EngineClient,
-  request: Request,
-  response: Response,
-  found: Exclude<Found, { kind: 'engine' }>,
-): Promise<boolean> {
-  const id = found.kind === 'cluster' ? found.network.ID : found.id;
-  const name = found.kind === 'cluster' ? found.network.Spec.Name : found.local.Name;
+async function connectToClusterNetwork(call: Call, id: string, name: string): Promise<boolean> {
+  const { host, engine, request, response } = call;
   const body = jsonBody(request) as { Container?: string; EndpointConfig?: EndpointConfig | null };
   const endpoint = body.EndpointConfig ?? {};
   const attachment = { name, id, container: body.Container ?? '', endpoint };

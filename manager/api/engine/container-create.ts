@@ -19,13 +19,8 @@ const maximumBodyBytes = 4 * 1024 * 1024;
 const engineModes: ReadonlySet<string> = new Set(['', 'default', 'bridge', 'host', 'none', 'nat']);
 const containerIdPattern = /^[0-9a-f]{12,64}$/;
 
-interface IpamConfig {
-  readonly IPv4Address?: string;
-  readonly IPv6Address?: string;
-}
-
 export interface EndpointConfig {
-  readonly IPAMConfig?: IpamConfig | null;
+  readonly IPAMConfig?: { readonly IPv4Address?: string; readonly IPv6Address?: string } | null;
   readonly Aliases?: readonly string[] | null;
   readonly MacAddress?: string | null;
   readonly NetworkID?: string;
@@ -53,6 +48,7 @@ export async function createContainer(
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
+  // The networks are keyed by their names in the request.
   const attached = new Map<string, ContainerNetwork>();
   try {
     const bytes = await readBody(request);
@@ -60,7 +56,16 @@ export async function createContainer(
     const requested = body === undefined ? [] : requestedNetworks(body);
     if (body !== undefined && requested.length > 0) {
       const container = new URL(request.url ?? '', 'http://engine').searchParams.get('name') ?? '';
-      await attachAll({ host, engine, body, container, requested, attached });
+      const listed = await engine.request({ method: 'GET', path: '/networks' });
+      const engineNetworks = listed.status === 200 ? (listed.json as NetworkResource[]) : [];
+      for (const name of requested) {
+        const found = engineNetworks.find(({ Id, Name }) => Name === name || Id === name);
+        const clusterId = found?.Labels?.[networkIdLabel];
+        if (found !== undefined && clusterId === undefined) continue;
+        const endpoint = body.NetworkingConfig?.EndpointsConfig?.[name] ?? {};
+        const network = await attachOne(host, { name, id: clusterId, container, endpoint });
+        if (network !== undefined) attached.set(name, network);
+      }
     }
     if (body === undefined || attached.size === 0) {
       await proxyRequest(engine, request, response, host.log, { body: bytes });
@@ -76,36 +81,6 @@ export async function createContainer(
   } catch (error) {
     for (const { release } of attached.values()) release();
     refuseRequest(request, response, asShoalError(error));
-  }
-}
-
-interface AttachAllRequest {
-  readonly host: ApiHost;
-  readonly engine: EngineClient;
-  readonly body: ContainerCreate;
-  readonly container: string;
-  readonly requested: readonly string[];
-  /** The attached networks, keyed by their names in the request. attachAll fills this map. */
-  readonly attached: Map<string, ContainerNetwork>;
-}
-
-async function attachAll({
-  host,
-  engine,
-  body,
-  container,
-  requested,
-  attached,
-}: AttachAllRequest): Promise<void> {
-  const answer = await engine.request({ method: 'GET', path: '/networks' });
-  const engineNetworks = answer.status === 200 ? (answer.json as NetworkResource[]) : [];
-  for (const name of requested) {
-    const found = engineNetworks.find(({ Id, Name }) => Name === name || Id === name);
-    const clusterId = found?.Labels?.[networkIdLabel];
-    if (found !== undefined && clusterId === undefined) continue;
-    const endpoint = body.NetworkingConfig?.EndpointsConfig?.[name] ?? {};
-    const network = await attachOne(host, { name, id: clusterId, container, endpoint });
-    if (network !== undefined) attached.set(name, network);
   }
 }
 

@@ -4,7 +4,6 @@
  */
 
 import type { NetworkDifference, NetworkEndpoints, Programming } from '../../../proto/api/networks.ts';
-import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
@@ -70,32 +69,21 @@ function networkEndpoints(view: View, network: Network, programmed: ProgrammedRe
       ...serviceProgramming(service),
     })),
     Endpoints: services.flatMap((service) =>
-      (service.endpoints ?? []).flatMap((endpoint) =>
-        endpointOn(network, service, endpoint, serviceProgramming(service)),
-      ),
+      (service.endpoints ?? []).flatMap((endpoint) => {
+        const addresses = endpoint.addresses?.[network.ID];
+        if (addresses === undefined) return [];
+        return {
+          Name: endpoint.name ?? '',
+          Service: service.name ?? '',
+          TaskID: endpoint.task_id ?? '',
+          Node: endpoint.hostname || (endpoint.node_id ?? ''),
+          Addresses: addresses.split(','),
+          State: endpoint.is_draining ? 'draining' : 'serving',
+          ...serviceProgramming(service),
+        };
+      }),
     ),
   };
-}
-
-function endpointOn(
-  network: Network,
-  service: OverlayService,
-  endpoint: OverlayEndpoint,
-  programming: Programming,
-): NetworkEndpoints['Endpoints'] {
-  const addresses = endpoint.addresses?.[network.ID];
-  if (addresses === undefined) return [];
-  return [
-    {
-      Name: endpoint.name ?? '',
-      Service: service.name ?? '',
-      TaskID: endpoint.task_id ?? '',
-      Node: endpoint.hostname || (endpoint.node_id ?? ''),
-      Addresses: addresses.split(','),
-      State: endpoint.is_draining ? 'draining' : 'serving',
-      ...programming,
-    },
-  ];
 }
 
 type ReportedNode = { readonly node: ClusterNode; readonly report: ProgrammedNode };

@@ -23,11 +23,11 @@ import { hostOf } from '../../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../../model/networks/network-attachment.ts';
 import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
-import type { ApiHost, DataPlanes } from '../../api-host.ts';
+import type { ApiHost } from '../../api-host.ts';
 import { lookupNode, lookupTask } from '../../http/lookup.ts';
 import { looseFlag, pathParameter, query, scopeOf } from '../../http/request.ts';
 import type { ApiRouter } from '../../http/router.ts';
-import { probeFromOutside, probeFromTask } from './trace-probes.ts';
+import { type ProbeContext, probeFromOutside, probeFromTask } from './trace-probes.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
 /** The target of a connection, with the name as the task would look it up. */
@@ -52,25 +52,19 @@ export function addNetworkTraceHandlers(router: ApiRouter, host: ApiHost): void 
   router.answer('get', '/tasks/:id/trace', async ({ store, dataPlanes }, request) => {
     const task = lookupTask(store, pathParameter(request, 'id'));
     const to = readTraceTo(query(request, 'to'), looseFlag(request, 'ipv6'));
-    const trace = await traceOf(store, dataPlanes, task, to, host.clock.now());
-    const { caller } = scopeOf(request);
-    return probeFromTask({ view: store, dataPlanes, caller }, trace, task, to);
+    const context = { view: store, dataPlanes, caller: scopeOf(request).caller };
+    return probeFromTask(context, await traceOf(context, task, to, host.clock.now()), task, to);
   });
   router.answer('get', '/nodes/:id/trace', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const to = readTracePort(query(request, 'port'), looseFlag(request, 'ipv6'));
-    const { store: view, dataPlanes } = cluster;
-    const trace = await publishedTraceOf(view, dataPlanes, node, to);
-    const { caller } = scopeOf(request);
-    return probeFromOutside({ view, dataPlanes, caller }, trace, node, to);
+    const context = { view: cluster.store, dataPlanes: cluster.dataPlanes, caller: scopeOf(request).caller };
+    return probeFromOutside(context, await publishedTraceOf(context, node, to), node, to);
   });
 }
 
-/** A published port, as seen by a client outside the cluster. */
-type TracePort = Omit<TraceTo, 'name'>;
-
 /** Reads `8080` or `53/udp`. Throws 'invalid-argument'. */
-export function readTracePort(text: string, isIpv6: boolean): TracePort {
+export function readTracePort(text: string, isIpv6: boolean): Destination {
   const [, port, protocol = 'tcp'] = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(text) ?? [];
   const number = Number(port);
   if (port === undefined || number < 1 || number > 65_535) {
@@ -81,47 +75,33 @@ export function readTracePort(text: string, isIpv6: boolean): TracePort {
 
 /** Traces a connection from outside to a port published on `node`. Rejects when the node can't be queried. */
 async function publishedTraceOf(
-  view: View,
-  dataPlanes: DataPlanes,
+  context: ProbeContext,
   node: ClusterNode,
-  { port, protocol, isIpv6 }: TracePort,
+  to: Destination,
 ): Promise<NetworkTrace> {
+  const { port, protocol, isIpv6 } = to;
   const head = { From: 'outside', To: `${nodeName(node)}:${port}/${protocol}` };
-  const found = tracedPort(view, node, { port, protocol, isIpv6 });
+  const found = tracedPort(context.view, node, to);
   if ('fault' in found)
     return { ...head, Steps: [{ Node: '', Text: found.fault, Breaks: true }], Ways: [], Outcome: 'broken' };
-  const {
-    service,
-    port: { TargetPort, HostIP },
-  } = found;
+  const { service } = found;
+  const { TargetPort, HostIP } = found.port;
   const trace = {
     published_port: port,
     protocol,
     ipv6: isIpv6,
     ...(HostIP && { published_address: HostIP }),
   };
-  const answer = await dataPlanes.ask(node.ID, { trace });
-  const problems = (node.Problems ?? [])
-    .filter(({ ServiceID }) => ServiceID === undefined || ServiceID === service.ID)
-    .map(({ Message }) => ({
-      Node: nodeName(node),
-      Text: `the node has a problem: ${Message}`,
-      Breaks: false,
-    }));
-  const Steps = [...problems, ...(answer.steps ?? []).map((step) => stepAt(node, step))];
+  const answer = await context.dataPlanes.ask(node.ID, { trace });
+  const Steps = [...problemSteps(node, service), ...stepsAt(node, answer.steps)];
   const inside = { name: service.Spec.Name, port: TargetPort, protocol, isIpv6 };
   const From = isLoopback(HostIP ?? '') ? 'the node itself' : head.From;
-  return { ...head, From, ...(await pathsOf(view, dataPlanes, node, inside, Steps, answer.ways ?? [])) };
+  return { ...head, From, ...(await pathsOf(context, node, inside, Steps, answer.ways ?? [])) };
 }
 
 /** Traces a connection from a task. Queries each node once. Rejects when the task's own node can't be queried. */
-async function traceOf(
-  view: View,
-  dataPlanes: DataPlanes,
-  task: Task,
-  to: TraceTo,
-  now: number,
-): Promise<NetworkTrace> {
+async function traceOf(context: ProbeContext, task: Task, to: TraceTo, now: number): Promise<NetworkTrace> {
+  const { view, dataPlanes } = context;
   const node = view.get('node', task.NodeID);
   const head = { From: nameOfTask(view, task), To: `${to.name}:${to.port}/${to.protocol}` };
   const broken = (Text: string): NetworkTrace => {
@@ -138,35 +118,32 @@ async function traceOf(
   const question = { addresses: Object.fromEntries(addresses), name: to.name, ipv6: to.isIpv6 };
   const answer = await dataPlanes.ask(node.ID, { trace: question });
   const found = answer.ways ?? [];
-  const Steps = [
-    ...(answer.steps ?? []).map((step) => stepAt(node, step)),
-    ...hintsOf(view, task, node, to, found.length === 0),
-  ];
-  return { ...head, ...(await pathsOf(view, dataPlanes, node, to, Steps, found)) };
+  const Steps = [...stepsAt(node, answer.steps), ...hintsOf(view, task, node, to, found.length === 0)];
+  return { ...head, ...(await pathsOf(context, node, to, Steps, found)) };
 }
 
 /** Returns the paths that `node` reported, each extended to its target tasks. */
 async function pathsOf(
-  view: View,
-  dataPlanes: DataPlanes,
+  context: ProbeContext,
   node: ClusterNode,
   to: TraceTo,
   Steps: readonly TraceStep[],
   found: readonly TraceWay[],
 ): Promise<Pick<NetworkTrace, 'Steps' | 'Ways' | 'Outcome'>> {
-  const arrivals = await arrivalsOf(view, dataPlanes, node.ID, to, found);
+  const arrivals = await arrivalsOf(context, node.ID, to, found);
   const Ways = found.map((way) => ({
     Address: way.address ?? '',
-    Steps: (way.steps ?? []).map((step) => stepAt(node, step)),
-    Ends: (way.targets ?? []).map((target) => targetEnd(view, node, target, arrivals.get(target) ?? [])),
+    Steps: stepsAt(node, way.steps),
+    Ends: (way.targets ?? []).map((target) =>
+      targetEnd(context.view, node, target, arrivals.get(target) ?? []),
+    ),
   }));
   return { Steps, Ways, Outcome: outcomeOf(Ways) };
 }
 
 /** Queries the nodes of the target tasks, and returns the steps for each target. A failed query is reported as a step. */
 async function arrivalsOf(
-  view: View,
-  dataPlanes: DataPlanes,
+  { view, dataPlanes }: ProbeContext,
   fromNodeId: NodeId,
   { port, protocol }: TraceTo,
   ways: readonly TraceWay[],
@@ -189,10 +166,7 @@ async function arrivalsOf(
         if (node === undefined)
           throw new ShoalError('not-found', `node ${nodeId} is not in the cluster any more`);
         const { arrivals = [] } = await dataPlanes.ask(node.ID, { arrival });
-        return targets.map((target, at) => [
-          target,
-          (arrivals[at]?.steps ?? []).map((step) => stepAt(node, step)),
-        ]);
+        return targets.map((target, at) => [target, stepsAt(node, arrivals[at]?.steps)]);
       } catch (error) {
         if (!isShoalError(error)) throw error;
         const Breaks = node?.Status.State !== 'ready';
@@ -211,7 +185,7 @@ function targetEnd(
   arrival: readonly TraceStep[],
 ): TraceEnd {
   const node = view.get('node', target.node_id as NodeId);
-  const Steps = [...(target.steps ?? []).map((step) => stepAt(from, step)), ...arrival];
+  const Steps = [...stepsAt(from, target.steps), ...arrival];
   return {
     Task: target.name ?? '',
     Node: node === undefined ? '' : nodeName(node),
@@ -226,9 +200,7 @@ function targetEnd(
 function hintsOf(view: View, task: Task, node: ClusterNode, to: TraceTo, isUnresolved: boolean): TraceStep[] {
   const hint = (Text: string): TraceStep => ({ Node: nodeName(node), Text, Breaks: false });
   const [service] = view.find('service', 'name', to.name);
-  const problems = (node.Problems ?? [])
-    .filter(({ ServiceID }) => ServiceID === undefined)
-    .map(({ Message }) => hint(`the node has a problem: ${Message}`));
+  const problems = problemSteps(node);
   if (service === undefined) return problems;
   return [
     ...problems,
@@ -263,8 +235,23 @@ function publishedPortHints(service: Service, { port, protocol }: TraceTo): stri
     );
 }
 
-function stepAt(node: ClusterNode, { text, breaks }: WireStep): TraceStep {
-  return { Node: nodeName(node), Text: text ?? '', Breaks: breaks === true };
+function stepsAt(node: ClusterNode, steps: readonly WireStep[] | undefined): TraceStep[] {
+  return (steps ?? []).map(({ text, breaks }) => ({
+    Node: nodeName(node),
+    Text: text ?? '',
+    Breaks: breaks === true,
+  }));
+}
+
+/** Returns the problems that the node reported for itself, or for `service`. */
+function problemSteps(node: ClusterNode, service?: Service): TraceStep[] {
+  return (node.Problems ?? [])
+    .filter(({ ServiceID }) => ServiceID === undefined || ServiceID === service?.ID)
+    .map(({ Message }) => ({
+      Node: nodeName(node),
+      Text: `the node has a problem: ${Message}`,
+      Breaks: false,
+    }));
 }
 
 function nameOfTask(view: View, task: Task): string {
