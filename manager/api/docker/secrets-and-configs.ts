@@ -5,6 +5,7 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/objects/objects.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
+import { plural } from '../../../proto/syntax/wording.ts';
 import { type Change, newMeta } from '../../model/change.ts';
 import { type DataKind, earlierRemovals } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
@@ -34,7 +35,6 @@ import {
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
-import { refuseUsedData } from '../validation/removal-check.ts';
 import { dataRemoval } from '../validation/removal-intents.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
@@ -138,6 +138,10 @@ async function removeObject(host: ApiHost, kind: DataKind, request: Request): Pr
 }
 
 function requireUnused(view: View, kind: DataKind, { ID, Spec }: DataObject): void {
-  refuseUsedData(kind, Spec.Name, view.find('service', kind, ID));
+  const users = view.find('service', kind, ID).map((service) => service.Spec.Name);
+  if (users.length > 0) {
+    const services = `${plural(users.length, 'service')}: ${users.join(', ')}`;
+    throw swarmError('in-use', `${kind} '${Spec.Name}' is in use by the following ${services}`);
+  }
   if (kind === 'secret') refuseBackupSecretRemoval(view, Spec.Name);
 }

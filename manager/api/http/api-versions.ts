@@ -4,18 +4,8 @@
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
-/** The path of a field in a body; `*` stands for every item of a list. */
-type FieldPath = readonly string[];
-
-interface VersionedField {
-  /** The minor version of API 1.x that introduced the field. */
-  readonly since: number;
-  readonly path: FieldPath;
-}
-
-function field(since: number, path: string): VersionedField {
-  return { since, path: path.split('.') };
-}
+/** Maps the path of a field to the minor version of API 1.x that introduced the field. `*` stands for every item of a list. */
+type FieldVersions = Readonly<Record<string, number>>;
 
 const container = 'TaskTemplate.ContainerSpec';
 
@@ -23,30 +13,30 @@ const container = 'TaskTemplate.ContainerSpec';
  * Fields of a service spec that were introduced after API 1.25. The swap fields came with 1.52 but are not listed, because Shoal
  * accepts them with every version.
  */
-const serviceFields: readonly VersionedField[] = [
-  field(40, `${container}.Sysctls`),
-  field(40, `${container}.Privileges.CredentialSpec.Config`),
-  field(40, `${container}.Configs.*.Runtime`),
-  field(40, 'TaskTemplate.Placement.MaxReplicas'),
-  field(41, `${container}.CapabilityAdd`),
-  field(41, `${container}.CapabilityDrop`),
-  field(41, `${container}.Ulimits`),
-  field(41, 'TaskTemplate.Resources.Limits.Pids'),
-  field(41, 'Mode.ReplicatedJob'),
-  field(41, 'Mode.GlobalJob'),
-  field(44, `${container}.Privileges.Seccomp`),
-  field(44, `${container}.Privileges.AppArmor`),
-  field(44, `${container}.Privileges.NoNewPrivileges`),
-  field(44, `${container}.Healthcheck.StartInterval`),
-  field(46, `${container}.OomScoreAdj`),
-  field(46, `${container}.Mounts.*.TmpfsOptions.Options`),
-];
+const serviceFields: FieldVersions = {
+  [`${container}.Sysctls`]: 40,
+  [`${container}.Privileges.CredentialSpec.Config`]: 40,
+  [`${container}.Configs.*.Runtime`]: 40,
+  'TaskTemplate.Placement.MaxReplicas': 40,
+  [`${container}.CapabilityAdd`]: 41,
+  [`${container}.CapabilityDrop`]: 41,
+  [`${container}.Ulimits`]: 41,
+  'TaskTemplate.Resources.Limits.Pids': 41,
+  'Mode.ReplicatedJob': 41,
+  'Mode.GlobalJob': 41,
+  [`${container}.Privileges.Seccomp`]: 44,
+  [`${container}.Privileges.AppArmor`]: 44,
+  [`${container}.Privileges.NoNewPrivileges`]: 44,
+  [`${container}.Healthcheck.StartInterval`]: 44,
+  [`${container}.OomScoreAdj`]: 46,
+  [`${container}.Mounts.*.TmpfsOptions.Options`]: 46,
+};
 
-const initFields: readonly VersionedField[] = [
-  field(39, 'DefaultAddrPool'),
-  field(39, 'SubnetSize'),
-  field(40, 'DataPathPort'),
-];
+const initFields: FieldVersions = {
+  DefaultAddrPool: 39,
+  SubnetSize: 39,
+  DataPathPort: 40,
+};
 
 /** A body with only the fields of its API version, and a warning for each dropped field. */
 export interface VersionedBody {
@@ -73,23 +63,21 @@ export function refuseEarlyTemplating(what: 'secret' | 'config', templating: unk
   throw new ShoalError('invalid-argument', message);
 }
 
-function withoutLaterFields(body: unknown, fields: readonly VersionedField[], minor: number): VersionedBody {
+function withoutLaterFields(body: unknown, fields: FieldVersions, minor: number): VersionedBody {
   const ignored: string[] = [];
   let rest = body;
-  for (const { since, path } of fields) {
+  for (const [path, since] of Object.entries(fields)) {
     if (since <= minor) continue;
-    const reduced = without(rest, path);
+    const reduced = without(rest, path.split('.'));
     if (reduced === rest) continue;
     rest = reduced;
-    ignored.push(
-      `${path.join('.')} is ignored: it requires API 1.${since}, and this request uses API 1.${minor}`,
-    );
+    ignored.push(`${path} is ignored: it requires API 1.${since}, and this request uses API 1.${minor}`);
   }
   return { body: rest, ignored };
 }
 
 /** Returns a copy of `value` without the field at `path`, or `value` itself if it has no such field. */
-function without(value: unknown, path: FieldPath): unknown {
+function without(value: unknown, path: readonly string[]): unknown {
   const [step, ...rest] = path;
   if (typeof value !== 'object' || value === null || step === undefined) return value;
   if (step === '*') {

@@ -54,14 +54,7 @@ function sizeOf(text: string): { depth: number; values: number } {
   return { depth: deepest, values };
 }
 
-class SyntaxFault extends Error {
-  readonly offset: number;
-
-  constructor(message: string, offset: number) {
-    super(message);
-    this.offset = offset;
-  }
-}
+class SyntaxFault extends Error {}
 
 /** Finds the first syntax error in JSON text without building the value. Each pattern matches a single character. */
 class Reader {
@@ -72,21 +65,21 @@ class Reader {
     this.#text = text;
   }
 
-  fault(): SyntaxFault | undefined {
+  fault(): { message: string; offset: number } | undefined {
     try {
       this.#value();
       if (this.#at < this.#text.length) this.#fail('after top-level value');
       return undefined;
     } catch (error) {
-      if (error instanceof SyntaxFault) return error;
+      if (error instanceof SyntaxFault) return { message: error.message, offset: this.#at };
       throw error;
     }
   }
 
   #fail(context: string): never {
     const character = this.#text[this.#at];
-    if (character === undefined) throw new SyntaxFault('unexpected end of JSON input', this.#at);
-    throw new SyntaxFault(`invalid character ${quote(character)} ${context}`, this.#at);
+    if (character === undefined) throw new SyntaxFault('unexpected end of JSON input');
+    throw new SyntaxFault(`invalid character ${quote(character)} ${context}`);
   }
 
   /** Reads the next character if it matches. */

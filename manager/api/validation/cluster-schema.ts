@@ -13,66 +13,56 @@ import {
   driver,
   duration,
   flag,
+  ignored,
   labels,
   map,
+  objects,
   oneOf,
   optionalCount,
+  optionalObject,
   optionalText,
+  supportedIf,
   text,
   texts,
   unsupported,
 } from './fields.ts';
 
 /** A swarm spec in a request: fields that are missing or zero keep their values. */
-export interface SwarmSpecChange {
-  readonly Name?: string;
-  readonly Labels?: SwarmSpec['Labels'];
-  readonly Orchestration?: SwarmSpec['Orchestration'];
+export interface SwarmSpecChange extends Partial<Omit<SwarmSpec, 'Raft' | 'EncryptionConfig'>> {
   readonly Raft?: Partial<SwarmSpec['Raft']>;
-  readonly Dispatcher?: SwarmSpec['Dispatcher'];
-  readonly CAConfig?: SwarmSpec['CAConfig'];
-  readonly TaskDefaults?: SwarmSpec['TaskDefaults'];
   readonly EncryptionConfig?: { AutoLockManagers?: boolean };
 }
 
 export const swarmSpec = z.strictObject({
   Name: optionalText,
   Labels: map,
-  Orchestration: z.strictObject({ TaskHistoryRetentionLimit: optionalCount }).optional(),
-  Raft: z
-    .strictObject({
-      SnapshotInterval: optionalCount,
-      KeepOldSnapshots: optionalCount,
-      LogEntriesForSlowFollowers: optionalCount,
-      ElectionTick: optionalCount,
-      HeartbeatTick: optionalCount,
-    })
-    .optional(),
-  Dispatcher: z.strictObject({ HeartbeatPeriod: duration }).optional(),
-  CAConfig: z
-    .strictObject({
-      NodeCertExpiry: duration,
-      ForceRotate: optionalCount,
-      ExternalCAs: unsupported('external certificate authorities are not supported by Shoal'),
-      SigningCACert: unsupported('a custom certificate authority is not supported by Shoal yet'),
-      SigningCAKey: unsupported('a custom certificate authority is not supported by Shoal yet'),
-    })
-    .optional(),
-  TaskDefaults: z.strictObject({ LogDriver: driver }).optional(),
-  EncryptionConfig: z.strictObject({ AutoLockManagers: flag }).optional(),
+  Orchestration: optionalObject({ TaskHistoryRetentionLimit: optionalCount }),
+  Raft: optionalObject({
+    SnapshotInterval: optionalCount,
+    KeepOldSnapshots: optionalCount,
+    LogEntriesForSlowFollowers: optionalCount,
+    ElectionTick: optionalCount,
+    HeartbeatTick: optionalCount,
+  }),
+  Dispatcher: optionalObject({ HeartbeatPeriod: duration }),
+  CAConfig: optionalObject({
+    NodeCertExpiry: duration,
+    ForceRotate: optionalCount,
+    ExternalCAs: unsupported('external certificate authorities are not supported by Shoal'),
+    SigningCACert: unsupported('a custom certificate authority is not supported by Shoal yet'),
+    SigningCAKey: unsupported('a custom certificate authority is not supported by Shoal yet'),
+  }),
+  TaskDefaults: optionalObject({ LogDriver: driver }),
+  EncryptionConfig: optionalObject({ AutoLockManagers: flag }),
   // Join tokens made this field obsolete, but dockerode's examples still send it.
-  AcceptancePolicy: z
-    .unknown()
-    .transform(() => undefined)
-    .optional(),
+  AcceptancePolicy: ignored,
 });
 
+const addresses = { ListenAddr: optionalText, AdvertiseAddr: optionalText, DataPathAddr: optionalText };
 const availability = oneOf(['active', 'pause', 'drain']);
 
 const initRequest = z.strictObject({
-  ListenAddr: optionalText,
-  AdvertiseAddr: optionalText,
-  DataPathAddr: optionalText,
+  ...addresses,
   DataPathPort: optionalCount,
   DefaultAddrPool: texts,
   SubnetSize: optionalCount,
@@ -84,9 +74,7 @@ const initRequest = z.strictObject({
 });
 
 const joinRequest = z.strictObject({
-  ListenAddr: optionalText,
-  AdvertiseAddr: optionalText,
-  DataPathAddr: optionalText,
+  ...addresses,
   RemoteAddrs: z.array(text).optional().default([]),
   JoinToken: optionalText.default(''),
   Availability: availability,
@@ -102,10 +90,9 @@ export const nodeSpec = z.strictObject({
 });
 
 /** Docker's only templating driver is Go's templates. */
-const templating = z
-  .strictObject({ Name: oneOf(['golang']), Options: map })
-  .optional()
-  .transform((driver) => (driver?.Name ? { Name: driver.Name } : undefined));
+const templating = optionalObject({ Name: oneOf(['golang']), Options: map }).transform((driver) =>
+  driver?.Name ? { Name: driver.Name } : undefined,
+);
 
 export const secretSpec = z.strictObject({
   Name: optionalText.default(''),
@@ -148,30 +135,19 @@ export const networkCreate = z.strictObject({
   CheckDuplicate: flag,
   Driver: optionalText.default(''),
   Scope: oneOf(['swarm', 'global', 'local']),
-  EnableIPv4: z
-    .custom((value) => value !== false, {
-      message: 'networks of the cluster always have IPv4',
-      params: { code: 'not-supported' },
-    })
-    .optional(),
+  EnableIPv4: supportedIf((value) => value !== false, 'networks of the cluster always have IPv4').optional(),
   EnableIPv6: flag,
-  IPAM: z
-    .strictObject({
-      Driver: optionalText,
-      Options: map,
-      Config: z
-        .array(
-          z.strictObject({
-            Subnet: optionalText,
-            IPRange: optionalText,
-            Gateway: optionalText,
-            AuxiliaryAddresses: auxiliary,
-            AuxAddress: auxiliary,
-          }),
-        )
-        .optional(),
-    })
-    .optional(),
+  IPAM: optionalObject({
+    Driver: optionalText,
+    Options: map,
+    Config: objects({
+      Subnet: optionalText,
+      IPRange: optionalText,
+      Gateway: optionalText,
+      AuxiliaryAddresses: auxiliary,
+      AuxAddress: auxiliary,
+    }),
+  }),
   Internal: flag,
   Attachable: flag,
   Ingress: flag,
@@ -184,49 +160,33 @@ export const networkCreate = z.strictObject({
 export const networkSpec = z.strictObject({
   Name: optionalText.default(''),
   Labels: labels,
-  DriverConfiguration: z
-    .strictObject({ Name: optionalText.default('overlay'), Options: map })
-    .optional()
-    .default({ Name: 'overlay' }),
+  DriverConfiguration: optionalObject({ Name: optionalText.default('overlay'), Options: map }).default({
+    Name: 'overlay',
+  }),
   IPv6Enabled: flag,
   Internal: flag,
   Attachable: flag,
   Ingress: flag,
   Scope: oneOf(['swarm']),
-  IPAMOptions: z
-    .strictObject({
-      Driver: driver,
-      Configs: z
-        .array(z.strictObject({ Subnet: optionalText, IPRange: optionalText, Gateway: optionalText }))
-        .optional(),
-    })
-    .optional(),
+  IPAMOptions: optionalObject({
+    Driver: driver,
+    Configs: objects({ Subnet: optionalText, IPRange: optionalText, Gateway: optionalText }),
+  }),
 });
-
-/** Body of PUT /stacks/{name}. Its specs are read separately. */
-export interface StackRequest {
-  readonly Source: string;
-  readonly Compiled: {
-    readonly Services: unknown[];
-    readonly Networks: unknown[];
-    readonly Secrets: unknown[];
-    readonly Configs: unknown[];
-    /** Maps `kind name` (such as `network shop_back`) to the object's position in the compose files, for error messages. */
-    readonly Places?: Record<string, string>;
-  };
-  readonly Prune?: boolean;
-  /** Maps each service's name to the registry credentials for its image, in the format of X-Registry-Auth. */
-  readonly Credentials?: Record<string, string>;
-}
 
 const list = z.array(z.unknown()).optional().default([]);
 
 const stackRequest = z.strictObject({
   Source: text,
+  /** `Places` maps `kind name` (such as `network shop_back`) to the object's position in the compose files, for error messages. */
   Compiled: z.strictObject({ Services: list, Networks: list, Secrets: list, Configs: list, Places: map }),
   Prune: flag,
+  /** Maps each service's name to the registry credentials for its image, in the format of X-Registry-Auth. */
   Credentials: map,
 });
+
+/** Body of PUT /stacks/{name}. Its specs are read separately. */
+export type StackRequest = z.infer<typeof stackRequest>;
 
 export const readSwarmSpec = (body: unknown) => check<SwarmSpecChange>(swarmSpec, body, 'Spec');
 export const readInit = (body: unknown) => check<SwarmInitRequest>(initRequest, body, 'InitRequest');

@@ -80,6 +80,26 @@ export function unsupported(reason: string): z.ZodType<undefined> {
     .optional() as unknown as z.ZodType<undefined>;
 }
 
+/** A field for which Shoal supports only some of Docker's values. `reason` ends the error message. */
+export function supportedIf(isSupported: (value: unknown) => boolean, reason: string) {
+  return z.custom(isSupported, { message: reason, params: { code: 'not-supported' } });
+}
+
+/** A field that may have any value, and is dropped. */
+export const ignored = z
+  .unknown()
+  .transform(() => undefined)
+  .optional();
+
+export function optionalObject<Shape extends z.ZodRawShape>(shape: Shape) {
+  return z.strictObject(shape).optional();
+}
+
+/** An optional list of objects. */
+export function objects<Shape extends z.ZodRawShape>(shape: Shape) {
+  return z.array(z.strictObject(shape)).optional();
+}
+
 /** A field that must be one of `words`. A missing or empty value becomes `fallback`. */
 export function oneOf(words: readonly string[], fallback?: string): z.ZodType<string | undefined> {
   return z
@@ -113,7 +133,7 @@ export const duration = z
 export const smallInteger = z.int32().optional();
 /** Permissions of a file. */
 export const fileMode = count.max(2 ** 32 - 1).optional();
-export const driver = z.strictObject({ Name: optionalText.default(''), Options: map }).optional();
+export const driver = optionalObject({ Name: optionalText.default(''), Options: map });
 
 /** The parts of a schema's definition that are needed here. */
 interface Definition {

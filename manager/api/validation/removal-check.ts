@@ -1,18 +1,8 @@
-/** Checks whether an object is still in use before it is removed. */
+/** Checks whether a network is still in use before it is removed. */
 
-import { swarmError } from '../../../proto/api/http-errors.ts';
-import type { Network, Service } from '../../../proto/objects/objects.ts';
+import type { Network } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
-import { plural } from '../../../proto/syntax/wording.ts';
 import type { View } from '../../model/view.ts';
-
-/** Throws Docker's error message when services use the secret or config. */
-export function refuseUsedData(what: 'secret' | 'config', name: string, users: readonly Service[]): void {
-  if (users.length === 0) return;
-  const names = users.map((service) => service.Spec.Name).join(', ');
-  const services = plural(users.length, 'service');
-  throw swarmError('in-use', `${what} '${name}' is in use by the following ${services}: ${names}`);
-}
 
 /**
  * Returns Docker's description of the first service, task or container that uses a network, or undefined if the network is unused. Tasks of a removed

@@ -16,14 +16,18 @@ import {
   duration,
   fileMode,
   flag,
+  ignored,
   integer,
   isZero,
   labels,
   map,
+  objects,
   oneOf,
   optionalCount,
+  optionalObject,
   optionalText,
   smallInteger,
+  supportedIf,
   text,
   texts,
   unsupported,
@@ -38,69 +42,53 @@ const mount = z.strictObject({
   Target: text.min(1, 'a mount needs a target'),
   ReadOnly: flag,
   Consistency: optionalText,
-  BindOptions: z
-    .strictObject({
-      Propagation: oneOf(['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave']),
-      NonRecursive: flag,
-      CreateMountpoint: flag,
-      ReadOnlyNonRecursive: flag,
-      ReadOnlyForceRecursive: flag,
-    })
-    .optional(),
-  VolumeOptions: z
-    .strictObject({ NoCopy: flag, Labels: map, Subpath: optionalText, DriverConfig: driver })
-    .optional(),
+  BindOptions: optionalObject({
+    Propagation: oneOf(['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave']),
+    NonRecursive: flag,
+    CreateMountpoint: flag,
+    ReadOnlyNonRecursive: flag,
+    ReadOnlyForceRecursive: flag,
+  }),
+  VolumeOptions: optionalObject({ NoCopy: flag, Labels: map, Subpath: optionalText, DriverConfig: driver }),
   ImageOptions: unsupported('services do not support image mounts: put the files into a volume or the image'),
-  TmpfsOptions: z
-    .strictObject({
-      SizeBytes: optionalCount,
-      Mode: fileMode,
-      Options: z.array(z.array(text).min(1).max(2)).optional(),
-    })
-    .optional(),
+  TmpfsOptions: optionalObject({
+    SizeBytes: optionalCount,
+    Mode: fileMode,
+    Options: z.array(z.array(text).min(1).max(2)).optional(),
+  }),
   ClusterOptions: unsupported('cluster volumes (CSI) are not supported by Shoal'),
 });
 
-const privileges = z
-  .strictObject({
-    CredentialSpec: unsupported('credential specs are for Windows containers, which Shoal does not run'),
-    SELinuxContext: z
-      .strictObject({
-        Disable: flag,
-        User: optionalText,
-        Role: optionalText,
-        Type: optionalText,
-        Level: optionalText,
-      })
-      .optional(),
-    Seccomp: z
-      .strictObject({ Mode: oneOf(['default', 'unconfined', 'custom']), Profile: optionalText })
-      .optional(),
-    AppArmor: z.strictObject({ Mode: oneOf(['default', 'disabled']) }).optional(),
-    NoNewPrivileges: flag,
-  })
-  .optional();
+const privileges = optionalObject({
+  CredentialSpec: unsupported('credential specs are for Windows containers, which Shoal does not run'),
+  SELinuxContext: optionalObject({
+    Disable: flag,
+    User: optionalText,
+    Role: optionalText,
+    Type: optionalText,
+    Level: optionalText,
+  }),
+  Seccomp: optionalObject({ Mode: oneOf(['default', 'unconfined', 'custom']), Profile: optionalText }),
+  AppArmor: optionalObject({ Mode: oneOf(['default', 'disabled']) }),
+  NoNewPrivileges: flag,
+});
 
-const healthcheck = z
-  .strictObject({
-    Test: texts,
-    Interval: duration,
-    Timeout: duration,
-    StartPeriod: duration,
-    StartInterval: duration,
-    Retries: smallInteger,
-  })
-  .optional();
+const healthcheck = optionalObject({
+  Test: texts,
+  Interval: duration,
+  Timeout: duration,
+  StartPeriod: duration,
+  StartInterval: duration,
+  Retries: smallInteger,
+});
 
 /** The file for a secret or config in the container. */
-const fileTarget = z
-  .strictObject({
-    Name: text,
-    UID: text.optional().default('0'),
-    GID: text.optional().default('0'),
-    Mode: fileMode.default(0o444),
-  })
-  .optional();
+const fileTarget = optionalObject({
+  Name: text,
+  UID: text.optional().default('0'),
+  GID: text.optional().default('0'),
+  Mode: fileMode.default(0o444),
+});
 
 const secretReference = z.strictObject({
   File: fileTarget,
@@ -110,12 +98,10 @@ const secretReference = z.strictObject({
 
 const configReference = z.strictObject({
   File: fileTarget,
-  Runtime: z
-    .custom((value) => value === undefined, {
-      message: 'configs for the container runtime (credential specs) are not supported by Shoal',
-      params: { code: 'not-supported' },
-    })
-    .optional(),
+  Runtime: supportedIf(
+    (value) => value === undefined,
+    'configs for the container runtime (credential specs) are not supported by Shoal',
+  ).optional(),
   ConfigID: optionalText.default(''),
   ConfigName: optionalText.default(''),
 });
@@ -141,14 +127,13 @@ const containerSpec = z.strictObject({
   StopGracePeriod: duration,
   Healthcheck: healthcheck,
   Hosts: texts,
-  DNSConfig: z.strictObject({ Nameservers: texts, Search: texts, Options: texts }).optional(),
+  DNSConfig: optionalObject({ Nameservers: texts, Search: texts, Options: texts }),
   Secrets: z.array(secretReference).optional(),
   Configs: z.array(configReference).optional(),
-  Isolation: z
-    .custom((value) => isZero(value) || value === 'default', {
-      message: 'isolation other than "default" is for Windows containers, which Shoal does not run',
-      params: { code: 'not-supported' },
-    })
+  Isolation: supportedIf(
+    (value) => isZero(value) || value === 'default',
+    'isolation other than "default" is for Windows containers, which Shoal does not run',
+  )
     .transform(() => 'default')
     .optional()
     .default('default'),
@@ -156,72 +141,55 @@ const containerSpec = z.strictObject({
   Sysctls: map,
   CapabilityAdd: texts,
   CapabilityDrop: texts,
-  Ulimits: z.array(z.strictObject({ Name: text, Hard: z.int(), Soft: z.int() })).optional(),
+  Ulimits: objects({ Name: text, Hard: z.int(), Soft: z.int() }),
   OomScoreAdj: integer,
 });
 
 const genericResource = z.strictObject({
-  NamedResourceSpec: z.strictObject({ Kind: text, Value: text }).optional(),
+  NamedResourceSpec: optionalObject({ Kind: text, Value: text }),
   // Docker's client omits `Value` when it is 0.
-  DiscreteResourceSpec: z.strictObject({ Kind: text, Value: count.default(0) }).optional(),
+  DiscreteResourceSpec: optionalObject({ Kind: text, Value: count.default(0) }),
 });
 
-const resources = z
-  .strictObject({
-    Limits: z
-      .strictObject({ NanoCPUs: optionalCount, MemoryBytes: optionalCount, Pids: optionalCount })
-      .optional(),
-    Reservations: z
-      .strictObject({
-        NanoCPUs: optionalCount,
-        MemoryBytes: optionalCount,
-        GenericResources: z.array(genericResource).optional(),
-      })
-      .optional(),
-    SwapBytes: z.int().min(-1).optional(),
-    MemorySwappiness: z.int().min(-1).max(100).optional(),
-  })
-  .optional();
+const resources = optionalObject({
+  Limits: optionalObject({ NanoCPUs: optionalCount, MemoryBytes: optionalCount, Pids: optionalCount }),
+  Reservations: optionalObject({
+    NanoCPUs: optionalCount,
+    MemoryBytes: optionalCount,
+    GenericResources: z.array(genericResource).optional(),
+  }),
+  SwapBytes: z.int().min(-1).optional(),
+  MemorySwappiness: z.int().min(-1).max(100).optional(),
+});
 
-const placement = z
-  .strictObject({
-    Constraints: texts,
-    Preferences: z
-      .array(z.strictObject({ Spread: z.strictObject({ SpreadDescriptor: text.min(1) }) }))
-      .optional(),
-    MaxReplicas: optionalCount,
-    Platforms: z
-      .array(z.strictObject({ Architecture: optionalText.default(''), OS: optionalText.default('') }))
-      .optional(),
-  })
-  .optional();
+const placement = optionalObject({
+  Constraints: texts,
+  Preferences: objects({ Spread: z.strictObject({ SpreadDescriptor: text.min(1) }) }),
+  MaxReplicas: optionalCount,
+  Platforms: objects({ Architecture: optionalText.default(''), OS: optionalText.default('') }),
+});
 
-const networkAttachments = z
-  .array(z.strictObject({ Target: text.min(1), Aliases: texts, DriverOpts: map }))
-  .optional();
+const networkAttachments = objects({ Target: text.min(1), Aliases: texts, DriverOpts: map });
 
 const taskTemplate = z.strictObject({
   ContainerSpec: containerSpec.prefault({} as never),
   PluginSpec: unsupported('plugins as services are not supported by Shoal'),
   NetworkAttachmentSpec: unsupported('can be set only by the engine itself, not by a client'),
   Resources: resources,
-  RestartPolicy: z
-    .strictObject({
-      Condition: oneOf(['none', 'on-failure', 'any']),
-      Delay: duration,
-      MaxAttempts: optionalCount,
-      Window: duration,
-    })
-    .optional(),
+  RestartPolicy: optionalObject({
+    Condition: oneOf(['none', 'on-failure', 'any']),
+    Delay: duration,
+    MaxAttempts: optionalCount,
+    Window: duration,
+  }),
   Placement: placement,
   Networks: networkAttachments,
   LogDriver: driver,
   ForceUpdate: count.optional().default(0),
-  Runtime: z
-    .custom((value) => isZero(value) || value === 'container', {
-      message: 'Shoal runs containers only: leave Runtime out, or set it to "container"',
-      params: { code: 'not-supported' },
-    })
+  Runtime: supportedIf(
+    (value) => isZero(value) || value === 'container',
+    'Shoal runs containers only: leave Runtime out, or set it to "container"',
+  )
     .transform(() => 'container')
     .optional()
     .default('container'),
@@ -233,27 +201,22 @@ const tasks = z
   .refine((value) => Number.isInteger(value) && value >= 0, { error: 'must be a whole number' })
   .optional();
 
-const mode = z
-  .strictObject({
-    Replicated: z.strictObject({ Replicas: tasks }).optional(),
-    Global: z.strictObject({}).optional(),
-    ReplicatedJob: z.strictObject({ MaxConcurrent: tasks, TotalCompletions: tasks }).optional(),
-    GlobalJob: z.strictObject({}).optional(),
-  })
-  .optional()
-  .default({});
+const mode = optionalObject({
+  Replicated: optionalObject({ Replicas: tasks }),
+  Global: optionalObject({}),
+  ReplicatedJob: optionalObject({ MaxConcurrent: tasks, TotalCompletions: tasks }),
+  GlobalJob: optionalObject({}),
+}).default({});
 
 function updateConfig(actions: readonly string[]) {
-  return z
-    .strictObject({
-      Parallelism: count.optional().default(0),
-      Delay: duration,
-      FailureAction: oneOf(actions, 'pause'),
-      Monitor: duration,
-      MaxFailureRatio: z.number().optional().default(0),
-      Order: oneOf(['stop-first', 'start-first'], 'stop-first'),
-    })
-    .optional();
+  return optionalObject({
+    Parallelism: count.optional().default(0),
+    Delay: duration,
+    FailureAction: oneOf(actions, 'pause'),
+    Monitor: duration,
+    MaxFailureRatio: z.number().optional().default(0),
+    Order: oneOf(['stop-first', 'start-first'], 'stop-first'),
+  });
 }
 
 const port = z.strictObject({
@@ -272,17 +235,12 @@ export const serviceSpec = z.strictObject({
   UpdateConfig: updateConfig(['pause', 'continue', 'rollback']),
   RollbackConfig: updateConfig(['pause', 'continue']),
   Networks: networkAttachments,
-  EndpointSpec: z
-    .strictObject({
-      Mode: oneOf(['vip', 'dnsrr'], 'vip'),
-      Ports: z.array(port).optional(),
-      // A draft of Docker's API used this name for Ports. Clients that still send it get a warning.
-      ExposedPorts: z
-        .unknown()
-        .transform(() => undefined)
-        .optional(),
-    })
-    .optional(),
+  EndpointSpec: optionalObject({
+    Mode: oneOf(['vip', 'dnsrr'], 'vip'),
+    Ports: z.array(port).optional(),
+    // A draft of Docker's API used this name for Ports. Clients that still send it get a warning.
+    ExposedPorts: ignored,
+  }),
 });
 
 /** Reads a service spec. Throws a ShoalError that names the wrong, unknown or unsupported field. */

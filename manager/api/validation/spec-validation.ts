@@ -43,10 +43,11 @@ import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { requirePortAddresses } from '../../model/networks/port-addresses.ts';
 import { checkRouteOptions, requireRouteSupport } from '../../model/routes/route-checks.ts';
 import { checkAutoscale } from '../../model/services/autoscaling.ts';
-import { withoutNumber } from '../../model/services/config-secret-versions.ts';
+import { type DataKind, withoutNumber } from '../../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
 import { scaleFault } from '../../model/services/replica-count.ts';
 import type { View } from '../../model/view.ts';
+import { dataKinds, dataReferences } from '../../stack/references.ts';
 import { lookup } from '../http/lookup.ts';
 import { predefinedNetworks } from '../http/object-responses.ts';
 import { checkDataTemplate, checkDataTemplates, checkSpecTemplates } from './template-validation.ts';
@@ -85,7 +86,7 @@ export function acceptServiceSpec(view: View, spec: ServiceSpec, self?: ServiceI
   requireStoredImage(view, accepted);
   checkPublished(view, accepted, self);
   const { TaskTemplate } = accepted;
-  checkReferences(view, TaskTemplate);
+  checkReferences(view, accepted);
   checkDataTemplates(view, accepted);
   const cycle = dependencyCycle(view, [accepted]);
   if (cycle) throw invalid(describeCycle(cycle));
@@ -165,8 +166,7 @@ export function checkServiceShape(spec: ServiceSpec): void {
   } catch (error) {
     throw asSwarmError(error);
   }
-  checkTargets('secret', secretTargets(task));
-  checkTargets('config', configTargets(task));
+  for (const kind of dataKinds) checkTargets(kind, spec);
   checkContainer(task);
   checkSpecTemplates(spec);
   checkMode(spec);
@@ -207,25 +207,9 @@ function checkUpdate(config: UpdateConfig | undefined): void {
   }
 }
 
-interface Target {
-  readonly id: string;
-  readonly name: string;
-  readonly file: string | undefined;
-}
-
-function secretTargets(task: TaskSpec): Target[] {
-  const references = task.ContainerSpec.Secrets ?? [];
-  return references.map((ref) => ({ id: ref.SecretID, name: ref.SecretName, file: ref.File?.Name }));
-}
-
-function configTargets(task: TaskSpec): Target[] {
-  const references = task.ContainerSpec.Configs ?? [];
-  return references.map((ref) => ({ id: ref.ConfigID, name: ref.ConfigName, file: ref.File?.Name }));
-}
-
-function checkTargets(what: 'secret' | 'config', targets: readonly Target[]): void {
+function checkTargets(what: DataKind, spec: ServiceSpec): void {
   const namesByTarget = new Map<string, string>();
-  for (const { id, name, file } of targets) {
+  for (const { id, name, file } of dataReferences(spec, what)) {
     if (id === '' || name === '') throw invalid(`malformed ${what} reference`);
     if (file === undefined) throw invalid(`malformed ${what} reference, no target provided`);
     if (file === '') throw invalid(`malformed file ${what} reference, invalid target file name provided`);
@@ -350,28 +334,17 @@ function checkPublished(view: View, spec: ServiceSpec, self: ServiceId | undefin
 }
 
 /** Secrets and configs must exist with both the id and the name in the spec. */
-function checkReferences(view: View, task: TaskSpec): void {
-  const { Secrets = [], Configs = [] } = task.ContainerSpec;
-  const missingSecrets = Secrets.filter((ref) => !isNamed(view.get('secret', ref.SecretID), ref.SecretName));
-  refuseMissing(
-    'secret',
-    missingSecrets.map((ref) => ref.SecretName),
-  );
-  const missingConfigs = Configs.filter((ref) => !isNamed(view.get('config', ref.ConfigID), ref.ConfigName));
-  refuseMissing(
-    'config',
-    missingConfigs.map((ref) => ref.ConfigName),
-  );
+function checkReferences(view: View, spec: ServiceSpec): void {
+  for (const kind of dataKinds) {
+    const missing = dataReferences(spec, kind).filter(({ id, name }) => !isNamed(view.get(kind, id), name));
+    const names = missing.map(({ name }) => name);
+    if (names.length > 0) throw invalid(`${plural(names.length, kind)} not found: ${names.join(', ')}`);
+  }
 }
 
 /** A service that still uses an earlier version of a secret or config refers to that version by the original name. */
 function isNamed(object: { Spec: { Name: string } } | undefined, name: string): boolean {
   return object !== undefined && (object.Spec.Name === name || withoutNumber(object.Spec.Name) === name);
-}
-
-function refuseMissing(what: string, names: readonly string[]): void {
-  if (names.length === 0) return;
-  throw invalid(`${plural(names.length, what)} not found: ${names.join(', ')}`);
 }
 
 function resolveNetwork(view: View, attachment: NetworkAttachmentConfig): NetworkAttachmentConfig {

@@ -12,7 +12,9 @@ import {
   exampleValues,
   type TemplateFunctions,
 } from '../../../proto/syntax/template.ts';
+import type { DataKind } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
+import { dataKinds, dataReferences } from '../../stack/references.ts';
 
 export type Spec = ServiceSpec | NetworkSpec | SecretSpec | ConfigSpec;
 
@@ -21,8 +23,7 @@ const emptyFunctions = { env: () => '', secret: () => '', config: () => '' };
 /** Checks the templates in a service's host name, environment and mounts. Throws ShoalError. */
 export function checkSpecTemplates(spec: ServiceSpec): void {
   const values = exampleValues({ Name: spec.Name, Labels: spec.Labels });
-  for (const [field, text] of templatesOf(spec))
-    attempt(`ContainerSpec.${field}`, text, () => checkTemplate(text, values));
+  for (const [field, text] of templatesOf(spec)) checkText(`ContainerSpec.${field}`, text, values);
 }
 
 function templatesOf(spec: ServiceSpec): (readonly [field: string, text: string])[] {
@@ -58,10 +59,11 @@ export function templateSteps(specs: readonly Spec[], most: number, fields = /^/
   return work.steps;
 }
 
-function attempt(field: string, text: string, expand: () => void): void {
+function checkText(field: string, ...args: Parameters<typeof checkTemplate>): void {
+  const [text] = args;
   if (!text.includes('{{')) return;
   try {
-    expand();
+    checkTemplate(...args);
   } catch (error) {
     throw swarmError('invalid-argument', `${field}: ${messageOf(error)}`);
   }
@@ -70,54 +72,32 @@ function attempt(field: string, text: string, expand: () => void): void {
 /** Checks the data of a templated secret or config with example values, because the services that will use it are unknown. */
 export function checkDataTemplate(what: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
   if (!spec.Templating) return;
-  const text = textOf(spec);
   const values = exampleValues({ Name: 'service', Labels: anyLabels });
-  attempt(`${what} ${spec.Name}`, text, () => {
-    checkTemplate(text, values, emptyFunctions);
-  });
+  checkText(`${what} ${spec.Name}`, textOf(spec), values, emptyFunctions);
 }
 
 /** Checks that the templated secrets and configs of a service can be expanded with its fields. */
 export function checkDataTemplates(view: View, spec: ServiceSpec): void {
-  const { Secrets = [], Configs = [] } = spec.TaskTemplate.ContainerSpec;
-  const used = [
-    ...Secrets.map((ref) => ({
-      what: `secret ${ref.SecretName}`,
-      spec: view.get('secret', ref.SecretID)?.Spec,
-    })),
-    ...Configs.map((ref) => ({
-      what: `config ${ref.ConfigName}`,
-      spec: view.get('config', ref.ConfigID)?.Spec,
-    })),
-  ];
+  const used = dataKinds.flatMap((kind) =>
+    dataReferences(spec, kind).map(({ id, name }) => [view.get(kind, id)?.Spec, `${kind} ${name}`] as const),
+  );
   const values = exampleValues({ Name: spec.Name, Labels: spec.Labels });
+  const functions = functionsOf(spec);
   // One secret or config may have many targets.
-  for (const [data, what] of new Map(used.map((one) => [one.spec, one.what]))) {
-    if (!data?.Templating) continue;
-    const text = textOf(data);
-    attempt(what, text, () => {
-      checkTemplate(text, values, functionsOf(spec));
-    });
+  for (const [data, what] of new Map(used)) {
+    if (data?.Templating) checkText(what, textOf(data), values, functions);
   }
 }
 
 function functionsOf(spec: ServiceSpec): TemplateFunctions {
-  const { Secrets = [], Configs = [] } = spec.TaskTemplate.ContainerSpec;
-  const among = (what: string, targets: readonly (string | undefined)[]) => (target: string) => {
-    if (targets.includes(target)) return '';
-    throw new Error(`the service has no ${what} with the target ${JSON.stringify(target)}`);
+  const among = (kind: DataKind) => {
+    const targets = dataReferences(spec, kind).map(({ file }) => file);
+    return (target: string) => {
+      if (targets.includes(target)) return '';
+      throw new Error(`the service has no ${kind} with the target ${JSON.stringify(target)}`);
+    };
   };
-  return {
-    env: () => '',
-    secret: among(
-      'secret',
-      Secrets.map((ref) => ref.File?.Name),
-    ),
-    config: among(
-      'config',
-      Configs.map((ref) => ref.File?.Name),
-    ),
-  };
+  return { env: () => '', secret: among('secret'), config: among('config') };
 }
 
 function textOf(spec: SecretSpec | ConfigSpec): string {
