@@ -15,7 +15,7 @@ import { newVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../../../model/volumes/users.ts';
 import { checkNewName } from './assignment.ts';
 import { requireSources } from './moves.ts';
-import { lookupVolume, requireNoOperation } from './volume-lookup.ts';
+import { lookupVolume, refuse, requireNoOperation } from './volume-lookup.ts';
 
 export interface ArchiveStart {
   readonly name: string;
@@ -33,10 +33,6 @@ export interface ImportOptions {
   readonly dataBytes?: number | undefined;
   /** The id to use if the volume has no record yet. */
   readonly newId: VolumeId;
-}
-
-function refuse(message: string): never {
-  throw new ShoalError('failed-precondition', message);
 }
 
 function requireData(name: string): void {

@@ -30,7 +30,7 @@ import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/v
 import { boundUsersOf, namesPlacedWith, presentUsersOf, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { otherCopy } from './copy-listing.ts';
-import { requireNoOperation } from './volume-lookup.ts';
+import { refuse, requireNoOperation } from './volume-lookup.ts';
 
 /** The engine's rule for the names of local volumes. */
 const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
@@ -79,8 +79,7 @@ function checkUsers(view: View, name: string): void {
     users.some(({ service }) => serviceOption(service.Spec.Labels, 'volume.sticky') !== false)
   )
     return;
-  throw new ShoalError(
-    'failed-precondition',
+  refuse(
     `volume ${name} can't be assigned to a node, because all services that mount it have the label shoal.volume.sticky=false. Remove that label first`,
   );
 }
@@ -88,8 +87,7 @@ function checkUsers(view: View, name: string): void {
 /** Throws unless a record may be created for the name. `holder` is the node whose copy becomes the volume's data. */
 export function checkNewName(view: View, name: string, holder?: ClusterNode): void {
   if (isDirectoryName(name) && !copyOn(holder, name)?.Path)
-    throw new ShoalError(
-      'failed-precondition',
+    refuse(
       `${name} is the name of a host directory, and the cluster has no record of it. Directories are recorded when \`shoal compose up\` has started a service that writes to them. To access the directory's snapshots, restore them with --as NAME (docs/directories.md)`,
     );
   if (isSlotPin(name) ? boundUsersOf(view, name).length > 0 : validName.test(name)) return;
@@ -102,9 +100,6 @@ export function checkNewName(view: View, name: string, holder?: ClusterNode): vo
 
 function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
   const [copy, host] = [copyOn(node, name), nodeName(node)];
-  const refuse = (message: string): never => {
-    throw new ShoalError('failed-precondition', message);
-  };
   if (copy?.IsExternal)
     refuse(
       `volume ${name} on node ${host} uses a volume driver or a network server, so its data is not tied to a node. Use a constraint to choose the node of its services`,

@@ -13,6 +13,7 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { clusterObject } from '../../http/lookup.ts';
 import { commit, query } from '../../http/request.ts';
 import type { ApiRouter } from '../../http/router.ts';
+import { refuse } from './volume-lookup.ts';
 
 /** This timeout allows for a scheduled backup that is still running, followed by the requested backup. */
 const uploadWaitMs = 61 * 60_000;
@@ -51,7 +52,7 @@ async function upload(
     await commit(cluster, [{ op: 'merge', kind: 'cluster', id: ID, fields }]);
     const state = await within(clock, uploadWaitMs, served);
     if (!state) throw new ShoalError('timeout', 'the leader has not made the backup yet: see "shoal doctor"');
-    if (state.LastError) throw new ShoalError('failed-precondition', state.LastError.Message);
+    if (state.LastError) refuse(state.LastError.Message);
     return { ...state.LastSuccess!, ...(state.Check && { Check: state.Check }) };
   } finally {
     stopWatching();

@@ -49,8 +49,9 @@ import {
   snapshotOfRun,
 } from './restore-plan.ts';
 import {
-  isNames,
+  fieldsOf,
   lookupVolume,
+  refuse,
   requireNamedDirectories,
   requireNoOperation,
   visibleStore,
@@ -59,7 +60,7 @@ import {
 
 export function addVolumeBackupHandlers(router: ApiRouter, host: ApiHost): void {
   router.answer('post', '/swarm/volumes/:name/backup', (cluster, request) =>
-    retryOnConflict(() => backUp(host, cluster, pathParameter(request, 'name'), query(request, 'check'))),
+    retryOnConflict(() => backUp(host, cluster, request)),
   );
   router.answer('get', '/swarm/volumes/:name/snapshots', async (cluster, request) => {
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
@@ -71,30 +72,25 @@ export function addVolumeBackupHandlers(router: ApiRouter, host: ApiHost): void 
     return snapshots.map(listedSnapshot);
   });
   router.post('/swarm/volumes/:name/restore', async (request, response) => {
-    response.json(await restore(host, request, readRestoreRequest(jsonBody(request))));
+    response.json(await restore(host, request));
   });
   router.post('/swarm/volumes/:name/restore/plan', async (request, response) => {
-    const { intent, start } = await prepareRestore(host, request, readRestoreRequest(jsonBody(request)));
+    const { intent, start } = await prepareRestore(host, request);
     response.json(actionPlan(intent(), start));
   });
 }
 
-async function backUp(
-  host: ApiHost,
-  cluster: ManagedCluster,
-  name: string,
-  wantedCheck: string,
-): Promise<StartedOperation> {
+async function backUp(host: ApiHost, cluster: ManagedCluster, request: Request): Promise<StartedOperation> {
   const { store } = cluster;
-  const volume = lookupVolume(store, name);
+  const volume = lookupVolume(store, pathParameter(request, 'name'));
   volumeRepository(volume.Spec.Name);
   backupSettings(store);
   const volumes = volumesSavedWith(store, volume);
   for (const one of volumes) requireNoOperation(one);
   requireSources(store, volumes);
-  const check = requestedCheck(store, wantedCheck);
+  const check = requestedCheck(store, query(request, 'check'));
   const refusal = check && refusalOfCheck(store, volume);
-  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  if (refusal) refuse(refusal);
   const ID = idMaker(host)();
   await commit(cluster, startBackup(volumes, ID, host.clock.now(), false, check));
   return { ID, Volumes: volumes.map(({ Spec }) => Spec.Name), Node: volume.Hostname };
@@ -115,7 +111,7 @@ async function snapshotsOf(
   const { store, volumeHosts } = await unrestrictedCluster(host);
   const { access } = backupCredentials(store);
   const refusal = refusalOfHost(node);
-  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  if (refusal) refuse(refusal);
   const { snapshots } = await volumeHosts
     .request(node.ID, 'snapshots', { access, name })
     .catch((cause: ShoalError) => {
@@ -125,7 +121,8 @@ async function snapshotsOf(
 }
 
 /** Finds the snapshots and the node for a restore. The returned `intent` and `start` read the store each time they are called. */
-async function prepareRestore(host: ApiHost, request: Request, wanted: Required<RestoreVolumeRequest>) {
+async function prepareRestore(host: ApiHost, request: Request) {
+  const wanted = readRestoreRequest(jsonBody(request));
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
   const from = volumeNameOf(store, pathParameter(request, 'name'));
@@ -152,7 +149,7 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   }
   const names = restored.map((one) => one.to);
   const otherwise = `, or add --alone to restore only ${to}`;
-  requireNamedDirectories(store, request, { names, named: [to, ...wanted.With], otherwise });
+  requireNamedDirectories(store, request, { names, named: [to, ...wanted.With] }, otherwise);
   const options = { target, isForced: wanted.Force, newId: idMaker(host) };
   const start = () => {
     const now = host.clock.now();
@@ -166,12 +163,8 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   return { cluster, target, snapshot, restored, start, intent };
 }
 
-async function restore(
-  host: ApiHost,
-  request: Request,
-  wanted: Required<RestoreVolumeRequest>,
-): Promise<RestoreVolumeResponse> {
-  const { cluster, target, snapshot, restored, start, intent } = await prepareRestore(host, request, wanted);
+async function restore(host: ApiHost, request: Request): Promise<RestoreVolumeResponse> {
+  const { cluster, target, snapshot, restored, start, intent } = await prepareRestore(host, request);
   const ID = await retryOnConflict(async () => {
     requireShownPlan(request, intent);
     const { id, changes } = start();
@@ -188,24 +181,16 @@ async function restore(
 }
 
 function readRestoreRequest(body: unknown): Required<RestoreVolumeRequest> {
-  const {
-    Snapshot = 'latest',
-    Node = '',
-    As = '',
-    Force = false,
-    Alone = false,
-    With = [],
-    ...unknown
-  } = (body ?? {}) as Record<string, unknown>;
-  const areTexts = typeof Snapshot === 'string' && typeof Node === 'string' && typeof As === 'string';
-  if (
-    areTexts &&
-    typeof Force === 'boolean' &&
-    typeof Alone === 'boolean' &&
-    isNames(With) &&
-    Object.keys(unknown).length === 0
-  )
-    return { Snapshot, Node, As, Force, Alone, With };
+  const defaults: Required<RestoreVolumeRequest> = {
+    Snapshot: 'latest',
+    Node: '',
+    As: '',
+    Force: false,
+    Alone: false,
+    With: [],
+  };
+  const wanted = fieldsOf(body, defaults);
+  if (wanted) return wanted;
   throw new ShoalError(
     'invalid-argument',
     'the body may have the strings Snapshot, Node and As, the booleans Force and Alone, and the list With',

@@ -35,10 +35,8 @@ export function addCopyHandlers(router: ApiRouter, host: ApiHost): void {
   });
   router.answer('delete', '/swarm/volumes/:name/copies/:node', async (cluster, request) => {
     const { store, volumeHosts } = cluster;
-    const [name, node] = [
-      pathParameter(request, 'name'),
-      lookupNode(cluster, pathParameter(request, 'node')),
-    ];
+    const name = pathParameter(request, 'name');
+    const node = lookupNode(cluster, pathParameter(request, 'node'));
     const { IsNodeDown, Node, Status, Path } = removableCopy(store, node, name, strictFlag(request, 'force'));
     if (!IsNodeDown) await volumeHosts.request(node.ID, 'remove', { name }, { timeoutMs: removalWaitMs });
     else if (Status === 'unused' && !Path) {

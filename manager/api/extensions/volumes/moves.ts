@@ -29,8 +29,9 @@ import { commit, jsonBody, managedCluster, pathParameter } from '../../http/requ
 import type { ApiRouter } from '../../http/router.ts';
 import { volumeMove } from './intents.ts';
 import {
-  isNames,
+  fieldsOf,
   lookupVolume,
+  refuse,
   requireNamedDirectories,
   requireNoOperation,
   visibleStore,
@@ -78,14 +79,8 @@ export function cancelOperation(cluster: ManagedCluster, id: string): Promise<vo
 }
 
 function readMoveRequest(body: unknown): MoveRequest {
-  const { Node = '', Force = false, With = [], ...unknown } = (body ?? {}) as Record<string, unknown>;
-  if (
-    typeof Node === 'string' &&
-    typeof Force === 'boolean' &&
-    isNames(With) &&
-    Object.keys(unknown).length === 0
-  )
-    return { Node, Force, With };
+  const move = fieldsOf<Required<MoveRequest>>(body, { Node: '', Force: false, With: [] });
+  if (move) return move;
   throw new ShoalError(
     'invalid-argument',
     'the body must be {"Node": NAME or ID, "Force": true or false}, and may have a list "With"',
@@ -104,8 +99,7 @@ function requireWanted(
   const reason = reasonToStay(view, volumes);
   const isOfPin = volumes.some((one) => !hasData(one));
   if (reason && (!Node || (isOfPin && !Force)))
-    throw new ShoalError(
-      'failed-precondition',
+    refuse(
       `volume ${Name} stays on node ${ownerName(view, volume)}, because ${reason}${Node ? '. If the other node has that data too, add --force' : ''}`,
     );
   requireNamedDirectories(view, request, {
@@ -188,7 +182,7 @@ export function requireSources(view: View, volumes: readonly Volume[]): void {
       view.get('node', volume.NodeID)?.Status.State === 'down'
         ? `. Start the node, or see "shoal volume inspect --pretty ${volume.Spec.Name}" for how to continue without it`
         : '';
-    throw new ShoalError('failed-precondition', refusal + wayOut);
+    refuse(refusal + wayOut);
   }
 }
 
@@ -216,8 +210,7 @@ function chooseTarget(
     down && `start node ${nodeName(down)}`,
   ].filter(Boolean);
   const wayOut = ways.length > 0 ? `. To move it, ${ways.join(', or ')}` : '';
-  throw new ShoalError(
-    'failed-precondition',
+  refuse(
     `volume ${Spec.Name} can't be moved: ${reasons.join('; ') || 'the cluster has no other node'}${wayOut}`,
   );
 }

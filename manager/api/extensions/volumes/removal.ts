@@ -35,7 +35,7 @@ import { idMaker, managedCluster, pathParameter, strictFlag } from '../../http/r
 import type { ApiRouter } from '../../http/router.ts';
 import { unusedCopyWarning } from './copies.ts';
 import { volumeRemoval } from './intents.ts';
-import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
+import { lookupVolume, refuse, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
 /** This wait is longer than the default stop grace period, so that `volume rm` can directly follow `stack rm`. */
 const stopWaitMs = 20_000;
@@ -101,8 +101,7 @@ function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
 function requireOwner(view: View, volume: Volume, isForced: boolean): string | undefined {
   const obstacle = hasData(volume) ? obstacleOf(view, volume) : undefined;
   if (!obstacle || isForced) return obstacle;
-  throw new ShoalError(
-    'failed-precondition',
+  refuse(
     `the data of volume ${volume.Spec.Name} can't be removed, because its node ${ownerName(view, volume)} ${obstacle}. With --force, the cluster forgets the volume and the data stays there`,
   );
 }
@@ -206,7 +205,7 @@ async function removeWithData(
       'timeout',
       `volume ${Name} is still being removed; \`shoal volume ls\` shows when the removal has finished`,
     );
-  throw new ShoalError('failed-precondition', `volume ${Name} was not removed: ${left.Outcome?.Error}`);
+  refuse(`volume ${Name} was not removed: ${left.Outcome?.Error}`);
 }
 
 /** Resolves when `condition` holds after a commit, or when the timeout expires. */

@@ -20,7 +20,7 @@ import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volume
 import { newVolume } from '../../../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
-import { requireNoOperation } from './volume-lookup.ts';
+import { refuse, requireNoOperation } from './volume-lookup.ts';
 
 /** The maximum number of earlier snapshot series that a refusal lists. */
 const namedSeries = 3;
@@ -30,10 +30,6 @@ export interface Restored {
   readonly from: string;
   readonly to: string;
   readonly snapshot: Snapshot;
-}
-
-function refuse(message: string): never {
-  throw new ShoalError('failed-precondition', message);
 }
 
 /** Returns the first node that owns one of the volumes and is up, or else the manager `self`. */

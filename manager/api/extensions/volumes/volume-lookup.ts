@@ -1,4 +1,4 @@
-/** Finds the volume that a request names. Id prefixes are not accepted, because they could be the names of new volumes. */
+/** Reads and checks requests about volumes. */
 
 import type { Request } from 'express';
 import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
@@ -19,7 +19,7 @@ export function volumeNameOf(view: View, input: string): string {
   return view.get('volume', asId<VolumeId>(input))?.Spec.Name ?? input;
 }
 
-/** Finds a volume record by name or id. Throws 'not-found'. */
+/** Finds a volume record by name or id. Throws 'not-found'. Id prefixes are not accepted, because they could be the names of new volumes. */
 export function lookupVolume(view: View, input: string): Volume {
   const volume = volumeNamed(view, volumeNameOf(view, input));
   if (volume) return volume;
@@ -53,11 +53,8 @@ export function visibleStore({ store }: ManagedCluster, request: Request): View 
 export function requireNamedDirectories(
   view: View,
   request: Request,
-  {
-    names,
-    named,
-    otherwise = '',
-  }: { names: readonly string[]; named: readonly string[]; otherwise?: string },
+  { names, named }: Record<'names' | 'named', readonly string[]>,
+  otherwise = '',
 ): void {
   const scope = scopeOf(request);
   const Reason = names
@@ -76,12 +73,25 @@ export function requireNamedDirectories(
   const unnamed = names.filter((name) => volumeNamed(view, name)?.Path && !named.includes(name));
   if (unnamed.length === 0) return;
   const paths = unnamed.map((name) => volumeNamed(view, name)?.Path).join(', ');
-  throw new ShoalError(
-    'failed-precondition',
+  refuse(
     `volume ${named[0]} is used together with ${paths} on its node, and you must name each directory that the command changes. Add ${unnamed.map((name) => `--with ${name}`).join(' ')}${otherwise}`,
   );
 }
 
-export function isNames(value: unknown): value is string[] {
-  return Array.isArray(value) && value.every((name) => typeof name === 'string');
+/** Returns `defaults` with the fields of `body`. Returns undefined if a field is unknown, or has another type than its default. */
+export function fieldsOf<T extends Record<string, string | boolean | readonly string[]>>(
+  body: unknown,
+  defaults: T,
+): T | undefined {
+  const given = Object.entries(body ?? {});
+  const isValid = given.every(([name, value]) => {
+    if (!Object.hasOwn(defaults, name)) return false;
+    if (!Array.isArray(defaults[name])) return typeof value === typeof defaults[name];
+    return Array.isArray(value) && value.every((item) => typeof item === 'string');
+  });
+  return isValid ? { ...defaults, ...Object.fromEntries(given) } : undefined;
+}
+
+export function refuse(message: string): never {
+  throw new ShoalError('failed-precondition', message);
 }

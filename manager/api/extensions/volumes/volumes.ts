@@ -33,7 +33,7 @@ import { addHostPathHandlers } from './host-paths.ts';
 import { addImageVolumeHandlers } from './image-volumes.ts';
 import { addMoveHandlers } from './moves.ts';
 import { addRemovalHandlers } from './removal.ts';
-import { visibleStore, volumeNameOf } from './volume-lookup.ts';
+import { fieldsOf, refuse, visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
 const groups = [
@@ -133,7 +133,7 @@ async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, 
   const volume = volumeNamed(store, name);
   if (!volume?.Path) return;
   const refusal = refusalOfHost(node) ?? refusalOfDirectories(node, volume);
-  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  if (refusal) refuse(refusal);
   const directory = { name, path: volume.Path, labels: volume.Spec.Labels };
   await volumeHosts
     .request(node.ID, 'add-directory', { ...directory, contents: isEmpty ? 'none' : 'data' })
@@ -143,14 +143,8 @@ async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, 
 }
 
 function readAssignRequest(body: unknown): AssignRequest {
-  const { Node, Empty = false, ...unknown } = (body ?? {}) as Record<string, unknown>;
-  if (
-    typeof Node === 'string' &&
-    Node !== '' &&
-    typeof Empty === 'boolean' &&
-    Object.keys(unknown).length === 0
-  )
-    return { Node, Empty };
+  const assign = fieldsOf<Required<AssignRequest>>(body, { Node: '', Empty: false });
+  if (assign?.Node) return assign;
   throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Empty": true or false}');
 }
 
