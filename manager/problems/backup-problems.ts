@@ -1,11 +1,16 @@
-/** Finds backups that failed, are overdue, or can't run. Pure. */
+/** Finds backups that failed, are overdue or can't run, and repositories that are damaged or could not be checked. Pure. */
 import type { BackupStatus } from '../../proto/api/backups.ts';
 import type { Problem, ProblemObject, Remedy } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
+import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { featureVersionOf } from '../model/feature-version.ts';
 import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
+import { refusalOfCheck } from '../model/volumes/backup-policy.ts';
+import { volumeNamed } from '../model/volumes/claims.ts';
 import { unsavedData } from '../model/volumes/mount-warnings.ts';
+import { refusalOfSource } from '../model/volumes/operations.ts';
 
 export function scheduleProblems(view: View, service: Service, sinceMs: number): Problem[] {
   return unsavedData(view, service, sinceMs).map(({ Message, Remedy: Text }) =>
@@ -20,16 +25,18 @@ export function scheduleProblems(view: View, service: Service, sinceMs: number):
   );
 }
 
+/** Returns a function that reports a problem with the backups of a volume or of the cluster, and the command for such a backup. */
+function reporterFor(volume: BackupStatus['Volume'], topic: string) {
+  const object = volume ? volumeObject(volume) : theCluster;
+  const found = (Cause: string, since: string, ...Advice: Remedy[]) => [
+    problemOf(object, 'backup', { topic, Cause, Advice, sinceMs: Date.parse(since) }),
+  ];
+  return { found, Command: volume ? `shoal volume backup ${volume}` : 'shoal backup upload' };
+}
+
 export function backupProblems(status: BackupStatus): Problem[] {
   const { Volume, LastSuccess, LastError, Schedule, IsOverdue } = status;
-  const found = (Cause: string, since: string, ...Advice: Remedy[]) => [
-    problemOf(Volume ? volumeObject(Volume) : theCluster, 'backup', {
-      Cause,
-      Advice,
-      sinceMs: Date.parse(since),
-    }),
-  ];
-  const Command = Volume ? `shoal volume backup ${Volume}` : 'shoal backup upload';
+  const { found, Command } = reporterFor(Volume, 'backup');
   const lastGood = LastSuccess ? `the last success was at ${LastSuccess.At}` : 'none has succeeded yet';
   if (LastError) {
     const cause = `its backup failed at ${LastError.At}, and ${lastGood}: ${LastError.Message}`;
@@ -48,4 +55,39 @@ export function backupProblems(status: BackupStatus): Problem[] {
 /** The volume is identified by name, because it can have a problem before it has a record. */
 export function volumeObject(Name: string): ProblemObject {
   return { Type: 'volume', ID: '', Name };
+}
+
+export function repositoryProblems(view: View, { Volume, Check }: BackupStatus): Problem[] {
+  if (!Check || (!Check.Damage && Check.Error === undefined)) return [];
+  const { found, Command: command } = reporterFor(Volume, 'repository');
+  const obstacle = obstacleOf(view, Volume);
+  if (!Check.Damage) {
+    const again = obstacle
+      ? { Text: 'the next backup checks again' }
+      : { Text: 'fix the cause, then run', Command: `${command} --check` };
+    return found(`the repository of its backups could not be checked: ${Check.Error}`, Check.At, again);
+  }
+  const repair = 'save the damaged data again, and remove the snapshots whose data is lost';
+  const advice: Remedy[] = [
+    obstacle
+      ? { Text: `a backup with --repair can ${repair}, but not yet: ${obstacle}` }
+      : { Text: `to ${repair}`, Command: `${command} --repair` },
+    {
+      Text: `check the disks of the target. If a repair does not help, move the repository away: "${command} --check" then creates a new one`,
+    },
+  ];
+  return found(
+    `the repository of its backups is damaged, so restores can fail and old snapshots are not removed: ${Check.Damage.Message}`,
+    Check.Damage.Since,
+    // A repair is not suggested again if an earlier repair didn't fix the damage.
+    ...(Check.Removed ? advice.slice(1) : advice),
+  );
+}
+
+/** Why a backup with --check or --repair would be refused. */
+function obstacleOf(view: View, name: string): string | undefined {
+  if (!backupSettingsOf(view.cluster()?.Spec.Labels)) return 'the cluster has no backup target';
+  if (featureVersionOf(view) < 3) return 'a manager runs a release before 0.4.0';
+  const volume = volumeNamed(view, name);
+  return volume && (refusalOfSource(view, volume) ?? refusalOfCheck(view, volume));
 }

@@ -13,17 +13,8 @@ import type {
   StackObjectKind,
   StackObjectName,
 } from '../../proto/api/stacks.ts';
-import type {
-  ConfigId,
-  NetworkId,
-  NewId,
-  NodeId,
-  SecretId,
-  StackId,
-  TaskId,
-} from '../../proto/objects/ids.ts';
+import type { ConfigId, NetworkId, NewId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
 import {
-  type ClusterNode,
   type ConfigSpec,
   type Labels,
   type NetworkSpec,
@@ -42,7 +33,8 @@ import { createServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
 import { newVolume } from '../model/volumes/records.ts';
-import type { SpecChecks } from './plan.ts';
+import { newStack } from './deployments.ts';
+import { networkCreation, type SpecChecks } from './plan.ts';
 import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
 
 /** The objects to import. They refer to each other by name; their ids come from the other cluster and are ignored. */
@@ -114,12 +106,7 @@ class ImportPlan {
       const conflict = describeSubnetConflict(this.#view, spec);
       if (conflict) throw new ShoalError('invalid-argument', conflict);
       const ID = this.#options.newId<NetworkId>();
-      const IPAMOptions = { Driver: { Name: 'default' }, Configs: [] };
-      this.changes.push({
-        op: 'create',
-        kind: 'network',
-        object: { ...newMeta(ID), Spec: spec, IPAMOptions },
-      });
+      this.changes.push(networkCreation(ID, spec));
       return ID;
     });
   }
@@ -151,10 +138,7 @@ class ImportPlan {
     for (const node of nodes) {
       const missing = Object.entries(labels).filter(([key]) => node.Spec.Labels[key] === undefined);
       if (missing.length === 0) continue;
-      const Spec: ClusterNode['Spec'] = {
-        ...node.Spec,
-        Labels: { ...node.Spec.Labels, ...Object.fromEntries(missing) },
-      };
+      const Spec = { ...node.Spec, Labels: { ...node.Spec.Labels, ...Object.fromEntries(missing) } };
       this.changes.push({ op: 'merge', kind: 'node', id: node.ID, fields: { Spec } });
       this.summary.labelled.push(hostname);
     }
@@ -239,12 +223,8 @@ class ImportPlan {
   stacks(): void {
     for (const name of this.#stackNames) {
       if (this.#view.find('stack', 'name', name).length > 0) continue;
-      const object = {
-        ...newMeta(this.#options.newId<StackId>()),
-        Spec: { Name: name, Labels: {} },
-        Source: `# Imported from ${this.#options.origin}; its compose file is not available.\n`,
-        History: [],
-      };
+      const source = `# Imported from ${this.#options.origin}; its compose file is not available.\n`;
+      const object = newStack(this.#options.newId(), name, source);
       this.changes.push({ op: 'create', kind: 'stack', object });
       this.summary.stacks.push(name);
     }
@@ -252,7 +232,7 @@ class ImportPlan {
 
   #importObject(
     kind: StackObjectKind,
-    spec: { readonly Name: string; readonly Labels: Labels },
+    spec: Pick<ServiceSpec, 'Name' | 'Labels'>,
     create: () => string,
   ): void {
     const name = spec.Name;

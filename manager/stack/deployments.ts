@@ -1,11 +1,23 @@
 /** The stored deployments of a stack: who made each one, when, and with which revisions of its services. */
 import type { HistoryEntry } from '../../proto/api/services.ts';
-import type { RevisionId } from '../../proto/objects/ids.ts';
+import type { StackSummary } from '../../proto/api/stacks.ts';
+import type { RevisionId, StackId } from '../../proto/objects/ids.ts';
 import type { Service, Stack, StackDeployment } from '../../proto/objects/objects.ts';
+import { type Change, newMeta } from '../model/change.ts';
 import { hasOnlyImages } from '../model/images/project-images.ts';
 
 /** The number of earlier deployments that are kept. */
 const maximumDeployments = 10;
+
+/** What a deploy, rollback or removal does. */
+export interface StackChanges {
+  readonly changes: Change[];
+  readonly summary: StackSummary;
+}
+
+export function emptySummary(): { -readonly [Key in keyof StackSummary]: StackSummary[Key][number][] } {
+  return { created: [], updated: [], removed: [], unchanged: [], warnings: [] };
+}
 
 export interface NewDeployment {
   readonly by: string;
@@ -13,6 +25,11 @@ export interface NewDeployment {
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly revisions: readonly RevisionId[];
+}
+
+/** Returns a stack that has no deployment yet. */
+export function newStack(id: StackId, Name: string, Source: string): Stack {
+  return { ...newMeta(id), Spec: { Name, Labels: {} }, Source, History: [] };
 }
 
 /** Returns the new or existing stack with a deployment of `source` added. */

@@ -6,24 +6,17 @@
  * found before anything changes, and are reported with their lines.
  */
 
-import type {
-  CompiledStack,
-  StackObjectKind,
-  StackObjectName,
-  StackSummary,
-} from '../../proto/api/stacks.ts';
-import type { ConfigId, NetworkId, NewId, RevisionId, SecretId, StackId } from '../../proto/objects/ids.ts';
+import type { CompiledStack, StackObjectKind } from '../../proto/api/stacks.ts';
+import type { ConfigId, NetworkId, NewId, RevisionId, SecretId } from '../../proto/objects/ids.ts';
 import {
   type Config,
   type ConfigSpec,
   type Labels,
-  type Network,
   type NetworkSpec,
   type Secret,
   type SecretSpec,
   type Service,
   type ServiceSpec,
-  type Stack,
   stackLabel,
 } from '../../proto/objects/objects.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
@@ -32,13 +25,18 @@ import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/er
 import { type Change, newMeta } from '../model/change.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { blockedUpdateWarning } from '../model/services/blocked-replacement.ts';
-import { replaceObject, rotateService, withVersions } from '../model/services/config-secret-versions.ts';
+import {
+  type DataKind,
+  replaceObject,
+  rotateService,
+  withVersions,
+} from '../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../model/services/dependencies.ts';
 import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
-import { withDeployment } from './deployments.ts';
-import { dataIdsOf, engineNetworks, type ReferenceKind, withIds } from './references.ts';
+import { emptySummary, newStack, type StackChanges, withDeployment } from './deployments.ts';
+import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
 
 /** Additional checks of specs. They throw a ShoalError. */
@@ -76,7 +74,7 @@ export function planStack(
   compiled: CompiledStack,
   source: string,
   options: PlanOptions,
-): { changes: Change[]; summary: StackSummary } {
+): StackChanges {
   if (compiled.refusals.length > 0) throw new ShoalError('not-supported', compiled.refusals.join('\n'));
   const plan = new Plan(view, stackName, compiled, options);
   for (const spec of compiled.networks) plan.network(spec);
@@ -90,6 +88,12 @@ export function planStack(
   return plan.finish();
 }
 
+/** The allocator gives the network its subnets later. */
+export function networkCreation(id: NetworkId, Spec: NetworkSpec): Change {
+  const IPAMOptions = { Driver: { Name: 'default' }, Configs: [] };
+  return { op: 'create', kind: 'network', object: { ...newMeta(id), Spec, IPAMOptions } };
+}
+
 class Plan {
   readonly #view: View;
   readonly #stackName: string;
@@ -97,13 +101,7 @@ class Plan {
   readonly #options: PlanOptions;
   readonly #changes: Change[] = [];
   readonly #problems: { readonly code: ErrorCode; readonly message: string }[] = [];
-  readonly #warnings: string[];
-  readonly #summary = {
-    created: [] as StackObjectName[],
-    updated: [] as StackObjectName[],
-    removed: [] as StackObjectName[],
-    unchanged: [] as StackObjectName[],
-  };
+  readonly #summary = emptySummary();
   /** The ids of the objects that this plan creates or that already belong to the stack, keyed by `kind name`. */
   readonly #ids = new Map<string, string>();
   /** For each secret or config that gets a new version, maps its previous id to its new id. */
@@ -116,7 +114,7 @@ class Plan {
     this.#stackName = stackName;
     this.#compiled = compiled;
     this.#options = options;
-    this.#warnings = [...compiled.warnings];
+    this.#summary.warnings = [...compiled.warnings];
   }
 
   network(spec: NetworkSpec): void {
@@ -126,7 +124,7 @@ class Plan {
       this.#summary.unchanged.push({ kind: 'network', name: spec.Name });
       if (!sameNetwork(existing.Spec, spec)) {
         const place = this.#placeOf('network', spec.Name);
-        this.#warnings.push(
+        this.#summary.warnings.push(
           `${place}not changed: networks can't be updated; remove the stack and deploy it again, or give it another name`,
         );
       }
@@ -137,17 +135,12 @@ class Plan {
       const conflict = describeSubnetConflict(this.#view, spec);
       if (conflict) throw new ShoalError('invalid-argument', conflict);
     });
-    const object: Network = {
-      ...newMeta(this.#options.newId<NetworkId>()),
-      Spec: spec,
-      IPAMOptions: { Driver: { Name: 'default' }, Configs: [] },
-    };
-    this.#ids.set(`network ${spec.Name}`, object.ID);
-    this.#create({ op: 'create', kind: 'network', object }, 'network', spec.Name);
+    const id = this.#options.newId<NetworkId>();
+    this.#ids.set(`network ${spec.Name}`, id);
+    this.#create(networkCreation(id, spec), 'network', spec.Name);
   }
 
-  data(kind: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
-    const check = () => this.#options.check?.[kind]?.(spec as SecretSpec & ConfigSpec);
+  data(kind: DataKind, spec: SecretSpec | ConfigSpec): void {
     const existing = this.#existing(kind, spec.Name);
     const key = `${kind} ${spec.Name}`;
     if (existing && this.#hasSameContent(kind, existing, spec)) {
@@ -155,7 +148,7 @@ class Plan {
       this.#updateLabels(kind, existing, spec.Labels);
       return;
     }
-    this.#attempt(kind, spec.Name, check);
+    this.#attempt(kind, spec.Name, () => this.#options.check?.[kind]?.(spec as SecretSpec & ConfigSpec));
     if (existing) {
       this.#ids.set(key, this.#newVersion(kind, existing, spec));
       return;
@@ -200,7 +193,7 @@ class Plan {
       this.#revisions.push(service.Private.RevisionID);
       this.#summary[existing ? 'updated' : 'created'].push({ kind: 'service', name: Name });
       const warning = blockedUpdateWarning(this.#view, spec);
-      if (warning) this.#warnings.push(warning);
+      if (warning) this.#summary.warnings.push(warning);
     });
   }
 
@@ -232,22 +225,17 @@ class Plan {
       name: Name,
     });
     if (rotated.rotation === 'none')
-      this.#warnings.push(`service ${Name} keeps the versions that it has (shoal.rotate=none)`);
+      this.#summary.warnings.push(`service ${Name} keeps the versions that it has (shoal.rotate=none)`);
     return rotated.revision;
   }
 
   /** Updates services that are not in the compose files but use a secret or config that gets a new version. */
   rotateOthers(services: readonly ServiceSpec[]): void {
-    const handled = new Set(
-      [...services, ...this.#summary.removed.map(({ name: Name }) => ({ Name }))].map(({ Name }) => Name),
-    );
+    const removed = this.#summary.removed.map(({ name }) => name);
+    const handled = new Set([...services.map(({ Name }) => Name), ...removed]);
     const { now, newId, by } = this.#options;
     for (const [from] of this.#versions) {
-      const users = [
-        ...this.#view.find('service', 'secret', from),
-        ...this.#view.find('service', 'config', from),
-      ];
-      for (const service of users) {
+      for (const service of dataKinds.flatMap((kind) => this.#view.find('service', kind, from))) {
         if (handled.has(service.Spec.Name)) continue;
         handled.add(service.Spec.Name);
         const spec = withVersions(service.Spec, this.#versions);
@@ -270,8 +258,7 @@ class Plan {
       revisions: this.#revisions,
     };
     if (!existing) {
-      const Spec = { Name: this.#stackName, Labels: {} };
-      const empty: Stack = { ...newMeta(this.#options.newId<StackId>()), Spec, Source: source, History: [] };
+      const empty = newStack(this.#options.newId(), this.#stackName, source);
       this.#changes.push({ op: 'create', kind: 'stack', object: withDeployment(empty, source, deployment) });
     } else if (existing.Source !== source || this.#changes.length > 0) {
       const object = withDeployment(existing, source, deployment);
@@ -289,13 +276,13 @@ class Plan {
     return changed.join('; ') || 'only the text of the files has changed';
   }
 
-  finish(): { changes: Change[]; summary: StackSummary } {
+  finish(): StackChanges {
     const [first] = this.#problems;
     if (first) {
       const messages = new Set(this.#problems.map((problem) => problem.message));
       throw new ShoalError(first.code, [...messages].join('\n'));
     }
-    return { changes: this.#changes, summary: { ...this.#summary, warnings: this.#warnings } };
+    return { changes: this.#changes, summary: this.#summary };
   }
 
   // -------------------------------------------------------------- existing objects
@@ -321,11 +308,7 @@ class Plan {
     return found;
   }
 
-  #hasSameContent(
-    kind: 'secret' | 'config',
-    existing: Secret | Config,
-    spec: SecretSpec | ConfigSpec,
-  ): boolean {
+  #hasSameContent(kind: DataKind, existing: Secret | Config, spec: SecretSpec | ConfigSpec): boolean {
     const kindOf = ({ Driver, Templating }: SecretSpec) => ({ Driver, Templating });
     if (!sameValue(kindOf(existing.Spec), kindOf(spec))) {
       const message = `${kind} ${spec.Name} has a different driver, and the driver can't be changed; give it another name (name: ${spec.Name}_2), or remove it first`;
@@ -336,11 +319,7 @@ class Plan {
   }
 
   /** Creates a new version of a secret or config whose data has changed. Services that use the previous version are updated according to their labels. */
-  #newVersion(
-    kind: 'secret' | 'config',
-    existing: Secret | Config,
-    spec: SecretSpec | ConfigSpec,
-  ): SecretId | ConfigId {
+  #newVersion(kind: DataKind, existing: Secret | Config, spec: SecretSpec | ConfigSpec): SecretId | ConfigId {
     const { id, changes } = replaceObject(this.#view, kind, existing, spec, this.#options.newId);
     this.#changes.push(...changes);
     this.#versions.set(existing.ID, id);
@@ -348,7 +327,7 @@ class Plan {
     return id;
   }
 
-  #updateLabels(kind: 'secret' | 'config', existing: Secret | Config, Labels: Labels): void {
+  #updateLabels(kind: DataKind, existing: Secret | Config, Labels: Labels): void {
     const name = existing.Spec.Name;
     if (sameValue(existing.Spec.Labels, Labels)) this.#summary.unchanged.push({ kind, name });
     else {

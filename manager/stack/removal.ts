@@ -1,16 +1,17 @@
 /** Decides which objects are removed with a stack, and what prevents the removal. Pure. */
 
-import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
+import type { StackObjectName } from '../../proto/api/stacks.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import type { View } from '../model/view.ts';
+import { emptySummary, type StackChanges } from './deployments.ts';
 
 /**
  * Returns the changes that remove a stack with its services, secrets, configs and networks. Throws ShoalError 'not-found' when
  * there is no such stack, and 'in-use' when a service outside the stack uses one of the stack's objects.
  */
-export function removeStack(view: View, stackName: string): { changes: Change[]; summary: StackSummary } {
+export function removeStack(view: View, stackName: string): StackChanges {
   const stack = deployedStack(view, stackName);
   const services = view.find('service', 'stack', stackName);
   const own = new Set<string>(services.map((service) => service.ID));
@@ -39,5 +40,5 @@ export function removeStack(view: View, stackName: string): { changes: Change[];
     ...objects.map(({ kind, id }) => ({ op: 'remove', kind, id }) as Change),
     ...(stack ? [stackRemoval(stack)] : []),
   ];
-  return { changes, summary: { created: [], updated: [], removed, unchanged: [], warnings: [] } };
+  return { changes, summary: { ...emptySummary(), removed } };
 }

@@ -4,9 +4,8 @@
  * earlier revision needs must still exist.
  */
 
-import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import type { NewId, RevisionId } from '../../proto/objects/ids.ts';
-import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
+import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
@@ -17,7 +16,7 @@ import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
-import { deploymentsOf, withDeployment } from './deployments.ts';
+import { deploymentsOf, emptySummary, type StackChanges, withDeployment } from './deployments.ts';
 
 export interface RollbackOptions {
   readonly by: string;
@@ -30,12 +29,7 @@ export interface RollbackOptions {
  * The changes that roll stack `name` back to deployment `to`. Throws ShoalError 'not-found' when the stack or the
  * deployment is not stored, and 'failed-precondition' when something that it needs no longer exists.
  */
-export function rollBackStack(
-  view: View,
-  name: string,
-  to: number,
-  options: RollbackOptions,
-): { changes: Change[]; summary: StackSummary } {
+export function rollBackStack(view: View, name: string, to: number, options: RollbackOptions): StackChanges {
   const stack = deployedStack(view, name);
   if (!stack)
     throw new ShoalError(
@@ -54,14 +48,14 @@ export function rollBackStack(
   const specs = (target.Revisions ?? []).map((id) => specOf(view, name, to, id));
   const changes: Change[] = [];
   const revisions: RevisionId[] = [];
-  const summary = { created: [] as string[], updated: [] as string[], unchanged: [] as string[] };
+  const summary = emptySummary();
   for (const earlier of specs) {
     const existing = view.find('service', 'name', earlier.Name)[0];
     const spec = existing
       ? withCurrentCredentials(existing, withCurrentReplicas(existing, earlier))
       : earlier;
     if (existing && sameServiceSpec(existing.Spec, spec)) {
-      summary.unchanged.push(spec.Name);
+      summary.unchanged.push({ kind: 'service', name: spec.Name });
       revisions.push(existing.Private.RevisionID);
       continue;
     }
@@ -71,38 +65,19 @@ export function rollBackStack(
       : createServiceChanges(spec, options.now, options.newId, author);
     changes.push(...next.changes);
     revisions.push(next.service.Private.RevisionID);
-    summary[existing ? 'updated' : 'created'].push(spec.Name);
+    summary[existing ? 'updated' : 'created'].push({ kind: 'service', name: spec.Name });
   }
   const kept = new Set(specs.map((spec) => spec.Name));
   const surplus = view.find('service', 'stack', name).filter((service) => !kept.has(service.Spec.Name));
-  for (const service of surplus) changes.push({ op: 'remove', kind: 'service', id: service.ID });
-  if (changes.length > 0) changes.push(record(stack, target.Source, revisions, options, author.what));
-  const objectsOf = (names: readonly string[]) =>
-    names.map((one): StackObjectName => ({ kind: 'service', name: one }));
-  return {
-    changes,
-    summary: {
-      created: objectsOf(summary.created),
-      updated: objectsOf(summary.updated),
-      unchanged: objectsOf(summary.unchanged),
-      removed: objectsOf(surplus.map((service) => service.Spec.Name)),
-      warnings: [],
-    },
-  };
-}
-
-function record(
-  stack: Stack,
-  source: string,
-  revisions: readonly RevisionId[],
-  { by, now }: RollbackOptions,
-  what: string,
-): Change {
-  return {
-    op: 'update',
-    kind: 'stack',
-    object: withDeployment(stack, source, { by, what, now, revisions }),
-  };
+  for (const { ID, Spec } of surplus) {
+    changes.push({ op: 'remove', kind: 'service', id: ID });
+    summary.removed.push({ kind: 'service', name: Spec.Name });
+  }
+  if (changes.length > 0) {
+    const object = withDeployment(stack, target.Source, { ...author, now: options.now, revisions });
+    changes.push({ op: 'update', kind: 'stack', object });
+  }
+  return { changes, summary };
 }
 
 function specOf(view: View, stack: string, to: number, id: RevisionId): ServiceSpec {

@@ -6,7 +6,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
-import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
+import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
@@ -23,7 +23,7 @@ import {
 import type { ApiRouter } from '../http/router.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
-import { buildStackPlan, commitStackChanges, type StackChanges, stackSummaryAnswer } from './stacks.ts';
+import { buildStackPlan, commitStackChanges, stackSummaryAnswer } from './stacks.ts';
 
 export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
   router.answer('get', '/services/:id/history', ({ store }, request) => {
@@ -50,28 +50,23 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
     const { cluster, changes } = await planServiceRollback(host, request);
     response.json(buildRemovalPlan(cluster, changes, null));
   });
-  router.get('/stacks/:name/history', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+  router.answer('get', '/stacks/:name/history', ({ store }, request) => {
     const name = pathParameter(request, 'name');
     const services = store.find('service', 'stack', name);
     if (!deployedStack(store, name) && services.length > 0) {
-      const inferred = inferredDeployments(services);
-      response.json(inferred.map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false })));
-      return;
+      return inferredDeployments(services).map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false }));
     }
     const stack = lookup(store, 'stack', name);
     if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
-    response.json(
-      deploymentsOf(stack).map(
-        (one): HistoryEntry => ({
-          Number: one.Number ?? 0,
-          At: one.DeployedAt,
-          By: one.By ?? '',
-          What: one.What ?? '',
-          Updates: [{ Summary: one.What ?? '', Changes: [] }],
-          IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
-        }),
-      ),
+    return deploymentsOf(stack).map(
+      (one): HistoryEntry => ({
+        Number: one.Number ?? 0,
+        At: one.DeployedAt,
+        By: one.By ?? '',
+        What: one.What ?? '',
+        Updates: [{ Summary: one.What ?? '', Changes: [] }],
+        IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
+      }),
     );
   });
   router.post('/stacks/:name/rollback', async (request, response) => {

@@ -16,6 +16,7 @@ import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
+import type { StackChanges } from '../../stack/deployments.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -54,7 +55,9 @@ const parts = ['service', 'network', 'secret', 'config'] as const;
 export function addStackHandlers(router: ApiRouter, host: ApiHost): void {
   router.answer('get', '/stacks', ({ store }) => stackNames(store).map((name) => summary(store, name)));
   router.answer('get', '/stacks/:name', ({ store }, request) => {
-    const name = requireStack(store, pathParameter(request, 'name'));
+    const name = pathParameter(request, 'name');
+    if (!deployedStack(store, name) && !hasParts(store, name))
+      throw new ShoalError('not-found', `stack ${name} not found`);
     return { ...summary(store, name), ...contents(store, name) };
   });
   router.put('/stacks/:name', async (request, response) => {
@@ -102,11 +105,6 @@ async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
   return { ...first, removed: [...first.removed, ...(rest?.removed ?? [])] };
 }
 
-export interface StackChanges {
-  readonly changes: readonly Change[];
-  readonly summary: StackSummary;
-}
-
 /** Builds the response that shows what a rollback or removal would do. */
 export function buildStackPlan(cluster: ManagedCluster, { changes, summary }: StackChanges): RemovalPlan {
   const answer = stackSummaryAnswer(summary);
@@ -127,23 +125,14 @@ export async function commitStackChanges(
   return summary;
 }
 
-interface PlannedDeploy {
-  readonly changes: readonly Change[];
-  readonly answer: DeployAnswer;
-}
-
 /** Reads the request, and returns a function that plans the deploy against the cluster's current state. */
-function deployPlanner(
-  host: ApiHost,
-  request: Request,
-  { isPreview = false } = {},
-): (cluster: ManagedCluster) => PlannedDeploy {
+function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = {}) {
   const name = pathParameter(request, 'name');
   checkStackName(name);
   const body = readStack(uncheckedBody(request));
   const credentials = registryAuthOf(request);
   const { caller } = scopeOf(request);
-  return (cluster) => {
+  return (cluster: ManagedCluster) => {
     const compiled = readCompiled(cluster.store, name, body);
     const services = compiled.services.map((spec) => {
       const existing = cluster.store.find('service', 'name', spec.Name)[0];
@@ -229,11 +218,6 @@ function stackNames(view: View): string[] {
   );
   const withObject = view.list('stack').flatMap((stack) => (hasOnlyImages(stack) ? [] : [stack.Spec.Name]));
   return [...new Set([...withObject, ...labelled])].filter((name) => name !== '').sort();
-}
-
-function requireStack(view: View, name: string): string {
-  if (deployedStack(view, name) || hasParts(view, name)) return name;
-  throw new ShoalError('not-found', `stack ${name} not found`);
 }
 
 function hasParts(view: View, name: string): boolean {

@@ -3,12 +3,11 @@ import type { Request } from 'express';
 import { z } from 'zod';
 import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
-import type { StackId } from '../../../../proto/objects/ids.ts';
 import type { PinnedImage, ProjectImage, Stack } from '../../../../proto/objects/objects.ts';
-import { newMeta } from '../../../model/change.ts';
 import { imagesFor } from '../../../model/images/image-use.ts';
 import { withImages } from '../../../model/images/project-images.ts';
 import type { View } from '../../../model/view.ts';
+import { newStack } from '../../../stack/deployments.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { idMaker, jsonBody, pathParameter, scopeOf, unrestrictedCluster } from '../../http/request.ts';
 import type { ApiRouter } from '../../http/router.ts';
@@ -27,12 +26,7 @@ export function addProjectImageHandlers(router: ApiRouter, host: ApiHost): void 
   const stackOf = (view: View, request: Request): Stack => {
     const Name = pathParameter(request, 'name');
     checkStackName(Name);
-    const empty = {
-      ...newMeta(idMaker(host)<StackId>()),
-      Spec: { Name, Labels: {} },
-      Source: '',
-      History: [],
-    };
+    const empty = newStack(idMaker(host)(), Name, '');
     return view.find('stack', 'name', Name)[0] ?? empty;
   };
   router.answer('get', '/stacks/:name/images', ({ store }, request) => {
