@@ -76,10 +76,8 @@ export async function listen(
   return { addresses: bound, finish, close };
 }
 
-interface BoundListener {
+interface BoundListener extends Omit<ApiListener, 'addresses'> {
   readonly address: string;
-  finish(): Promise<void>;
-  close(): Promise<void>;
 }
 
 async function openOne(api: Api, address: string, options: ListenOptions): Promise<BoundListener> {
@@ -171,7 +169,12 @@ function boundListener(
       refuseNew();
       return http.finish();
     },
-    close: () => closeServer(server, http),
+    // Node removes a unix socket's file itself when its server closes.
+    close: () =>
+      new Promise((resolve) => {
+        server.close(() => resolve());
+        http.end();
+      }),
   };
 }
 
@@ -232,9 +235,7 @@ function serveHttp(api: Api): HttpConnections {
     track,
     admit(connection) {
       track(connection);
-      const closeUnused = (): void => {
-        connection.end();
-      };
+      const closeUnused = () => connection.end();
       connection.once('end', closeUnused);
       // The first chunk is enough to detect a hijack, because clients send the request line in one piece.
       connection.once('data', (first: Buffer) => {
@@ -324,12 +325,4 @@ function socketGroup(): { name: string; id: number } | undefined {
     .map((line) => line.split(':'))
     .map(([name, , id]) => ({ name: name!, id: Number(id) }));
   return socketGroups.flatMap((wanted) => groups.filter(({ name }) => name === wanted))[0];
-}
-
-/** Node removes a unix socket's file itself when its server closes. */
-function closeServer(server: net.Server, http: HttpConnections): Promise<void> {
-  return new Promise((resolve) => {
-    server.close(() => resolve());
-    http.end();
-  });
 }

@@ -138,14 +138,9 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
-    else
-      await proxyRequest(
-        engine,
-        request,
-        response,
-        host.log,
-        showsContainers(method, path) ? { translate } : {},
-      );
+    else if (showsContainers(method, path))
+      await proxyRequest(engine, request, response, host.log, { translate });
+    else await proxyRequest(engine, request, response, host.log);
   };
   const takeOver = async (head: RequestHead, connection: Duplex, to: Destination, serve: () => unknown) => {
     try {
@@ -261,11 +256,8 @@ function handlersWithEngine(host: ApiHost, engine: EngineClient): Router[] {
   return [engine, closed].map((client) => {
     const choose: RequestHandler = (request, _response, next) =>
       next(mayUseEngine(scopeOf(request).caller) === (client === engine) ? undefined : 'router');
-    return Router().use(
-      choose,
-      routerOf(addNetworkHandlers, host, client),
-      routerOf(addEventHandlers, host, client),
-    );
+    const routers = [addNetworkHandlers, addEventHandlers].map((add) => routerOf(add, host, client));
+    return Router().use(choose, ...routers);
   });
 }
 

@@ -1,31 +1,28 @@
 /** The response of /swarm/problems: what is wrong in the cluster, and what to do about it. */
 import type { NodeId, TaskId } from '../objects/ids.ts';
 
-export const problemKinds = [
-  'missing-replicas',
-  'crash-loop',
-  'restarts-exhausted',
-  'addresses-exhausted',
-  'update-stuck',
-  'update-rolled-back',
-  'job-failed',
-  'backup',
-  'volume',
-  'replication',
-  'disk-full',
-  'node-down',
-  'engine',
-  'network',
-  'route',
-  'clock',
-  'certificate',
-  'manager-unreachable',
-  'quorum-at-risk',
-  'no-quorum',
-  'configuration',
-] as const;
-
-export type ProblemKind = (typeof problemKinds)[number];
+export type ProblemKind =
+  | 'missing-replicas'
+  | 'crash-loop'
+  | 'restarts-exhausted'
+  | 'addresses-exhausted'
+  | 'update-stuck'
+  | 'update-rolled-back'
+  | 'job-failed'
+  | 'backup'
+  | 'volume'
+  | 'replication'
+  | 'disk-full'
+  | 'node-down'
+  | 'engine'
+  | 'network'
+  | 'route'
+  | 'clock'
+  | 'certificate'
+  | 'manager-unreachable'
+  | 'quorum-at-risk'
+  | 'no-quorum'
+  | 'configuration';
 
 export interface ProblemObject {
   readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'user';

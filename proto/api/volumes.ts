@@ -147,15 +147,12 @@ export interface ListedOldCopy extends ListedCopy {
 }
 
 /** An element of GET /swarm/volume-copies: data on a node that is not the current data of a recorded volume. */
-export interface OtherCopy extends VolumeSize {
+export interface OtherCopy extends Omit<ListedCopy, 'Status'> {
   /** The path, if the copy is a host directory. */
   readonly Path?: string;
   readonly Name: string;
   /** The stack that the copy was created for. Empty when the node doesn't know. */
   readonly Stack: string;
-  readonly NodeID: string;
-  readonly Node: string;
-  readonly IsNodeDown: boolean;
   /**
    * - `outdated`: the volume is on another node, and this copy is its former data.
    * - `unknown`: the volume is on another node, and this copy's relation to it is unknown.

@@ -31,20 +31,9 @@ import { readTime } from './logs.ts';
 interface EventQuery {
   readonly filters: Filters;
   /** Start of the time range, limited by what the store keeps. Without sinceMs and untilMs, only future events are sent. */
-  readonly sinceMs?: number;
+  readonly sinceMs: number | undefined;
   /** End of the time range. If it is in the past, no future events are sent. */
-  readonly untilMs?: number;
-}
-
-/** An event in Docker's format. */
-interface EventMessage {
-  readonly Type: string;
-  readonly Action: string;
-  readonly Actor: { readonly ID: string; readonly Attributes: Readonly<Record<string, string>> };
-  readonly scope: 'swarm' | 'local';
-  /** Seconds and nanoseconds since the epoch. */
-  readonly time: number;
-  readonly timeNano: number;
+  readonly untilMs: number | undefined;
 }
 
 /** Filters that name an object of a specific type. Events of other types never match these filters. */
@@ -130,10 +119,10 @@ function contentTypeOf(request: Request): string {
 
 /** Merges the past events into lines sorted by time. */
 async function inOrder(
-  cluster: readonly EventMessage[],
+  cluster: readonly ClusterEvent[],
   engine: AsyncIterable<string> | undefined,
 ): Promise<string[]> {
-  const all = cluster.map((message) => ({ timeNano: message.timeNano, line: lineOf(message) }));
+  const all = cluster.map((event) => ({ timeNano: event.timeMs * 1e6, line: lineOf(event) }));
   for await (const lines of engine ?? []) {
     for (const line of lines.split('\n')) {
       if (line === '') continue;
@@ -142,10 +131,6 @@ async function inOrder(
     }
   }
   return all.sort((a, b) => a.timeNano - b.timeNano).map(({ line }) => line);
-}
-
-function lineOf(message: EventMessage): string {
-  return `${JSON.stringify(message)}\n`;
 }
 
 /** Parses the query of GET /events. Throws ShoalError 'invalid-argument', with Docker's message where Docker has one. */
@@ -160,11 +145,7 @@ function readEventQuery(request: Request): EventQuery {
       `\`since\` time (${since}) cannot be after \`until\` time (${until})`,
     );
   }
-  return {
-    filters,
-    ...(sinceMs === undefined ? {} : { sinceMs }),
-    ...(untilMs === undefined ? {} : { untilMs }),
-  };
+  return { filters, sinceMs, untilMs };
 }
 
 /**
@@ -184,23 +165,23 @@ async function* futureClusterEvents(
         ? commit.swarmEvents
         : store.recentEvents().filter((event) => event.index > last && event.index <= commit.index);
     last = commit.index;
-    for (const event of events) if (isWanted(filters, event)) yield lineOf(messageOf(event));
+    for (const event of events) if (isWanted(filters, event)) yield lineOf(event);
   }
 }
 
 /** Returns the past events that match the query, in order. Returns none when the query has neither `since` nor `until`. */
-function pastClusterEvents(store: ApiStore, asked: EventQuery): EventMessage[] {
+function pastClusterEvents(store: ApiStore, asked: EventQuery): ClusterEvent[] {
   const { filters, sinceMs, untilMs } = asked;
   if (sinceMs === undefined && untilMs === undefined) return [];
   return store
     .recentEvents()
     .filter(({ timeMs }) => timeMs >= (sinceMs ?? 0) && timeMs <= (untilMs ?? Number.POSITIVE_INFINITY))
-    .filter((event) => isWanted(filters, event))
-    .map(messageOf);
+    .filter((event) => isWanted(filters, event));
 }
 
-function messageOf({ type, action, id, attributes, timeMs }: ClusterEvent): EventMessage {
-  return {
+/** Writes an event in Docker's format. */
+function lineOf({ type, action, id, attributes, timeMs }: ClusterEvent): string {
+  const message = {
     Type: type,
     Action: action,
     Actor: { ID: id, Attributes: attributes },
@@ -208,6 +189,7 @@ function messageOf({ type, action, id, attributes, timeMs }: ClusterEvent): Even
     time: Math.floor(timeMs / 1000),
     timeNano: timeMs * 1e6,
   };
+  return `${JSON.stringify(message)}\n`;
 }
 
 function isWanted(filters: Filters, event: ClusterEvent): boolean {

@@ -72,19 +72,16 @@ export function addNodeHandlers(router: ApiRouter, host: ApiHost): void {
     await requireReachable(cluster, node);
     await commit(cluster, plan());
   });
+  const removalOf = ({ store }: ManagedCluster, request: Request, node: ClusterNode) =>
+    removal(store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host));
   router.answer('post', '/nodes/:id/remove/plan', (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
-    const check = () =>
-      removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host));
-    return actionPlan(nodeRemoval(cluster.store, node), check);
+    return actionPlan(nodeRemoval(cluster.store, node), () => removalOf(cluster, request, node));
   });
   router.answer('delete', '/nodes/:id', async (cluster, request) => {
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     requireShownPlan(request, () => nodeRemoval(cluster.store, node));
-    await commit(
-      cluster,
-      removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host)),
-    );
+    await commit(cluster, removalOf(cluster, request, node));
   });
 }
 

@@ -4,11 +4,10 @@ import type { Request } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
-import { type CronRun, type Service, type ServiceMode, stackLabel } from '../../../proto/objects/objects.ts';
+import type { CronRun, Service, ServiceMode } from '../../../proto/objects/objects.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
-import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import type { Change } from '../../model/change.ts';
 import {
   createServiceChanges,
@@ -17,12 +16,12 @@ import {
 } from '../../model/services/service-changes.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
-import type { ApiHost, ManagedCluster } from '../api-host.ts';
+import type { ApiHost } from '../api-host.ts';
 import { serviceForVersion } from '../http/api-versions.ts';
 import {
   checkFilters,
   type Filters,
-  filterValues,
+  filteredStack,
   hasLabels,
   matchesExactly,
   matchesPrefix,
@@ -158,21 +157,14 @@ const modeWords: Record<keyof ServiceMode, readonly string[]> = {
 function listServices(view: View, filters: Filters): Service[] {
   checkFilters(filters, ['name', 'id', 'label', 'mode', 'runtime']);
   if (!matchesExactly(filters, 'runtime', 'container')) return [];
-  return candidates(view, filters).filter(
+  const stack = filteredStack(filters);
+  return (stack ? view.find('service', 'stack', stack) : view.list('service')).filter(
     (service) =>
       matchesPrefix(filters, 'name', service.Spec.Name) &&
       matchesPrefix(filters, 'id', service.ID) &&
       hasLabels(filters, 'label', service.Spec.Labels) &&
       modeWords[modeName(service.Spec.Mode)].some((word) => matchesExactly(filters, 'mode', word)),
   );
-}
-
-/** If the label filter names a stack, returns that stack's services from the store's index. Otherwise returns all services. */
-function candidates(view: View, filters: Filters): Service[] {
-  const stacks = filterValues(filters, 'label')
-    .map(splitLabel)
-    .filter(([key, value]) => key === stackLabel && value !== '');
-  return stacks.length > 0 ? view.find('service', 'stack', stacks[0]![1]) : view.list('service');
 }
 
 async function createService(host: ApiHost, request: Request): Promise<{ ID: string; Warnings?: string[] }> {
@@ -199,13 +191,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
 }
 
-interface PlannedUpdate {
-  readonly cluster: ManagedCluster;
-  readonly changes: readonly Change[];
-  readonly warnings: string[];
-}
-
-async function planUpdate(host: ApiHost, request: Request): Promise<PlannedUpdate> {
+async function planUpdate(host: ApiHost, request: Request) {
   const { body, ignored } = serviceForVersion(specBody(request), apiVersion(request));
   const read = readServiceSpec(body);
   const version = versionParameter(request, 'service');
@@ -231,11 +217,8 @@ async function planUpdate(host: ApiHost, request: Request): Promise<PlannedUpdat
     one.kind === 'service' && one.op === 'update' ? [one.object.Spec] : [],
   );
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
-  return {
-    cluster,
-    changes,
-    warnings: [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts],
-  };
+  const warnings = [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  return { cluster, changes, warnings };
 }
 
 function updateChanges(host: ApiHost, view: View, service: Service, update: ServiceUpdate, by: string) {

@@ -140,38 +140,24 @@ const notInSwarm: SwarmInfo = {
 
 async function swarmInfo(host: ApiHost, scope: RequestScope): Promise<SwarmInfo> {
   const membership = host.membership();
-  const NodeAddr = membership.kind === 'none' ? '' : host.advertiseAddress();
+  if (membership.kind === 'none') return notInSwarm;
+  const member: SwarmInfo = { ...notInSwarm, NodeAddr: host.advertiseAddress(), LocalNodeState: 'active' };
   switch (membership.kind) {
-    case 'none':
-      return notInSwarm;
     case 'pending':
-      return { ...notInSwarm, NodeAddr, LocalNodeState: 'pending' };
+      return { ...member, LocalNodeState: 'pending' };
     case 'locked':
-      return {
-        ...notInSwarm,
-        NodeID: membership.nodeId,
-        NodeAddr,
-        LocalNodeState: 'locked',
-        Error: lockedMessage,
-      };
+      return { ...member, NodeID: membership.nodeId, LocalNodeState: 'locked', Error: lockedMessage };
     case 'error':
       return {
-        ...notInSwarm,
+        ...member,
         NodeID: membership.nodeId ?? '',
-        NodeAddr,
         LocalNodeState: 'error',
         Error: membership.message,
       };
     case 'worker':
-      return {
-        ...notInSwarm,
-        NodeID: membership.nodeId,
-        NodeAddr,
-        LocalNodeState: 'active',
-        RemoteManagers: membership.managers,
-      };
+      return { ...member, NodeID: membership.nodeId, RemoteManagers: membership.managers };
     case 'manager':
-      return managerInfo(membership.cluster, NodeAddr, scope);
+      return managerInfo(membership.cluster, member, scope);
     default:
       return assertNever(membership);
   }
@@ -180,17 +166,11 @@ async function swarmInfo(host: ApiHost, scope: RequestScope): Promise<SwarmInfo>
 /** A manager without a quorum reports only its own state, and an error in place of the cluster's state. */
 async function managerInfo(
   cluster: ManagedCluster,
-  NodeAddr: string,
+  member: SwarmInfo,
   scope: RequestScope,
 ): Promise<SwarmInfo> {
-  const base: SwarmInfo = {
-    NodeID: cluster.nodeId,
-    NodeAddr,
-    LocalNodeState: 'active',
-    ControlAvailable: true,
-    Error: '',
-    RemoteManagers: cluster.managerAddresses(),
-  };
+  const RemoteManagers = cluster.managerAddresses();
+  const base = { ...member, NodeID: cluster.nodeId, ControlAvailable: true, RemoteManagers };
   try {
     await cluster.readBarrier();
   } catch (error) {

@@ -2,16 +2,16 @@
 
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
-import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import {
   checkFilters,
   type Filters,
+  filteredStack,
   filterValues,
   filterWords,
   hasLabels,
@@ -114,11 +114,9 @@ function candidates(
 ): Task[] {
   if (services.size > 0) return [...services].flatMap((id) => view.find('task', 'service', id));
   if (nodes.size > 0) return [...nodes].flatMap((id) => view.find('task', 'node', id));
-  const stack = filterValues(filters, 'label')
-    .map(splitLabel)
-    .find(([key, value]) => key === stackLabel && value !== '');
+  const stack = filteredStack(filters);
   if (!stack) return view.list('task');
-  return view.find('service', 'stack', stack[1]).flatMap(({ ID }) => view.find('task', 'service', ID));
+  return view.find('service', 'stack', stack).flatMap(({ ID }) => view.find('task', 'service', ID));
 }
 
 /** Builds a task's name as Docker does, from the service name, the slot or node, and the task's id. */

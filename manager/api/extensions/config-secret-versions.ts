@@ -2,7 +2,7 @@
  * Creates and rolls back versions of configs and secrets: POST /configs/ID/versions with {"Data": base64}, POST
  * /configs/ID/rollback, and the same for secrets. Docker's API has neither request, and can only update labels.
  */
-import type { Request, Response } from 'express';
+import type { Request } from 'express';
 import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import {
@@ -26,9 +26,11 @@ export function addDataVersionHandlers(router: ApiRouter, host: ApiHost): void {
   for (const kind of ['config', 'secret'] as const) {
     router.post(`/${kind}s/:id/versions`, async (request, response) => {
       const Data = readData(kind, jsonBody(request));
-      await rotate(host, kind, request, response, Data);
+      response.json(await rotate(host, kind, request, Data));
     });
-    router.post(`/${kind}s/:id/rollback`, (request, response) => rotate(host, kind, request, response));
+    router.post(`/${kind}s/:id/rollback`, async (request, response) => {
+      response.json(await rotate(host, kind, request));
+    });
   }
 }
 
@@ -45,13 +47,7 @@ function readData(kind: DataKind, body: unknown): string {
 }
 
 /** Stores `Data` as the newest version. Without `Data`, rolls back to the previous version. */
-async function rotate(
-  host: ApiHost,
-  kind: DataKind,
-  request: Request,
-  response: Response,
-  Data?: string,
-): Promise<void> {
+async function rotate(host: ApiHost, kind: DataKind, request: Request, Data?: string) {
   const cluster = await managedCluster(host, request);
   for (let attempt = 1; ; attempt += 1) {
     const current = lookup(cluster.store, kind, pathParameter(request, 'id'));
@@ -67,8 +63,7 @@ async function rotate(
           checkBackupSecret(cluster.store, change.object.Spec);
       }
       if (rotation.changes.length > 0) await cluster.propose(rotation.changes);
-      response.json(rotationResponse(rotation));
-      return;
+      return rotationResponse(rotation);
     } catch (error) {
       if (!isShoalError(error, 'out-of-sequence') || attempt === maximumAttempts) throw asSwarmError(error);
     }

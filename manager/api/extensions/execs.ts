@@ -63,7 +63,8 @@ export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
   const create: RequestHandler = async (request, response) => {
     const cluster = await managedCluster(host, request);
     const command = readForward(jsonBody(request)) ?? readCommand(jsonBody(request));
-    if (command.privileged) requirePrivileged(cluster);
+    // A privileged command has more rights than the service's containers, so the cluster's settings must allow it.
+    if (command.privileged) requireGrants(cluster.store.cluster()?.Spec, { 'shoal.privileged': 'true' });
     const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
     const target = runningTask(cluster, task);
     if (command.forwardedPort) requireForwarding(cluster, target);
@@ -171,11 +172,6 @@ function requireForwarding({ store }: ManagedCluster, target: ExecTask): void {
       ? 'it is a stock Docker Engine; move the task to a node with shoald'
       : 'that needs Shoal 0.5.0 there; upgrade the node';
   throw new ShoalError('not-supported', `can't forward a port on node ${target.nodeName}: ${reason}`);
-}
-
-/** A privileged command has more rights than the service's containers, so the cluster's settings must allow it. */
-function requirePrivileged({ store }: ManagedCluster): void {
-  requireGrants(store.cluster()?.Spec, { 'shoal.privileged': 'true' });
 }
 
 const isText = (value: unknown): value is string => typeof value === 'string';

@@ -2,7 +2,7 @@
 
 import { createContext, Script } from 'node:vm';
 import type { Request } from 'express';
-import type { Labels } from '../../../proto/objects/objects.ts';
+import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
 import { limits, refuseAbove } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
@@ -120,6 +120,12 @@ export function hasLabels(filters: Filters, name: string, labels: Labels | undef
     if (!labels || !Object.hasOwn(labels, key)) return false;
     return value === '' || labels[key] === value;
   });
+}
+
+/** Returns the first stack that the filter `label` names, so that a list can use the store's index. */
+export function filteredStack(filters: Filters): string | undefined {
+  const labels = filterValues(filters, 'label').map(splitLabel);
+  return labels.find(([key, value]) => key === stackLabel && value !== '')?.[1];
 }
 
 /** Whether `labels` have none of the labels that the filter lists, as `key` or `key=value`. */
