@@ -144,7 +144,11 @@ export class HostDirectories {
   /** Unregisters the name. The directory's data is deleted only if it is a staging volume. */
   async remove(name: string): Promise<void> {
     const { staging } = this.#entries.get(name) ?? {};
-    if (staging) await this.#delete(staging.folder);
+    if (staging) {
+      const command = ['rm', '-rf', '--one-file-system', '--', staging.folder];
+      const { status, stderr } = await runProgram(command, this.#options, 'coreutils');
+      if (status !== 0) refuse(`${staging.folder} can't be removed: ${stderr}`);
+    }
     await this.#change(name, () => undefined);
   }
 
@@ -198,11 +202,8 @@ export class HostDirectories {
 
   /** Moves the directory aside, and renames the staged directory into its place. It can resume after a crash at any point. */
   async activate(name: string, stagingName: string, marker: VolumeMarker): Promise<void> {
-    const {
-      path,
-      labels: { [stagingLabel]: _, ...labels } = {},
-      staging,
-    } = this.#entries.get(stagingName) ?? {};
+    const { path, labels: stagedLabels = {}, staging } = this.#entries.get(stagingName) ?? {};
+    const { [stagingLabel]: _, ...labels } = stagedLabels;
     if (!path || !staging || !(await exists(staging.folder)))
       throw new ShoalError('not-found', `the staging directory of ${name} was removed`);
     const { folder, replaces } = staging;
@@ -215,12 +216,6 @@ export class HostDirectories {
     await this.#addOldCopies(replaces, name, labels);
     await this.#change(name, () => ({ path, labels, marker }));
     this.#missing.delete(name);
-  }
-
-  async #delete(staged: string): Promise<void> {
-    const command = ['rm', '-rf', '--one-file-system', '--', staged];
-    const { status, stderr } = await runProgram(command, this.#options, 'coreutils');
-    if (status !== 0) refuse(`${staged} can't be removed: ${stderr}`);
   }
 
   async #keepAsOld(directory: string): Promise<void> {
@@ -243,10 +238,8 @@ export class HostDirectories {
   }
 
   async #placeOfMissing(path: string): Promise<string> {
-    const { status } = await runProgram(
-      ['sh', '-c', '[ ! -e "$1" ] && [ ! -L "$1" ]', 'sh', path],
-      this.#options,
-    );
+    const command = ['sh', '-c', '[ ! -e "$1" ] && [ ! -L "$1" ]', 'sh', path];
+    const { status } = await runProgram(command, this.#options);
     if (status !== 0) refuse(`${path} is not a directory: move it away`);
     await mkdir(dirname(path), { recursive: true }).catch((error) => refuse(messageOf(error)));
     return join((await this.#resolve(dirname(path))) ?? dirname(path), basename(path));

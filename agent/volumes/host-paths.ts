@@ -78,11 +78,8 @@ async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Pro
   // Require an absolute path, because find could interpret any other argument as an expression.
   if (!path.startsWith('/')) throw new ShoalError('invalid-argument', 'it is not absolute');
   const find = async (...expression: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await runProgram(
-      ['find', '-H', path, ...expression],
-      { clock, signal },
-      'findutils',
-    );
+    const command = ['find', '-H', path, ...expression];
+    const { status, stdout, stderr } = await runProgram(command, { clock, signal }, 'findutils');
     if (status === 0 || /(No such file or|Not a) directory$/.test(stderr)) return stdout;
     throw new ShoalError('failed-precondition', stderr.split(': ').at(-1) ?? '');
   };

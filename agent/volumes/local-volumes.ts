@@ -104,10 +104,8 @@ export class LocalVolumes {
   }
 
   async containersUsing(name: string): Promise<VolumeContainer[]> {
-    return this.#engine.volumes.containersUsing(
-      name,
-      this.directories && (await this.directories.mountTest(name)),
-    );
+    const mountTest = this.directories && (await this.directories.mountTest(name));
+    return this.#engine.volumes.containersUsing(name, mountTest);
   }
 
   async readMarker(name: string): Promise<VolumeMarker | undefined> {

@@ -48,6 +48,8 @@ export interface GuardedStart {
   start(): Promise<void>;
 }
 
+type Waiting = Pick<GuardedStart, 'signal' | 'onWait'>;
+
 interface Writer {
   readonly volume: string;
   readonly container: VolumeContainer;
@@ -67,7 +69,7 @@ export class StartGuard {
   }
 
   /** Creates the task's missing volumes, and waits for its mirrors. Throws 'failed-precondition' when the task must be rejected. */
-  async beforeCreate(task: WireTask, waiting: Pick<GuardedStart, 'signal' | 'onWait'>): Promise<void> {
+  async beforeCreate(task: WireTask, waiting: Waiting): Promise<void> {
     const { records, found, refusal } = await this.#check(task);
     if (refusal) throw new ShoalError('failed-precondition', refusal);
     for (const record of records.filter((_, at) => !found[at])) {
@@ -161,15 +163,9 @@ export class StartGuard {
     return [...new Set(written.map(({ name }) => name))];
   }
 
-  async #awaitMirrors(
-    task: WireTask,
-    { signal, onWait }: Pick<GuardedStart, 'signal' | 'onWait'>,
-  ): Promise<void> {
-    const {
-      volumes: { mirrors },
-      clock,
-      node,
-    } = this.#options;
+  async #awaitMirrors(task: WireTask, { signal, onWait }: Waiting): Promise<void> {
+    const { volumes, clock, node } = this.#options;
+    const { mirrors } = volumes;
     for (const { name } of mirrors ? namedVolumes(task, node()) : []) {
       for (let obstacle = await mirrors?.obstacle(name); obstacle; obstacle = await mirrors?.obstacle(name)) {
         onWait(obstacle);

@@ -19,7 +19,8 @@ export interface VolumeSize {
   readonly changedAt: string;
 }
 
-export interface HostRequests {
+/** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
+export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRequests, MirrorRequests {
   /** Measures volumes. The response omits volumes that are missing or whose data the agent can't see. */
   measure: {
     request: { readonly names: readonly string[] };
@@ -62,14 +63,6 @@ export interface HostRequests {
     response: { readonly paths?: readonly string[] | undefined };
   };
 }
-
-/** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
-export interface VolumeRequests
-  extends HostRequests,
-    TransferRequests,
-    BackupRequests,
-    LoadRequests,
-    MirrorRequests {}
 
 export type VolumeRequestKind = keyof VolumeRequests;
 export type VolumeRequestOf<Kind extends VolumeRequestKind> = VolumeRequests[Kind]['request'];

@@ -8,6 +8,7 @@ import { delay, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeContext } from '../handler-types.ts';
 import { dataEntry, requireSpace } from './data-directories.ts';
+import type { BackupContext } from './journal.ts';
 
 const dumpTimeoutHours = 6;
 const spaceCheckBytes = 16 * 1024 * 1024;
@@ -16,13 +17,9 @@ const stderrLength = 300;
 const exitCodeRetryMs = 50;
 const exitCodeRetries = 200;
 
-interface Context extends VolumeContext {
-  readonly signal: AbortSignal;
-}
-
 /** Writes `_data/dump` in the directory `staging`, and returns its length. */
 export async function stageDump(
-  context: Context,
+  context: BackupContext,
   { command, containerId }: { readonly command: string; readonly containerId: string },
   staging: string,
 ): Promise<number> {
@@ -50,7 +47,7 @@ export function withStderr(stderr: string, more: string): string {
   return (stderr + more).slice(-stderrLength);
 }
 
-async function saveOutput({ engine, signal }: Context, execId: string, directory: string) {
+async function saveOutput({ engine, signal }: BackupContext, execId: string, directory: string) {
   await mkdir(directory, { mode: 0o755 });
   // The file is world-readable, so that a container running as any user can read the dump after a restore.
   const file = await open(join(directory, dumpFile), 'wx', 0o644);
@@ -87,7 +84,7 @@ async function saveOutput({ engine, signal }: Context, execId: string, directory
   return { bytes, stderr: stderr.trim().replaceAll('\n', '; ') };
 }
 
-export async function waitForExitCode({ engine, clock }: Context, execId: string): Promise<number> {
+export async function waitForExitCode({ engine, clock }: VolumeContext, execId: string): Promise<number> {
   for (let attempt = 0; attempt < exitCodeRetries; attempt += 1) {
     const { isRunning, exitCode } = await engine.execs.inspect(execId);
     if (!isRunning) return exitCode;

@@ -12,6 +12,12 @@ import { runProgram } from '../../../proto/runtime/run-program.ts';
 import type { VolumeContext } from '../handler-types.ts';
 import type { RecordedData } from './data-directories.ts';
 
+/** The context of one backup or restore. */
+export interface BackupContext extends VolumeContext {
+  readonly journal: Journal;
+  readonly signal: AbortSignal;
+}
+
 interface Entry {
   readonly directories?: readonly string[];
   readonly containers?: readonly string[];

@@ -13,14 +13,13 @@ import { runProgram } from '../../../proto/runtime/run-program.ts';
 import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
-import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
-import type { LoadRequests } from '../../../proto/volumes/load-requests.ts';
+import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import { containerOf, stopGraceMs } from '../../engine/container-spec.ts';
 import type { ContainerHealthCheck, ContainerState } from '../../engine/engine.ts';
 import { runHealthCheck } from '../../engine/health-check.ts';
 import type { WireTask } from '../../message-conversion.ts';
 import type { TaskAssignment, VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
-import { directoryOf, isEmpty } from '../transfer/data-swap.ts';
+import { isEmpty, stagingDirectory } from '../transfer/data-swap.ts';
 import { shellCommand, waitForExitCode, withStderr } from './dump.ts';
 
 const probeIntervalMs = 1_000;
@@ -48,10 +47,10 @@ const listensCheck: ContainerHealthCheck = {
   hasStartInterval: false,
 };
 
-type Request = LoadRequests['load-dump']['request'];
+type Request = VolumeRequestOf<'load-dump'>;
 type Context = VolumeContext & VolumeCall<'load-dump'>;
 
-export function loadHandlers(context: VolumeContext): VolumeHandlers<keyof LoadRequests> {
+export function loadHandlers(context: VolumeContext): VolumeHandlers<'load-dump'> {
   const inTurn = takingTurns();
   return {
     'load-dump': (request, call) =>
@@ -82,12 +81,6 @@ async function load(context: Context, request: Request): Promise<void> {
     await engine.stop(id, stopGraceMs(task));
   });
   await requireWritten(context, request.volumes);
-}
-
-async function stagingDirectory({ volumes }: Context, name: string): Promise<string> {
-  const volume = await volumes.inspect(name);
-  if (volume && stagingLabel in volume.labels) return directoryOf(volume);
-  throw new ShoalError('not-found', `the staging volume ${name} was removed`);
 }
 
 /**
@@ -199,10 +192,7 @@ async function feed(context: Context, containerId: string, command: string, path
   input.pipe(stream);
   try {
     // The connection breaks if the command exits before it has read all input. The exit code explains why.
-    await untilAborted(
-      readOutput().catch(() => {}),
-      signal,
-    );
+    await untilAborted(Promise.allSettled([readOutput()]), signal);
   } finally {
     timer.cancel();
     input.destroy();

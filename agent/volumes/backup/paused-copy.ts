@@ -3,16 +3,15 @@
  * is crash-consistent, so databases can recover from it.
  */
 import { join } from 'node:path';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { EnginePauses } from '../../engine/engine.ts';
 import type { VolumeContainer } from '../../engine/engine-volumes.ts';
-import type { VolumeContext } from '../handler-types.ts';
 import { flushFileSystem } from '../transfer/programs.ts';
 import { dataEntry, type RecordedData, requireSpace } from './data-directories.ts';
-import type { Journal } from './journal.ts';
+import type { BackupContext } from './journal.ts';
 
 const rsync = ['rsync', '-aHAXSx', '--numeric-ids', '--delete'];
 /** rsync's exit codes for files that changed or vanished while they were read. */
@@ -22,11 +21,6 @@ const growth = 0.2;
 const startWaitMs = 60_000;
 const startPollMs = 500;
 
-interface Context extends VolumeContext {
-  readonly journal: Journal;
-  readonly signal: AbortSignal;
-}
-
 interface Copy extends RecordedData {
   /** An empty directory, in which the copy is created as `_data`. */
   readonly staging: string;
@@ -34,7 +28,7 @@ interface Copy extends RecordedData {
 
 /** Copies the volumes, and pauses the writers of the volumes in `paused` for the last pass. Returns the length of the pause. */
 export async function stageWithPause(
-  context: Context,
+  context: BackupContext,
   copies: readonly Copy[],
   paused: readonly string[],
   maxPauseMs: number,
@@ -71,7 +65,7 @@ export async function stageWithPause(
 
 /** Returns the disk space that the largest file uses, but at least `minimum`. */
 async function largestFileBytes(
-  { clock, signal }: Context,
+  { clock, signal }: BackupContext,
   copies: readonly Copy[],
   minimum: number,
 ): Promise<number> {
@@ -108,7 +102,7 @@ async function whilePaused(
   return pausedMs;
 }
 
-async function copyOnce({ clock, signal }: Context, copy: Copy, pass: 'first' | 'last'): Promise<void> {
+async function copyOnce({ clock, signal }: BackupContext, copy: Copy, pass: 'first' | 'last'): Promise<void> {
   // The last pass compares checksums, because a write through mmap may change neither a file's size nor its mtime.
   const comparison = pass === 'last' ? ['--checksum'] : [];
   const command = [...rsync, ...comparison, `${copy.directory}/`, join(copy.staging, dataEntry)];
@@ -119,7 +113,7 @@ async function copyOnce({ clock, signal }: Context, copy: Copy, pass: 'first' | 
   throw new ShoalError(code, `rsync could not copy volume ${copy.name}: ${reason}`);
 }
 
-async function writersOf({ volumes }: Context, names: readonly string[]): Promise<VolumeContainer[]> {
+async function writersOf({ volumes }: BackupContext, names: readonly string[]): Promise<VolumeContainer[]> {
   const writers = new Map<string, VolumeContainer>();
   for (const name of names) {
     for (const container of await volumes.containersUsing(name)) {
@@ -133,7 +127,7 @@ async function writersOf({ volumes }: Context, names: readonly string[]): Promis
  * Waits until the writers have finished starting. After a pause, the engine ignores the health check's start period, so a container that starts slowly
  * would fail its check.
  */
-async function startedWriters(context: Context, names: readonly string[]): Promise<VolumeContainer[]> {
+async function startedWriters(context: BackupContext, names: readonly string[]): Promise<VolumeContainer[]> {
   const { engine, clock, signal } = context;
   const endMs = clock.monotonicMs() + startWaitMs;
   for (;;) {
@@ -155,7 +149,7 @@ async function startedWriters(context: Context, names: readonly string[]): Promi
 
 /** Throws when a container was started, stopped or resumed since `before`. */
 async function requireNoOtherWriter(
-  context: Context,
+  context: BackupContext,
   pauses: EnginePauses,
   names: readonly string[],
   before: readonly VolumeContainer[],
@@ -167,7 +161,7 @@ async function requireNoOtherWriter(
   );
   for (const container of after) {
     const { id, phase } = container;
-    const isQuiet = phase !== 'running' || (await pauses.isPaused(id).catch(falseIfGone));
+    const isQuiet = phase !== 'running' || (await pauses.isPaused(id).catch(ignoring('not-found')));
     if (!isQuiet || phase !== (phases.get(id) ?? 'created')) changed.push(container);
   }
   if (changed[0])
@@ -175,9 +169,4 @@ async function requireNoOtherWriter(
       'conflict',
       `container ${changed[0].name} started or stopped during the copy: try again`,
     );
-}
-
-function falseIfGone(error: unknown): false {
-  if (isShoalError(error, 'not-found')) return false;
-  throw error;
 }

@@ -29,17 +29,20 @@ export function directoryOf({ name, directory, hostPath, mirrorFolder }: EngineV
   );
 }
 
+export async function stagingDirectory({ volumes }: Context, staging: string): Promise<string> {
+  const volume = await volumes.inspect(staging);
+  if (volume && stagingLabel in volume.labels) return directoryOf(volume);
+  throw new ShoalError('not-found', `the staging volume ${staging} was removed`);
+}
+
 export async function activate(context: Context, name: string, staging: string, marker: VolumeMarker) {
   const { volumes } = context;
   const present = await volumes.inspect(name);
-  if (
-    !isSameData(present?.marker, marker) &&
-    volumes.directories &&
-    (present?.hostPath || volumes.directories.has(staging))
-  ) {
+  const isActive = isSameData(present?.marker, marker);
+  if (!isActive && volumes.directories && (present?.hostPath || volumes.directories.has(staging))) {
     await requireNoContainer(context, name);
     await volumes.directories.activate(name, staging, marker);
-  } else if (!isSameData(present?.marker, marker)) {
+  } else if (!isActive) {
     const staged = await volumes.inspect(staging);
     if (!staged) throw new ShoalError('not-found', `the staging volume of ${name} was removed`);
     const { [stagingLabel]: _, ...labels } = staged.labels;

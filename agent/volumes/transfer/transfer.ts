@@ -16,6 +16,7 @@ import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Timer, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import type {
   DirectoryDigest,
   SourceVolume,
@@ -25,7 +26,7 @@ import type {
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
-import { activate, directoryOf, retire } from './data-swap.ts';
+import { activate, directoryOf, retire, stagingDirectory } from './data-swap.ts';
 import { computeDigest, KeptHashes } from './kept-hashes.ts';
 import { flushFileSystem } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
@@ -37,15 +38,12 @@ const flushIntervalMs = 1_000;
 const spareShare = 0.02;
 const spareBytes = 16 * 2 ** 20;
 
-type Kind = keyof TransferRequests;
-type Request<K extends Kind> = TransferRequests[K]['request'];
-
 interface Call {
   readonly signal: AbortSignal;
   progress?(progress: { bytes: number }): void;
 }
 
-export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
+export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof TransferRequests> {
   const { volumes, engine, clusterImages } = context;
   const transfers = new Transfers(context);
   const inTurn = takingTurns();
@@ -77,13 +75,13 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
     'digest-source': (source, { signal }) => transfers.digestSource(source, signal),
     'digest-staging': ({ staging, isPerFile }, { signal }) =>
       inTurn(staging, async () =>
-        transfers.digest(staging, await transfers.stagingDirectory(staging), isPerFile, signal),
+        transfers.digest(staging, await stagingDirectory(context, staging), isPerFile, signal),
       ),
     'send-archive': (request, call) => done(transfers.sendArchive(request, call)),
     'receive-archive': (request, call) =>
       done(inTurn(request.staging, () => transfers.receiveArchive(request, call))),
     'flush-staging': ({ staging }, { signal }) =>
-      done(inTurn(staging, async () => flushFileSystem(await transfers.stagingDirectory(staging), signal))),
+      done(inTurn(staging, async () => flushFileSystem(await stagingDirectory(context, staging), signal))),
     activate: ({ name, staging, marker }) =>
       done(inTurn(staging, () => inTurn(name, () => activate(context, name, staging, marker)))),
     retire: ({ name, marker }) => done(inTurn(name, () => retire(context, name, marker))),
@@ -129,25 +127,17 @@ class Transfers {
     );
   }
 
-  async stagingDirectory(staging: string): Promise<string> {
-    const volume = await this.#context.volumes.inspect(staging);
-    if (volume && stagingLabel in volume.labels) return directoryOf(volume);
-    throw new ShoalError('not-found', `the staging volume ${staging} was removed`);
-  }
-
   async describe(source: SourceVolume, signal: AbortSignal) {
     const { labels } = await this.source(source);
     await requireRsync(signal);
-    const {
-      bytes = 0,
-      diskBytes = 0,
-      files = 0,
-    } = (await this.#context.volumes.measure(source.name, signal)) ?? {};
+    const size = await this.#context.volumes.measure(source.name, signal);
+    const { bytes = 0, diskBytes = 0, files = 0 } = size ?? {};
     return { labels, bytes, diskBytes, files, remap: await this.#remap() };
   }
 
-  async createStaging(request: Request<'create-staging'>, signal: AbortSignal): Promise<void> {
+  async createStaging(request: VolumeRequestOf<'create-staging'>, signal: AbortSignal): Promise<void> {
     const { name, staging, labels, program, freeBytes = 0, remap } = request;
+    const { volumes } = this.#context;
     if (program) await (program === 'rsync' ? requireRsync : requireTar)(signal);
     if (remap !== undefined && remap !== (await this.#remap())) {
       throw new ShoalError(
@@ -155,12 +145,8 @@ class Transfers {
         `the engines differ in userns-remap: root in a container is ${await this.#remap()} here and ${remap} on the volume's node, so the files would have the wrong owners. Give both engines the same setting`,
       );
     }
-    if (request.mirror || this.#context.volumes.mirrors?.has(name)) await this.#requireOnlyTasks(name);
-    const created = await this.#context.volumes.createStaging(
-      staging,
-      { ...labels, [stagingLabel]: name },
-      request,
-    );
+    if (request.mirror || volumes.mirrors?.has(name)) await this.#requireOnlyTasks(name);
+    const created = await volumes.createStaging(staging, { ...labels, [stagingLabel]: name }, request);
     // A mirror has reserved its space.
     if (created.mirrorFolder) return;
     const { bavail, bsize } = await statfs(directoryOf({ ...created, name }));
@@ -173,7 +159,7 @@ class Transfers {
     );
   }
 
-  async sendCopy({ channel, isFinal, ...source }: Request<'send-copy'>, call: Call): Promise<void> {
+  async sendCopy({ channel, isFinal, ...source }: VolumeRequestOf<'send-copy'>, call: Call): Promise<void> {
     requireComparison(source);
     const directory = directoryOf(await this.source(source));
     if (isFinal) await this.#requireNoWriter(source.name);
@@ -187,24 +173,16 @@ class Transfers {
     await this.source(source);
   }
 
-  async receiveCopy(
-    request: Request<'receive-copy'>,
-    call: Call,
-  ): Promise<TransferRequests['receive-copy']['response']> {
+  async receiveCopy(request: VolumeRequestOf<'receive-copy'>, call: Call) {
     const { staging, channel, isFinal, repair } = request;
     requireComparison(request);
-    const directory = await this.stagingDirectory(staging);
+    const directory = await stagingDirectory(this.#context, staging);
     if (repair === 'links') await dropHardLinks(directory, call.signal);
     const isInPlace = this.#withoutLinks.delete(staging) && !repair;
+    const options = { isFinal, isInPlace, comparesContent: repair !== undefined, clock: this.#context.clock };
     const interruption = await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () =>
-        receiveDirectory(directory, connection, {
-          isFinal,
-          comparesContent: repair !== undefined,
-          isInPlace,
-          clock: this.#context.clock,
-          signal,
-        }),
+        receiveDirectory(directory, connection, { ...options, signal }),
       ),
     ).catch((error: unknown) => this.#explainFull(staging, error));
     if (interruption !== undefined) return { interruption };
@@ -228,14 +206,20 @@ class Transfers {
     return fromKept ?? computeDigest(directory, signal, isPerFile);
   }
 
-  async digestSource(source: Request<'digest-source'>, signal: AbortSignal): Promise<DirectoryDigest> {
+  async digestSource(
+    source: VolumeRequestOf<'digest-source'>,
+    signal: AbortSignal,
+  ): Promise<DirectoryDigest> {
     const directory = directoryOf(await this.source(source));
     const digest = await this.digest(source.name, directory, source.isPerFile, signal);
     await this.#requireNoWriter(source.name);
     return digest;
   }
 
-  async sendArchive({ channel, isLive, ...source }: Request<'send-archive'>, call: Call): Promise<void> {
+  async sendArchive(
+    { channel, isLive, ...source }: VolumeRequestOf<'send-archive'>,
+    call: Call,
+  ): Promise<void> {
     const directory = directoryOf(await this.source(source));
     await requireTar(call.signal);
     if (!isLive) await this.#requireNoWriter(source.name);
@@ -245,8 +229,8 @@ class Transfers {
     if (!isLive) await this.#requireNoWriter(source.name);
   }
 
-  async receiveArchive({ staging, channel }: Request<'receive-archive'>, call: Call): Promise<void> {
-    const directory = await this.stagingDirectory(staging);
+  async receiveArchive({ staging, channel }: VolumeRequestOf<'receive-archive'>, call: Call): Promise<void> {
+    const directory = await stagingDirectory(this.#context, staging);
     await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () => receiveArchive(directory, connection, signal)),
     ).catch((error: unknown) => this.#explainFull(staging, error));
@@ -271,9 +255,8 @@ class Transfers {
 
   /** The engine's volume is replaced when the data enters or leaves a mirror, and even a stopped container prevents that. */
   async #requireOnlyTasks(name: string): Promise<void> {
-    const other = (await this.#context.volumes.containersUsing(name)).find(
-      ({ labels }) => !(taskIdLabel in labels),
-    );
+    const containers = await this.#context.volumes.containersUsing(name);
+    const other = containers.find(({ labels }) => !(taskIdLabel in labels));
     if (other)
       throw new ShoalError(
         'in-use',
