@@ -22,7 +22,6 @@ const nonceBytes = 12;
 const tagBytes = 16;
 const keyBytes = 32;
 const lengthBytes = 4;
-const pieceBytes = 256 * 1024;
 const newKeyBytes = 32;
 const backupKeyPrefix = 'SHOALBACKUP-1-';
 /** These scrypt parameters need 32 MiB and about a tenth of a second. */
@@ -60,8 +59,8 @@ export interface Backup {
   readonly state: Uint8Array;
 }
 
-/** The content of a new backup. The state may be a lazy sequence of pieces; see Store.snapshotPieces. */
-export type BackupToSeal = Omit<Backup, 'state'> & { readonly state: Uint8Array | Iterable<Uint8Array> };
+/** The content of a new backup. The state is a lazy sequence of pieces; see Store.snapshotPieces. */
+export type BackupToSeal = Omit<Backup, 'state'> & { readonly state: Iterable<Uint8Array> };
 
 /** The head as written, with the parameters for deriving the key. */
 interface WrittenHead extends BackupHead {
@@ -105,11 +104,7 @@ export async function* sealBackup(
 
 function* contentOf({ facts, state }: BackupToSeal): Generator<Uint8Array> {
   yield withLength(Buffer.from(JSON.stringify(facts)));
-  if (!(state instanceof Uint8Array)) {
-    yield* state;
-    return;
-  }
-  for (let at = 0; at < state.length; at += pieceBytes) yield state.subarray(at, at + pieceBytes);
+  yield* state;
 }
 
 /**

@@ -90,7 +90,8 @@ async function oldState(version: string): Promise<Buffer> {
   return Buffer.from(packr.pack(old));
 }
 
-const seal = (backup: Backup, under = key): Promise<Buffer> => buffer(sealBackup(backup, under, random));
+const seal = (backup: Backup, under = key): Promise<Buffer> =>
+  buffer(sealBackup({ ...backup, state: [backup.state] }, under, random));
 const codeIs = (code: string) => (error: unknown) => isShoalError(error) && error.code === code;
 
 describe('backup: the encrypted file', function () {
