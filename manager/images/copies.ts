@@ -79,7 +79,7 @@ export class BlobCopies {
       () => end(true),
       (error) => {
         log.warn(
-          { node: this.#nameOf(leaving), reason: messageOf(error) },
+          { node: nodeNameById(store, nodeId), reason: messageOf(error) },
           'this node stays a manager until another manager has the layers of all images',
         );
         end(false);
@@ -136,7 +136,7 @@ export class BlobCopies {
             if (done === needed) resolve();
           },
           (error) => {
-            failures.push(`${this.#nameOf(member)}: ${messageOf(error)}`);
+            failures.push(`${nodeNameById(this.#local.options.store, member.nodeId)}: ${messageOf(error)}`);
             if (members.length - failures.length >= needed) return;
             const what = `${needed} of ${members.length} managers must have the layers, and too few could store them`;
             reject(new ShoalError('unavailable', [what, ...failures].join('\n')));
@@ -144,9 +144,5 @@ export class BlobCopies {
         );
       }
     });
-  }
-
-  #nameOf({ nodeId }: ImageMember): string {
-    return nodeNameById(this.#local.options.store, nodeId);
   }
 }

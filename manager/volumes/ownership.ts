@@ -29,7 +29,7 @@ import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volum
 import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts';
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
-import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
+import { liveTasksOf, usersOf, volumeEviction } from '../model/volumes/users.ts';
 import { refusalOn, stopsUsers } from '../model/volumes/wait-reasons.ts';
 
 const noKeys: readonly string[] = [];
@@ -95,10 +95,8 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
 
 /** Returns the reconcile keys for the volume's services. The keys include slot pins, because a directory's record replaces those pins. */
 function keysForUsers(view: View, { Spec }: Volume): string[] {
-  return keysForServices(
-    view,
-    usersOf(view, Spec.Name).map(({ service }) => service),
-  );
+  const services = usersOf(view, Spec.Name).map(({ service }) => service);
+  return keysForServices(view, services);
 }
 
 function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node' }>, view: View): string[] {
@@ -138,9 +136,7 @@ function settleRemovals(view: View, name: string): Change[] {
 
 /** Creates a record for a volume that tasks already use, if all those tasks are on one node. */
 function adopt(view: View, name: string, newId: NewId): Change[] {
-  const uses = isDirectoryName(name)
-    ? [...usesOfDirectory(view, name), ...lastUses(view, name)]
-    : lastUses(view, name);
+  const uses = [...(isDirectoryName(name) ? usesOfDirectory(view, name) : []), ...lastUses(view, name)];
   const node = view.get('node', uses[0]?.nodeId);
   if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
   const volume = newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node);
@@ -183,9 +179,8 @@ function correct(view: View, volume: Volume): Change | undefined {
   const owner = view.get('node', volume.NodeID);
   const { Seen } = volume;
   const evidence = evidenceOn(owner, volume);
-  return evidence && evidence !== Seen && Seen !== 'marker'
-    ? update({ ...volume, Seen: evidence })
-    : undefined;
+  if (!evidence || evidence === Seen || Seen === 'marker') return undefined;
+  return update({ ...volume, Seen: evidence });
 }
 
 /** Whether all services of the volume have turned `sticky` off. Their tasks may move, which would make a record outdated. */
@@ -233,11 +228,7 @@ function evictions(view: View, volume: Volume): Change[] {
     volumesOfTask(view, task).find((one) => refusalOn(view, one, task.NodeID))?.ID === volume.ID;
   return [...elsewhere, ...held]
     .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
-    .map((task) => {
-      const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
-      // Use `update`, because the store also writes times into `Private` and a `merge` could revert those times.
-      return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
-    });
+    .map((task) => volumeEviction(task, refusalOn(view, volume, task.NodeID)!));
 }
 
 function mayRun(task: Task): boolean {

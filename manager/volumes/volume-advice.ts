@@ -32,7 +32,7 @@ import { failingSteps } from '../model/volumes/pair-descriptions.ts';
 import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
 import { presentUsersOf, volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
-import { moveTargets, nodesForServices } from './operations/move-targets.ts';
+import { moveTargets, placementRefusals } from './operations/move-targets.ts';
 import { failoverAdvice } from './replication/failover-advice.ts';
 import { refusalOfFailover } from './replication/placement.ts';
 
@@ -82,6 +82,10 @@ function choices(view: View, name: string, reference: Scene['reference']): Remed
   ];
 }
 
+function assignment({ name, reference }: Scene, Text: string, { ID }: ClusterNode, flags = ''): Remedy {
+  return { Text, Command: `shoal volume assign ${name} ${reference(ID)}${flags}` };
+}
+
 function comparison(name: string): Remedy {
   return readOnly(
     'to compare the sizes and last changes of its copies',
@@ -99,19 +103,11 @@ function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   // No move is offered, because moving a pinned slot would leave the files of its bind mounts behind.
   if (!volumes.every(hasData) && reasonToStay(view, volumes)) return [activate];
   const targets = moveTargets(view, volumes, false, table).filter(({ refusal }) => !refusal);
-  const [target] = byPreference(
-    view,
-    volume,
-    targets.map(({ node }) => node),
-  );
+  const nodes = targets.map(({ node }) => node);
+  const [target] = byPreference(view, volume, nodes);
   if (!target) return [activate];
-  return [
-    activate,
-    {
-      Text: `to run its services on ${nodeName(target)}`,
-      Command: `shoal volume move ${name} ${reference(target.ID)}${directoryFlags(name, volumes)}`,
-    },
-  ];
+  const Command = `shoal volume move ${name} ${reference(target.ID)}${directoryFlags(name, volumes)}`;
+  return [activate, { Text: `to run its services on ${nodeName(target)}`, Command }];
 }
 
 /** A command must name each host directory that it changes. */
@@ -120,14 +116,11 @@ function directoryFlags(name: string, volumes: readonly Volume[]): string {
 }
 
 /** Returns `ways`. If a remedy can keep the recorded copy, that remedy is put first. */
-function withCopy(
-  { view, volume, name, reference }: Scene,
-  state: VolumeState,
-  ways: readonly Remedy[],
-): Remedy[] {
+function withCopy(scene: Scene, state: VolumeState, ways: Remedy[]): Remedy[] {
+  const { view, volume, name } = scene;
   const owner = view.get('node', volume.NodeID);
   if (!owner || owner.Status.HasLeft)
-    return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : [...ways];
+    return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : ways;
   const steps = failingSteps(view, volume).map(({ cause, remedy }) => ({
     ...remedy,
     Text: `${cause}. ${remedy.Text}`,
@@ -143,14 +136,12 @@ function withCopy(
   if (state === 'blocked') {
     const second = view.get('node', volume.Pair?.Secondary);
     const Text = `if the other copy is lost, continue with the copy on ${nodeName(owner)}, which may lack the last writes`;
-    const own = isWhole(copyOn(owner, name))
-      ? [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }]
-      : [];
+    const own = isWhole(copyOn(owner, name)) ? [assignment(scene, Text, owner)] : [];
     return [...(second?.Status.State === 'down' ? [startRemedy(second)] : []), ...steps, ...own, ...ways];
   }
-  if (state !== 'replaced') return [...ways];
+  if (state !== 'replaced') return ways;
   const Text = 'if that copy has the right data, use it instead of the lost volume';
-  return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];
+  return [assignment(scene, Text, owner), ...ways];
 }
 
 /** A mirror that was catching up or has a failed disk can't be used. */
@@ -182,67 +173,44 @@ function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[])
 /** Returns the remedies that abandon the recorded copy: first a backup or another copy, and last an empty volume. */
 function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
-  const able = nodesForServices(view, volumesPlacedWith(view, volume), table);
+  const refusals = placementRefusals(view, volumesPlacedWith(view, volume), table);
+  const able = refusals.flatMap(({ node, refusal }) => (refusal ? [] : [node]));
   const nodes = byPreference(view, volume, able).filter((node) => !refusalOfDirectories(node, volume));
   const [best] = nodes;
-  if (!best)
-    return [
-      {
-        Text: 'no node can run its services now: add a node or change their constraints, and then check again',
-      },
-    ];
+  const noNode =
+    'no node can run its services now: add a node or change their constraints, and then check again';
+  if (!best) return [{ Text: noNode }];
   if (!hasData(volume))
-    return [
-      {
-        Text: `to run it on ${nodeName(best)}, without the files of its former node`,
-        Command: `shoal volume assign ${name} ${reference(best.ID)}`,
-      },
-    ];
+    return [assignment(scene, `to run it on ${nodeName(best)}, without the files of its former node`, best)];
   // When a volume's node was removed during an operation, only `shoal volume assign` can end that operation.
   const receivers = volume.Operation
     ? []
     : nodes.filter((node) => !refusalOfHost(node) && !refusalOfOverwrite(volume, node, true));
-  const holders = nodesWithData(view, name).filter(
-    ({ ID }) =>
-      ID !== volume.NodeID &&
-      nodes.some((node) => node.ID === ID) &&
-      isWhole(copyOn(view.get('node', ID), name)) &&
-      !copyOn(view.get('node', ID), name)?.IsExternal,
-  );
+  const holders = nodesWithData(view, name).filter((holder) => {
+    const copy = copyOn(holder, name);
+    const isAble = nodes.some(({ ID }) => ID === holder.ID);
+    return holder.ID !== volume.NodeID && isAble && isWhole(copy) && !copy?.IsExternal;
+  });
   const second = holders.find(({ ID }) => ID === volume.Pair?.Secondary);
-  const lack =
-    volume.Pair?.State === 'current'
-      ? 'may lack the last writes'
-      : 'lacks the writes since it was last current';
-  const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
   const copies = holders
     .filter((node) => node !== second)
-    .map((node) =>
-      copyRemedy(
-        volume,
-        copyOn(node, name)?.Marker,
-        `the copy on ${nodeName(node)}`,
-        `shoal volume assign ${name} ${reference(node.ID)}`,
-      ),
-    );
+    .map((node) => {
+      const Command = `shoal volume assign ${name} ${reference(node.ID)}`;
+      return copyRemedy(volume, copyOn(node, name)?.Marker, `the copy on ${nodeName(node)}`, Command);
+    });
+  const remedies = bestFirst(name, backup(scene, receivers), [...oldCopy(scene, receivers), ...copies]);
+  if (second) {
+    const isCurrent = volume.Pair?.State === 'current';
+    const lack = isCurrent ? 'may lack the last writes' : 'lacks the writes since it was last current';
+    const Text = `continue with the second copy on ${nodeName(second)}, which ${lack}`;
+    remedies.unshift(assignment(scene, Text, second));
+  }
+  const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
+  if (!empty) return remedies;
+  const condition = volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : '';
   return [
-    ...(second
-      ? [
-          {
-            Text: `continue with the second copy on ${nodeName(second)}, which ${lack}`,
-            Command: `shoal volume assign ${name} ${reference(second.ID)}`,
-          },
-        ]
-      : []),
-    ...bestFirst(name, backup(scene, receivers), [...oldCopy(scene, receivers), ...copies]),
-    ...(empty
-      ? [
-          {
-            Text: `to discard all its data and start empty${volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : ''}`,
-            Command: `shoal volume assign ${name} ${reference(empty.ID)} --empty`,
-          },
-        ]
-      : []),
+    ...remedies,
+    assignment(scene, `to discard all its data and start empty${condition}`, empty, ' --empty'),
   ];
 }
 
@@ -256,15 +224,10 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const mayHaveLater = view
     .find('node', 'role', 'manager')
     .every(({ CreatedAt }) => Date.parse(CreatedAt) > knownUntil);
-  if (!last)
-    return mayHaveLater ? [readOnly('to look for its backups', `shoal volume snapshots ${name}`)] : [];
+  const snapshots = (Text: string) => readOnly(Text, `shoal volume snapshots ${name}`);
+  if (!last) return mayHaveLater ? [snapshots('to look for its backups')] : [];
   if (volume.Backup?.Check?.Damage)
-    return [
-      readOnly(
-        'its repository is damaged, so a restore may fail; to choose a backup',
-        `shoal volume snapshots ${name}`,
-      ),
-    ];
+    return [snapshots('its repository is damaged, so a restore may fail; to choose a backup')];
   const node = receivers.find((one) => !dumpObstacle(view, volume, one));
   if (!node) {
     const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then check again`;
@@ -289,10 +252,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   if (!mayLackEarlierData(volume)) return [restore];
   // The last backup may be of an empty volume, so the user must review the other snapshots.
   const Text = `its last backup may lack data from before "shoal volume assign"; to choose a backup`;
-  return [
-    readOnly(Text, `shoal volume snapshots ${name}`),
-    { ...restore, Text: `${restore.Text}, if it has the right data` },
-  ];
+  return [snapshots(Text), { ...restore, Text: `${restore.Text}, if it has the right data` }];
 }
 
 /** Returns what must be done before `node` can load the volume's dumps; undefined if nothing, or if the backups are not dumps. */

@@ -21,7 +21,7 @@ import type {
 } from '../../proto/volumes/requests.ts';
 import type { ComponentOptions } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
+import { nodeNameById, type View } from '../model/view.ts';
 import { copyOn, mayHoldData, reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
 import { unrecordedPaths } from '../model/volumes/directories.ts';
 import { refusalOfMirrors } from '../model/volumes/pairs.ts';
@@ -52,7 +52,7 @@ export class VolumeHosts {
     this.#writer = new InventoryWriter(options);
     this.#watchers = new RequestStreams<VolumeOrder, VolumeReply, Watcher>({
       clock: options.clock,
-      describe: (nodeId) => `node ${this.#name(nodeId)}`,
+      describe: (nodeId) => `node ${nodeNameById(options.store, nodeId)}`,
       cancellation: (id) => ({ cancel: id }),
     });
   }
@@ -65,21 +65,17 @@ export class VolumeHosts {
   /** Must be called with each commit. */
   onCommit(commit: Commit): void {
     if (commit.kind !== 'changed') return;
-    for (const event of commit.events) {
-      if (event.kind === 'volume' && event.op !== 'remove') this.#mark(event.object);
-      if (
-        event.kind === 'task' &&
-        event.op === 'update' &&
-        event.object.Status.State !== event.previous?.Status.State
-      )
-        this.#addDirectories(event.object);
-      if (event.kind === 'node' && event.object.Description !== event.previous?.Description)
-        this.#addDirectoriesOn(event.object.ID);
-      if (event.kind === 'cluster' && event.object.FeatureVersion !== event.previous?.FeatureVersion)
+    for (const { kind, op, object, previous } of commit.events) {
+      if (kind === 'volume' && op !== 'remove') this.#mark(object);
+      if (kind === 'task' && op === 'update' && object.Status.State !== previous?.Status.State)
+        this.#addDirectories(object);
+      if (kind === 'cluster' && object.FeatureVersion !== previous?.FeatureVersion)
         for (const nodeId of this.#watchers.byNode.keys()) this.#addDirectoriesOn(nodeId);
+      if (kind !== 'node') continue;
+      if (object.Description !== previous?.Description) this.#addDirectoriesOn(object.ID);
+      const hasGoneDown = object.Status.State === 'down' && previous?.Status.State !== 'down';
       // Closes the stream here, because the connection of a host that lost power stays open for a long time.
-      if (event.kind === 'node' && (event.op === 'remove' || hasGoneDown(event)))
-        this.#watchers.close(event.object.ID);
+      if (op === 'remove' || hasGoneDown) this.#watchers.close(object.ID);
     }
   }
 
@@ -180,26 +176,12 @@ export class VolumeHosts {
       const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
       if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
       const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
-      this.request(node.ID, 'add-directory', {
-        name,
-        path,
-        labels: stack ? { [stackLabel]: stack } : {},
-      }).catch((error: unknown) =>
+      const labels = stack ? { [stackLabel]: stack } : {};
+      this.request(node.ID, 'add-directory', { name, path, labels }).catch((error: unknown) =>
         log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
       );
     }
   }
-
-  #name(nodeId: NodeId): string {
-    const node = this.#options.store.get('node', nodeId);
-    return node ? nodeName(node) : nodeId;
-  }
-}
-
-type NodeState = { readonly Status: { readonly State: string } };
-
-function hasGoneDown({ object, previous }: { object: NodeState; previous?: NodeState | undefined }): boolean {
-  return object.Status.State === 'down' && previous?.Status.State !== 'down';
 }
 
 /** Whether the owner's copy holds the recorded data but has no marker, as when the volume was adopted from a running task. */

@@ -151,9 +151,6 @@ function advanced({ Schedule, LastError, ...rest }: BackupState, afterMs: number
   };
 }
 
-function nextAfter(
-  { Text, Timezone }: { Text: string; Timezone: string },
-  afterMs: number,
-): number | undefined {
+function nextAfter({ Text, Timezone }: NonNullable<BackupState['Schedule']>, afterMs: number) {
   return nextRunAt(Text, Timezone, afterMs);
 }

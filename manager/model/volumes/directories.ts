@@ -20,7 +20,7 @@ import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.ts';
 import { damageOf, ownerName } from './copies.ts';
-import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf } from './users.ts';
+import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf, volumeEviction } from './users.ts';
 
 /** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
 export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {
@@ -67,14 +67,9 @@ export function isReplacedPin(view: View, name: string): boolean {
 export function evictionsFromMissing(view: View, name: string): Change[] {
   const volume = volumeNamed(view, name);
   if (!volume?.Path || damageOf(view, volume) !== 'missing') return [];
-  const Eviction = { Reason: `the directory ${volume.Path} was missing`, isForVolume: true as const };
   return liveTasksOf(view, volume)
     .filter(({ Private }) => !Private.Eviction)
-    .map((task) => ({
-      op: 'update',
-      kind: 'task',
-      object: { ...task, Private: { ...task.Private, Eviction } },
-    }));
+    .map((task) => volumeEviction(task, `the directory ${volume.Path} was missing`));
 }
 
 function pathsOf({ TaskTemplate }: ServiceSpec): string[] {

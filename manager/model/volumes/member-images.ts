@@ -32,10 +32,8 @@ export function imageOn(view: View, nodeId: NodeId | undefined, { Spec }: Servic
 /** Returns why the node lacks the service's image, if its last pull has failed. */
 export function failedPullOn(view: View, nodeId: NodeId | undefined, service: Service): string | undefined {
   const { Error: error } = imageOn(view, nodeId, service) ?? {};
-  return (
-    error &&
-    `node ${nodeNameById(view, nodeId!)} can't get the image of service ${service.Spec.Name}: ${error}`
-  );
+  if (!error) return error;
+  return `node ${nodeNameById(view, nodeId!)} can't get the image of service ${service.Spec.Name}: ${error}`;
 }
 
 /**

@@ -35,45 +35,36 @@ const optOut = 'add the label shoal.volume.sticky=false';
 /** A warning's `Constraint` is a placement constraint that resolves the warning and keeps the service where its data is. */
 export function mountWarnings(view: View, service: Service): (MountWarning & { Constraint?: string })[] {
   if (!service.Spec.TaskTemplate.ContainerSpec?.Mounts?.length) return [];
-  const warnings = [
-    ...placementWarnings(view, service),
-    ...orderWarnings(service),
-    ...labelWarnings(service),
-  ];
-  return warnings.map(([Message, Remedy, Constraint]) => ({
-    Service: service.Spec.Name,
-    Message,
-    Remedy,
-    ...(Constraint && { Constraint }),
-  }));
+  const warnings = [...placementWarnings(view, service), orderWarning(service), labelWarning(service)];
+  return warnings.flatMap((warning) => (warning ? describe(service, warning) : []));
+}
+
+function describe({ Spec }: Service, [Message, Remedy, Constraint]: Warning) {
+  return { Service: Spec.Name, Message, Remedy, ...(Constraint && { Constraint }) };
 }
 
 type Warning = readonly [message: string, remedy: string, constraint?: string | undefined];
 
 /** A compose file has three places for labels, and only the service's labels work as options. */
-function labelWarnings({ Spec }: Service): Warning[] {
+function labelWarning({ Spec }: Service): Warning | undefined {
   const { Labels, Mounts = [] } = Spec.TaskTemplate.ContainerSpec;
   const misplaced = [Labels, ...Mounts.map(({ VolumeOptions }) => VolumeOptions?.Labels)]
     .flatMap((labels) => Object.keys(labels ?? {}))
     .filter((label) => (backupLabel.test(label) || placementLabel.test(label)) && !(label in Spec.Labels));
-  if (misplaced.length === 0) return [];
+  if (misplaced.length === 0) return undefined;
   return [
-    [
-      `${[...new Set(misplaced)].join(', ')} has no effect as a label of a container or a volume`,
-      'make it a label of the service: deploy.labels in a compose file, or --label',
-    ],
+    `${[...new Set(misplaced)].join(', ')} has no effect as a label of a container or a volume`,
+    'make it a label of the service: deploy.labels in a compose file, or --label',
   ];
 }
 
-function orderWarnings({ ID, Spec }: Service): Warning[] {
+function orderWarning({ ID, Spec }: Service): Warning | undefined {
   const isStartFirst = [Spec.UpdateConfig, Spec.RollbackConfig].some((one) => one?.Order === 'start-first');
   const volume = isStartFirst ? exclusiveVolume(Spec, ID) : undefined;
-  if (volume === undefined) return [];
+  if (volume === undefined) return undefined;
   return [
-    [
-      `its tasks are replaced with the order stop-first instead of start-first, so that two containers never write to volume ${volume} at the same time`,
-      'use stop-first, or add the label shoal.volume.overlap=true if that is safe, as it is for uploaded files',
-    ],
+    `its tasks are replaced with the order stop-first instead of start-first, so that two containers never write to volume ${volume} at the same time`,
+    'use stop-first, or add the label shoal.volume.overlap=true if that is safe, as it is for uploaded files',
   ];
 }
 
@@ -160,6 +151,14 @@ function constraintFor(view: View, id: NodeId | undefined): string | undefined {
 
 /** A node normally reports a running task's host directories in much less than this time. */
 const recordingMs = 10_000;
+const noTarget: Warning = [
+  'the cluster has no backup target',
+  'an admin sets one with shoal swarm update --backup-target TARGET --backup-secret SECRET',
+];
+const noNamedVolume: Warning = [
+  'it mounts no named volume',
+  'mount a named volume at each path where the service keeps data, including any VOLUME of its image',
+];
 
 /**
  * Describes the data that a service's scheduled backups don't save. Each message completes "it has a backup schedule, but …". If
@@ -168,27 +167,14 @@ const recordingMs = 10_000;
 export function unsavedData(view: View, service: Service, now?: number): MountWarning[] {
   const { ID, Spec } = service;
   if (!scheduleOfLabels(Spec.Labels)) return [];
-  const warning = ([Message, Remedy]: Warning) => ({ Service: Spec.Name, Message, Remedy });
-  if (!backupSettingsOf(view.cluster()?.Spec.Labels))
-    return [
-      warning([
-        'the cluster has no backup target',
-        'an admin sets one with shoal swarm update --backup-target TARGET --backup-secret SECRET',
-      ]),
-    ];
+  if (!backupSettingsOf(view.cluster()?.Spec.Labels)) return [describe(service, noTarget)];
   const places = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(
     (mount) => mount.Type === 'volume' || hostPathOf(mount),
   );
   const written = places.filter(
     ({ ReadOnly, Target }) => (!ReadOnly || places.length === 1) && !isExcluded(Spec, Target),
   );
-  if (places.length === 0)
-    return [
-      warning([
-        'it mounts no named volume',
-        'mount a named volume at each path where the service keeps data, including any VOLUME of its image',
-      ]),
-    ];
+  if (places.length === 0) return [describe(service, noNamedVolume)];
   const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
   const unsaved = written.flatMap((mount): Warning[] => {
     const named = volumeMountsOf(Spec, ID).find(({ target }) => target === mount.Target);
@@ -198,7 +184,7 @@ export function unsavedData(view: View, service: Service, now?: number): MountWa
   });
   // A dump replaces the backup of all files, so one recorded volume is enough.
   const isDumped = serviceOption(Spec.Labels, 'backup.dump') !== undefined && unsaved.length < written.length;
-  return isDumped ? [] : unsaved.map(warning);
+  return isDumped ? [] : unsaved.map((warning) => describe(service, warning));
 }
 
 const useVolume = 'mount a named volume instead, and fill it with "shoal volume import NAME PATH"';
@@ -265,10 +251,9 @@ function faultOfPath(
     .find('task', 'service', ID)
     .filter(({ Private: { RunningSince } }) => now && RunningSince && RunningSince + recordingMs < now)
     .some((task) => unrecordedPaths(view, task).some((one) => one.path === path));
-  return isRefused
-    ? [
-        `${path} is a single file, or shoald runs in a container and can't see it`,
-        `${useDirectory}, run shoald directly on the host`,
-      ]
-    : undefined;
+  if (!isRefused) return undefined;
+  return [
+    `${path} is a single file, or shoald runs in a container and can't see it`,
+    `${useDirectory}, run shoald directly on the host`,
+  ];
 }

@@ -14,10 +14,8 @@ export function listedMirrors(view: View, volume: Volume): ListedMirror[] {
   return (pair ? membersOf(pair) : [volume.NodeID]).map((NodeID) => {
     const { Error: error, Warning } = mirrorOn(view, NodeID, volume) ?? {};
     const Role = NodeID === volume.NodeID ? 'primary' : 'secondary';
-    const Percent =
-      Role === 'secondary' && pair?.State === 'behind'
-        ? mirrorOn(view, volume.NodeID, volume)?.Percent
-        : undefined;
+    const isBehind = Role === 'secondary' && pair?.State === 'behind';
+    const Percent = isBehind ? mirrorOn(view, volume.NodeID, volume)?.Percent : undefined;
     return {
       NodeID,
       Node: nodeNameById(view, NodeID),

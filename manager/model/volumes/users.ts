@@ -3,6 +3,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isSlotPin, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import type { Change } from '../change.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, claimsOfTask, volumeNamed } from './claims.ts';
@@ -102,6 +103,12 @@ export function liveTasksOf(view: View, { Spec, NodeID }: Volume): Task[] {
   return tasksUsing(view, Spec.Name, NodeID).filter(
     ({ Status }) => compareTaskStates(Status.State, 'assigned') >= 0 && !isTerminal(Status.State),
   );
+}
+
+/** Evicts a task because of its volume. This is an `update`, because the store also writes times into `Private` and a `merge` could revert those times. */
+export function volumeEviction(task: Task, Reason: string): Change {
+  const Private = { ...task.Private, Eviction: { Reason, isForVolume: true as const } };
+  return { op: 'update', kind: 'task', object: { ...task, Private } };
 }
 
 /** Returns the services that currently mount the volume. Slots that were removed by scaling down don't count. */

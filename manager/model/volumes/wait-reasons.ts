@@ -57,10 +57,8 @@ export function damaged(view: View, volume: Volume, damage: 'missing' | 'replace
 
 export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
   const names = nodes.map((id) => nodeNameById(view, id)).sort();
-  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with ${names
-    .map((node) => `"shoal volume assign ${name} ${node}"`)
-    .slice(0, 3)
-    .join(' or ')}`;
+  const commands = names.slice(0, 3).map((node) => `"shoal volume assign ${name} ${node}"`);
+  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with ${commands.join(' or ')}`;
 }
 
 export function apart(view: View, one: Place, other: Place): string {

@@ -3,7 +3,7 @@
  * which go only to the node that makes the backup.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { type Labels, type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
@@ -53,10 +53,8 @@ export async function runBackup(run: OperationRun<BackupOperation>): Promise<voi
         ...(pausedMs !== undefined && { PausedMs: pausedMs }),
         ...(warning !== undefined && { Warning: warning }),
       };
-      return {
-        ...volume,
-        Backup: afterCheck(afterSuccess(volume.Backup, success, clock.now()), check, StartedAt),
-      };
+      const state = afterSuccess(volume.Backup, success, clock.now());
+      return { ...volume, Backup: afterCheck(state, check, StartedAt) };
     },
   });
 }
@@ -101,17 +99,13 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
       (name) => !isSlotPin(name),
     ),
     method: methodOf(view, first, service),
-    retention: serviceOption(labelsOf(service), 'backup.keep'),
+    retention: serviceOption(service?.Spec.Labels ?? {}, 'backup.keep'),
     lostHosts: lostHosts(view, first.Backup),
   };
 }
 
-function labelsOf(service: Service | undefined): Labels {
-  return service?.Spec.Labels ?? {};
-}
-
 function methodOf(view: View, volume: Volume, service: Service | undefined): BackupMethod {
-  const labels = labelsOf(service);
+  const labels = service?.Spec.Labels ?? {};
   const command = serviceOption(labels, 'backup.dump');
   if (command === undefined) {
     const mode = serviceOption(labels, 'backup.mode');

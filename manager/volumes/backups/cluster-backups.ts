@@ -9,8 +9,6 @@ import { buffer } from 'node:stream/consumers';
 import { clusterEntry, clusterRepository, Restic } from '../../../proto/backup/restic.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { type CheckResult, checkAndPrune, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
-import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
 import type { BackupState } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf, checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
@@ -18,6 +16,7 @@ import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Timer, withTimeout } from '../../../proto/runtime/runtime.ts';
 import type { ComponentOptions } from '../../model/component-options.ts';
 import type { Commit } from '../../model/store-event.ts';
+import { nodeNameById } from '../../model/view.ts';
 import {
   backupCredentials,
   backupSettings,
@@ -111,8 +110,7 @@ async function backUpCluster(
   leading: AbortSignal,
 ): Promise<void> {
   const { store, clock, log, selfNodeId } = options;
-  const self = store.get('node', selfNodeId as NodeId);
-  const node = self ? nodeName(self) : selfNodeId;
+  const node = nodeNameById(store, selfNodeId);
   const isScheduled = request === undefined;
   const wantedMs = request ?? Date.parse(store.cluster()?.Backup?.Schedule?.DueAt ?? '');
   // The run gets a name, so that the next leader can recognize that this backup already exists.
@@ -130,11 +128,8 @@ async function backUpCluster(
     return storeState(options, (state) => afterFailure(state, error, isScheduled, clock.now()), request);
   }
   const { check, ...saved } = success;
-  await storeState(
-    options,
-    (state) => afterCheck(afterSuccess(state, saved, clock.now()), check, saved.At),
-    request,
-  );
+  const succeeded = (state?: BackupState) => afterSuccess(state, saved, clock.now());
+  await storeState(options, (state) => afterCheck(succeeded(state), check, saved.At), request);
 }
 
 async function upload(
@@ -160,11 +155,8 @@ async function upload(
   // A cluster that was restored from this snapshot also finds the snapshot here, and doesn't repeat the run.
   if (earlier) {
     // The clock of the leader that created the snapshot may have been behind.
-    return {
-      At: new Date(Math.max(Date.parse(earlier.time), wantedMs)).toISOString(),
-      Snapshot: shortId(earlier.id),
-      Bytes: earlier.bytes,
-    };
+    const savedMs = Math.max(Date.parse(earlier.time), wantedMs);
+    return { At: new Date(savedMs).toISOString(), Snapshot: shortId(earlier.id), Bytes: earlier.bytes };
   }
   const requested = BackupCheck?.Requested === wantedMs ? BackupCheck.Kind : undefined;
   const upkeep = {
@@ -173,16 +165,8 @@ async function upload(
   };
   if (requested === 'repair') await restic.removeDamagedData();
   const file = await buffer(await sealedBackup(key));
-  const facts = {
-    cluster,
-    stack: '',
-    series: '',
-    run,
-    mode: 'cluster',
-    node,
-    bytes: file.length,
-    together: [],
-  };
+  const bytes = file.length;
+  const facts = { cluster, stack: '', series: '', run, mode: 'cluster', node, bytes, together: [] };
   // The backup is written to a file first, because restic would save a truncated stream as a complete snapshot.
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
@@ -191,7 +175,7 @@ async function upload(
       restic.backup(directory, clusterEntry, facts, true),
     );
     const { warning: Warning, check } = await checkAndPrune(restic, id, facts, upkeep);
-    return { At, Snapshot: shortId(id), Bytes: file.length, ...(Warning && { Warning }), check };
+    return { At, Snapshot: shortId(id), Bytes: bytes, ...(Warning && { Warning }), check };
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -18,7 +18,7 @@ import { volumeNamed } from '../../model/volumes/claims.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
 import { pullImage } from '../operations/move.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
-import { type DataSource, replaceData } from '../operations/replace-data.ts';
+import { type DataSource, replaceData, targetOf } from '../operations/replace-data.ts';
 import { ask } from './backups.ts';
 import { loadAssignment } from './load-assignment.ts';
 
@@ -91,9 +91,7 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
     },
     async finish() {
       const { service, command } = loader();
-      const target = run.view.get('node', Target);
-      if (!target)
-        throw new ShoalError('failed-precondition', 'the target node was removed from the cluster');
+      const target = targetOf(run);
       const mounts = volumeMountsOf(service.Spec, service.ID);
       const request = {
         assignment: loadAssignment(run.view, service, Slot, target, run.id),

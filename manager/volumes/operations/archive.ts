@@ -14,7 +14,7 @@ export async function runImport(run: OperationRun<ImportOperation>): Promise<voi
     prepare: async () => ({ program: 'tar', dataBytes: run.operation.DataBytes }),
     async fill(_volume, staging) {
       const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'receiving', Bytes: bytes });
-      const request = { staging, channel: channelOf(run.context, run.operation) };
+      const request = { staging, channel: channelOf(run) };
       await run.request(run.operation.Target, 'receive-archive', request, { onProgress });
       // If the client's tar fails, the client sends a well-formed archive with files missing, and then aborts the request.
       if (!(await run.until(() => run.operation.IsUploaded === true, run.unreachableMs)))
@@ -26,17 +26,15 @@ export async function runImport(run: OperationRun<ImportOperation>): Promise<voi
 export async function runExport(run: OperationRun<ExportOperation>): Promise<void> {
   const { Source, StopsUsers, IsLive } = run.operation;
   if (StopsUsers) await untilUsersStopped(run, true);
-  const channel = channelOf(run.context, run.operation);
+  const channel = channelOf(run);
   const request = { ...sourceOf(run.volumes()[0]!), channel, isLive: IsLive === true };
   const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'sending', Bytes: bytes });
   await run.request(Source, 'send-archive', request, { onProgress });
 }
 
-function channelOf(
-  { members }: OperationRun['context'],
-  { ID, Relay }: ImportOperation | ExportOperation,
-): TransferChannel {
-  const relay = members().find(({ nodeId }) => nodeId === Relay);
+function channelOf(run: OperationRun<ImportOperation> | OperationRun<ExportOperation>): TransferChannel {
+  const { ID, Relay } = run.operation;
+  const relay = run.context.members().find(({ nodeId }) => nodeId === Relay);
   if (!relay)
     throw new ShoalError(
       'failed-precondition',

@@ -88,11 +88,8 @@ export class VolumeCleanup {
     for (const one of retire) {
       // The record may have changed while earlier requests ran.
       const present = store.get('node', nodeId) ?? node;
-      if (
-        this.#isStopped ||
-        !planCleanup(store, present, clock.now()).retire.some(({ name }) => name === one.name)
-      )
-        continue;
+      const planned = this.#isStopped ? [] : planCleanup(store, present, clock.now()).retire;
+      if (!planned.some(({ name }) => name === one.name)) continue;
       waits.push(await this.#waitAfter(nodeId, one.name, hosts.request(nodeId, 'retire', one)));
     }
     for (const name of remove)

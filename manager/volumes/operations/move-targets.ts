@@ -66,11 +66,6 @@ export function placementRefusals(
   }));
 }
 
-/** Returns the nodes on which the volumes' services could start now, including the owner. */
-export function nodesForServices(view: View, volumes: readonly Volume[], table: NodeTable): ClusterNode[] {
-  return placementRefusals(view, volumes, table).flatMap(({ node, refusal }) => (refusal ? [] : [node]));
-}
-
 /** Shoal 0.3.0 agents can't verify a copy against its source, and they write wrong data if rsync is older than 3.3.0. */
 export function refusalOfVerification(
   view: View,

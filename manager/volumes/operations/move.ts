@@ -69,13 +69,8 @@ function check(run: Run): void {
 async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Promise<SourceNeeds> {
   const { Source, Target } = run.operation;
   await requireNoOtherContainer(run, volume, Source, 'writes to');
-  const {
-    labels,
-    bytes,
-    diskBytes,
-    files = 0,
-    remap,
-  } = await run.request(Source, 'describe-source', sourceOf(volume));
+  const described = await run.request(Source, 'describe-source', sourceOf(volume));
+  const { labels, bytes, diskBytes, files = 0, remap } = described;
   sizes.set(volume.Spec.Name, bytes);
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
     if (service.Spec.Mode.Replicated?.Replicas !== 0 && Source !== Target)
@@ -93,12 +88,9 @@ export async function pullImage(
   const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
   const Text = `pulling the image of ${service.Spec.Name}`;
   run.report({ Text });
-  await run.request(
-    nodeId,
-    'pull-image',
-    { image: Image, registryAuth: PullOptions?.RegistryAuth },
-    { onProgress: ({ waitsFor }) => run.report({ Text: `${Text}: ${waitsFor}` }) },
-  );
+  const onProgress = ({ waitsFor }: { waitsFor: string }) => run.report({ Text: `${Text}: ${waitsFor}` });
+  const request = { image: Image, registryAuth: PullOptions?.RegistryAuth };
+  await run.request(nodeId, 'pull-image', request, { onProgress });
 }
 
 async function copyWhileRunning(
@@ -128,11 +120,8 @@ function canKeepHashes({ view, operation }: Run): boolean {
 /** Both nodes hash during the pass, which mostly waits for the network, and then hash what is left. */
 async function copyAndHash(run: Run, volume: Volume, staging: string, pass: Pass): Promise<void> {
   const { Name } = volume.Spec;
-  const hashers = [
-    hasher(run, run.operation.Source, Name),
-    hasher(run, run.operation.Target, staging),
-  ] as const;
-  const [source, target] = hashers;
+  const source = hasher(run, run.operation.Source, Name);
+  const target = hasher(run, run.operation.Target, staging);
   const roundBytes = Math.max(minRoundBytes, (pass.totalBytes ?? 0) / hashRounds);
   let hashedBytes = 0;
   const onBytes = (bytes: number): void => {
@@ -141,7 +130,7 @@ async function copyAndHash(run: Run, volume: Volume, staging: string, pass: Pass
   source.start();
   await copy(run, volume, staging, { ...pass, onBytes });
   run.report({ Text: `reading ${Name} to verify the copy` });
-  await Promise.all(hashers.map(({ finish }) => finish()));
+  await Promise.all([source.finish(), target.finish()]);
 }
 
 /** Runs one round of hashing at a time on a node. */
@@ -216,12 +205,8 @@ function copy(
       run.report({ Text: text, Bytes: bytes, ...(totalBytes && { TotalBytes: totalBytes }) });
       onBytes?.(bytes);
     };
-    const received = run.requestOnce(
-      Target,
-      'receive-copy',
-      { ...pass, staging, repair },
-      { signal, onProgress },
-    );
+    const request = { ...pass, staging, repair };
+    const received = run.requestOnce(Target, 'receive-copy', request, { signal, onProgress });
     const sent = run.requestOnce(Source, 'send-copy', { ...pass, ...sourceOf(volume) }, { signal });
     try {
       const result = await Promise.race([received, sent.then(() => received)]);

@@ -4,7 +4,6 @@
  */
 import pLimit from 'p-limit';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import type { OperationProgress, VolumeOperation } from '../../../proto/objects/volume.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -16,7 +15,7 @@ import type {
 } from '../../../proto/volumes/requests.ts';
 import type { Change } from '../../model/change.ts';
 import type { ComponentOptions } from '../../model/component-options.ts';
-import type { View } from '../../model/view.ts';
+import { nodeNameById, type View } from '../../model/view.ts';
 import { volumesOfOperation, withOutcome } from '../../model/volumes/operations.ts';
 import type { VolumeHosts, VolumeRequestOptions } from '../volume-hosts.ts';
 
@@ -37,14 +36,6 @@ export interface OperationContext extends ComponentOptions {
   /** How long a node may be unreachable before an operation fails. */
   readonly unreachableMs?: number | undefined;
 }
-
-/**
- * Runs an operation, starting at the step that is stored in its records. When the runner resolves or rejects, the operation ends
- * with that outcome, unless the runner has called `end` itself or this manager no longer leads.
- */
-export type OperationRunner<Operation extends VolumeOperation> = (
-  run: OperationRun<Operation>,
-) => Promise<void>;
 
 export interface Ending {
   /** The error message; absent when the operation succeeded. */
@@ -92,8 +83,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
   }
 
   nodeName(id: NodeId): string {
-    const node = this.view.get('node', id);
-    return node ? nodeName(node) : id;
+    return nodeNameById(this.view, id);
   }
 
   /**

@@ -6,10 +6,14 @@ import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Commit } from '../../model/store-event.ts';
 import { volumesWithOperations } from '../../model/volumes/operations.ts';
-import { type OperationContext, OperationRun, type OperationRunner } from './operation-run.ts';
+import { type OperationContext, OperationRun } from './operation-run.ts';
 
+/**
+ * A runner runs an operation, starting at the step that is stored in its records. When the runner resolves or rejects, the operation ends
+ * with that outcome, unless the runner has called `end` itself or this manager no longer leads.
+ */
 // biome-ignore lint/suspicious/noExplicitAny: each runner knows the fields of its own kind
-export type Runners = Partial<Record<VolumeOperation['Kind'], OperationRunner<any>>>;
+export type Runners = Partial<Record<VolumeOperation['Kind'], (run: OperationRun<any>) => Promise<void>>>;
 
 export class VolumeOperations {
   readonly #context: OperationContext;

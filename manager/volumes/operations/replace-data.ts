@@ -62,10 +62,8 @@ export async function replaceData<Operation extends ReplaceOperation>(
     await enter('stop', 'stopping the tasks', { StopsUsers: true });
   }
   if (run.operation.Step === 'stop') {
-    await untilUsersStopped(
-      run,
-      source.verify !== undefined || run.operation.Source === run.operation.Target,
-    );
+    const needsOwner = source.verify !== undefined || run.operation.Source === run.operation.Target;
+    await untilUsersStopped(run, needsOwner);
     await enter('verify', source.verify ? 'copying the rest and verifying' : 'replacing the data');
   }
   if (run.operation.Step === 'verify') {
@@ -81,7 +79,7 @@ function withData(run: Run): Volume[] {
   return run.volumes().filter(hasData);
 }
 
-function targetOf(run: Run): ClusterNode {
+export function targetOf(run: Pick<Run, 'view' | 'operation'>): ClusterNode {
   const target = run.view.get('node', run.operation.Target);
   if (!target) throw new ShoalError('failed-precondition', 'the target node was removed from the cluster');
   return target;
@@ -107,18 +105,14 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
   for (const volume of withData(run)) {
     const { dataBytes, ...needs } = (await source.prepare?.(volume)) ?? {};
     freeBytes += needs.freeBytes ?? 0;
-    const mirror = newMirrorOn(
-      run.view,
-      targetOf(run),
-      volume,
-      run.operation.Copies && run.operation.Copies === 2,
-    );
-    await run.request(run.operation.Target, 'create-staging', {
+    const { Target, Copies, Force } = run.operation;
+    const mirror = newMirrorOn(run.view, targetOf(run), volume, Copies && Copies === 2);
+    await run.request(Target, 'create-staging', {
       name: volume.Spec.Name,
       staging: stagingName(run.id, volume.ID),
       labels: volume.Spec.Labels,
       ...needs,
-      directory: volume.Path ? { path: volume.Path, isForced: run.operation.Force === true } : undefined,
+      directory: volume.Path ? { path: volume.Path, isForced: Force === true } : undefined,
       mirror: mirror && { ...mirror, dataBytes: dataBytes ?? needs.freeBytes ?? 0 },
       freeBytes,
     });
@@ -184,12 +178,8 @@ async function commit(run: Run, source: DataSource): Promise<void> {
   await run.update({ Step: 'activate', IsCommitted: true, Progress }, (volume) => {
     if (volume.Operation?.IsCommitted) return volume;
     check(run, source);
-    const ended = withEndedGeneration(
-      run.view,
-      volume,
-      run.context.clock.now(),
-      run.operation.Kind === 'move' || run.operation.Kind === 'conversion',
-    );
+    const isMoved = run.operation.Kind === 'move' || run.operation.Kind === 'conversion';
+    const ended = withEndedGeneration(run.view, volume, run.context.clock.now(), isMoved);
     return nextGeneration(withCopies(source.committed?.(ended) ?? ended, run.operation), targetOf(run));
   });
 }

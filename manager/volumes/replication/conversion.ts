@@ -54,10 +54,6 @@ export function refusalOfNodes(view: View, volume: Volume): string | undefined {
   if (refusal) return refusal;
   const candidates = secondaryCandidates(view, volume);
   if (candidates.some((one) => !one.refusal)) return undefined;
-  return `no other node can have the second copy: ${
-    candidates
-      .map((one) => one.refusal)
-      .slice(0, 5)
-      .join('; ') || 'the cluster has only one node'
-  }`;
+  const refusals = candidates.map((one) => one.refusal).slice(0, 5);
+  return `no other node can have the second copy: ${refusals.join('; ') || 'the cluster has only one node'}`;
 }

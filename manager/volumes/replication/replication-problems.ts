@@ -139,27 +139,16 @@ function ofCopies(view: View, volume: Volume): Finding {
   const after = formatDurationMs(replaceAfterMsOf(view, volume));
   const isUnfit =
     volume.Pair?.UnfitSince !== undefined || secondary.State === 'node-down' || secondary.State === 'failed';
-  const advice = [
-    ...(node && secondary.State === 'node-down' ? [startRemedy(node)] : []),
-    ...(lagging.State === 'failed' && failingSteps(view, volume).length === 0
-      ? [
-          {
-            Text: 'check its disk',
-            Host: lagging.Node,
-            Command: 'dmesg | grep drbd',
-            IsReadOnly: true as const,
-          },
-        ]
-      : []),
-    ...(lagging.State === 'connecting'
-      ? [
-          {
-            Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}. An nftables input chain that drops by default also needs the rule 'iifname "${mirrorTunnel}" accept', and such an output chain 'oifname "${mirrorTunnel}" accept'`,
-          },
-        ]
-      : []),
-    ...(isUnfit ? [{ Text: hasSpare ? `otherwise another node gets a new copy after ${after}` : lack }] : []),
-  ];
+  const advice: Remedy[] = [];
+  if (node && secondary.State === 'node-down') advice.push(startRemedy(node));
+  if (lagging.State === 'failed' && failingSteps(view, volume).length === 0)
+    advice.push(readOnly('check its disk', 'dmesg | grep drbd', lagging.Node));
+  if (lagging.State === 'connecting')
+    advice.push({
+      Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}. An nftables input chain that drops by default also needs the rule 'iifname "${mirrorTunnel}" accept', and such an output chain 'oifname "${mirrorTunnel}" accept'`,
+    });
+  if (isUnfit)
+    advice.push({ Text: hasSpare ? `otherwise another node gets a new copy after ${after}` : lack });
   const other = lagging === secondary ? primary! : secondary;
   const cause =
     other.State === 'current'
