@@ -87,14 +87,6 @@ async function salvage(program: ResticProgram, packs: readonly string[]): Promis
   }
 }
 
-/** Whether the snapshot needs data that the index doesn't list. */
-export async function lacksData(program: ResticProgram, id: string): Promise<boolean> {
-  const result = await program.run(['stats', '--no-lock', '--mode', 'raw-data', id]);
-  if (result.status !== 0 && /\b(blob|id) \S+ not found/.test(result.stderr)) return true;
-  program.outputOf(result);
-  return false;
-}
-
 function pathOfPack(id: string): string {
   return `data/${id.slice(0, 2)}/${id}`;
 }

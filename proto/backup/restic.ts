@@ -8,7 +8,7 @@ import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import { withTimeout } from '../runtime/runtime.ts';
-import { findDamage, lacksData, removeDamagedData, showsDamage } from './restic-checks.ts';
+import { findDamage, removeDamagedData, showsDamage } from './restic-checks.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
 import { resticFault, resticVersionOf } from './restic-version.ts';
@@ -182,8 +182,12 @@ export class Restic {
     this.#isRepairing = true;
   }
 
-  lacksData(id: string): Promise<boolean> {
-    return lacksData(this.#program, id);
+  /** Whether the snapshot needs data that the index doesn't list. */
+  async lacksData(id: string): Promise<boolean> {
+    const result = await this.#program.run(['stats', '--no-lock', '--mode', 'raw-data', id]);
+    if (result.status !== 0 && /\b(blob|id) \S+ not found/.test(result.stderr)) return true;
+    this.#program.outputOf(result);
+    return false;
   }
 
   /**
@@ -214,9 +218,8 @@ export class Restic {
 
   async #requireVersion(): Promise<void> {
     const { clock, signal } = this.#program.options;
-    const fault = resticFault(
-      resticVersionOf((await runProgram(['restic', 'version'], { clock, signal })).stdout),
-    );
+    const { stdout } = await runProgram(['restic', 'version'], { clock, signal });
+    const fault = resticFault(resticVersionOf(stdout));
     if (fault) throw new ShoalError('failed-precondition', fault);
   }
 

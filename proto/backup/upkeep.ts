@@ -92,12 +92,9 @@ export async function checkAndPrune(
   facts: SnapshotFacts,
   upkeep: Upkeep,
 ): Promise<UpkeepResult> {
-  const check =
-    upkeep.check === undefined
-      ? undefined
-      : await checkOf(restic, id, facts, upkeep.check).catch(
-          (error): CheckResult => ({ error: messageOf(error) }),
-        );
+  let check: CheckResult | undefined;
+  if (upkeep.check !== undefined)
+    check = await checkOf(restic, id, facts, upkeep.check).catch((error) => ({ error: messageOf(error) }));
   const isDamaged = check && check.error === undefined ? check.damage !== undefined : upkeep.isDamaged;
   let warning: string | undefined;
   try {
@@ -133,9 +130,8 @@ export async function checkWithoutBackup(
 ): Promise<CheckResult> {
   // Listing the snapshots also detects a hanging target quickly.
   if (!(await restic.snapshots())) return { error: `${restic.location} does not exist` };
-  const damage = await restic.findDamage(check === 'all' ? undefined : partOf(check, bytes), {
-    locks: false,
-  });
+  const subset = check === 'all' ? undefined : partOf(check, bytes);
+  const damage = await restic.findDamage(subset, { locks: false });
   return damage ? { damage } : {};
 }
 

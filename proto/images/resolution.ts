@@ -123,9 +123,7 @@ function isSettled(spec: ServiceSpec): boolean {
  * to query.
  */
 export function noneIfUnknown(error: unknown): never[] {
-  if (
-    (['not-found', 'not-supported', 'permission-denied'] as const).some((code) => isShoalError(error, code))
-  )
+  if (isShoalError(error) && ['not-found', 'not-supported', 'permission-denied'].includes(error.code))
     return [];
   throw error;
 }

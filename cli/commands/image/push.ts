@@ -86,10 +86,8 @@ class Upload {
     const left = new Set(layers);
     const onLayer = (layer: Layer) => {
       left.delete(layer.digest);
-      return this.#sendLayer(
-        layer,
-        `${this.#name}: sending layer ${layers.size - left.size} of ${layers.size}`,
-      );
+      const number = layers.size - left.size;
+      return this.#sendLayer(layer, `${this.#name}: sending layer ${number} of ${layers.size}`);
     };
     let config = await receiveBlobs(this.#clock, { image, layers, sizes: this.#sizes, onLayer });
     if (left.size > 0 || (needsConfig && !config)) {
@@ -114,12 +112,8 @@ class Upload {
     const sent = counted(compresses ? gzipped(shown) : shown, (length) => {
       this.#sentBytes += length;
     });
-    await this.#put(
-      digest,
-      size,
-      Readable.from(sent, { objectMode: false }),
-      compresses || gzipSize !== undefined,
-    );
+    const isGzip = compresses || gzipSize !== undefined;
+    await this.#put(digest, size, Readable.from(sent, { objectMode: false }), isGzip);
     this.#sentLayers.add(digest);
   }
 

@@ -119,11 +119,9 @@ async function* entriesOf(archive: Bytes): AsyncGenerator<Entry> {
     .pipeThrough(createTarDecoder({ strict: true }))
     .getReader();
   try {
-    for (
-      let next = await entries.read().catch(unreadable);
-      !next.done;
-      next = await entries.read().catch(unreadable)
-    ) {
+    for (;;) {
+      const next = await entries.read().catch(unreadable);
+      if (next.done) return;
       const { header, body } = next.value;
       const reader = body.getReader();
       const readChunk = async (): Promise<Uint8Array | undefined> => {

@@ -79,12 +79,9 @@ function through(bytes: Bytes, transform: Transform): Bytes {
   return transform;
 }
 
-async function* packed(directory: string, { isGnu, metadata }: TarOptions): Bytes {
+async function* packed(directory: string, { isGnu, metadata }: ReturnType<typeof tarOptions>): Bytes {
   const format = isGnu ? ['--format=pax', '--sparse'] : [];
-  const { child, exited } = startTar(
-    ['-c', '-f', '-', ...format, ...metadata, '-C', directory, '.'],
-    directory,
-  );
+  const { child, exited } = startTar(['-c', '-f', '-', ...format, ...metadata], directory, '.');
   child.stdin.end();
   try {
     yield* child.stdout;
@@ -94,12 +91,7 @@ async function* packed(directory: string, { isGnu, metadata }: TarOptions): Byte
   }
 }
 
-interface TarOptions {
-  readonly isGnu: boolean;
-  readonly metadata: readonly string[];
-}
-
-function tarOptions(): TarOptions {
+function tarOptions() {
   const { error, stdout } = spawnSync('tar', ['--version'], { encoding: 'utf8' });
   if (error)
     throw new ShoalError(
@@ -111,7 +103,8 @@ function tarOptions(): TarOptions {
   return { isGnu, metadata: ['--numeric-owner', ...(isGnu ? extended : [])] };
 }
 
-function startTar(args: readonly string[], directory: string) {
+function startTar(flags: readonly string[], directory: string, ...entries: string[]) {
+  const args = [...flags, '-C', directory, ...entries];
   // Without COPYFILE_DISABLE, macOS's tar adds a file "._NAME" for each file with attributes.
   const child = spawn('tar', args, { env: { ...process.env, TAR_OPTIONS: '', COPYFILE_DISABLE: '1' } });
   const errors = text(child.stderr);
@@ -161,10 +154,7 @@ async function unpack(directory: string, open: () => Promise<Bytes>): Promise<vo
   const bytes = await open();
   await mkdir(directory, { recursive: true });
   // With --ignore-zeros, tar reads the whole response. Only the end of the response shows whether the export succeeded.
-  const { child, exited } = startTar(
-    ['-x', '-p', '--ignore-zeros', '-f', '-', ...metadata, '-C', directory],
-    directory,
-  );
+  const { child, exited } = startTar(['-x', '-p', '--ignore-zeros', '-f', '-', ...metadata], directory);
   child.stdout.resume();
   await pipeline(bytes, child.stdin).catch(async (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') await exited;

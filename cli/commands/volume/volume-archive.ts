@@ -3,7 +3,7 @@ import { Readable } from 'node:stream';
 import type { Command } from 'commander';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { operationHeader, type StartedOperation } from '../../../proto/volumes/operations.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { estimatedSize, readArchive, writeArchive } from './local-archive.ts';
@@ -11,11 +11,9 @@ import { followOperation } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
 import { volumePath } from './volume-requests.ts';
 
-interface ImportFlags {
-  readonly detach?: boolean;
+interface ImportFlags extends WaitFlags {
   readonly node?: string;
   readonly force?: boolean;
-  readonly quiet?: boolean;
 }
 
 interface ExportFlags {

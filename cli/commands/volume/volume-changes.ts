@@ -1,4 +1,4 @@
-/** shoal volume assign and rm, and hints for Docker's other volume subcommands. */
+/** shoal volume assign and rm. */
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
@@ -7,7 +7,6 @@ import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach, removeCommand } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
-import { addHints } from '../docker-command-hints.ts';
 import { removeCopy, volumePath } from './volume-requests.ts';
 
 export function addAssign(volume: Command, context: Context): void {
@@ -52,16 +51,4 @@ export function addRemove(volume: Command, context: Context): void {
         for (const warning of Warnings) printNote(`Warning: ${warning}`);
       }),
     );
-}
-
-/** Docker's volume subcommands that Shoal lacks, and what to use instead. */
-const dockerVerbs: Readonly<Record<string, string>> = {
-  create:
-    'a volume is created when the first task that mounts it starts. "shoal volume assign NAME NODE --empty" chooses its node in advance',
-  prune:
-    '"shoal volume rm $(shoal volume ls -q --filter dangling=true)" removes the volumes that no service mounts',
-};
-
-export function addVolumeHints(volume: Command): void {
-  addHints(volume, dockerVerbs, (verb) => `"docker volume ${verb}" is for this node's engine`);
 }

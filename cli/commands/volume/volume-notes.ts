@@ -57,8 +57,7 @@ async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[
     volume.Users.filter(({ IsBound }) => IsBound).map((user) => ({ user, volume })),
   );
   if (uses.length === 0) return [];
-  const filters = filterQuery(['label=shoal.drain=start-first']);
-  const startFirst = await client.get<Service[]>('/services', { filters }).catch(() => []);
+  const startFirst = await servicesLabelled(client, 'shoal.drain=start-first');
   return [...groupBy(uses, ({ user }) => userName(user)).values()].map((own) => ({
     ...own[0]!.user,
     volumes: own.map(({ volume }) => volume),
@@ -73,7 +72,9 @@ export async function warnOfWaitingServices(
   isAtOnce = false,
 ): Promise<Set<string>> {
   const users = await boundUsers(client, nodeId);
-  const pinned = await pinnedServices(client, nodeId);
+  const pinned = (await servicesLabelled(client, projectServiceLabel)).filter(
+    ({ Spec }) => pinOf(Spec) === nodeId,
+  );
   const others = pinned.filter(({ ID }) => !users.some(({ ServiceID }) => ServiceID === ID));
   if (others.length > 0)
     printNote(
@@ -95,10 +96,8 @@ export async function warnOfWaitingServices(
   return new Set([...users.map(({ ServiceID }) => ServiceID), ...others.map(({ ID }) => ID)]);
 }
 
-async function pinnedServices(client: ApiClient, nodeId: string): Promise<Service[]> {
-  const filters = filterQuery([`label=${projectServiceLabel}`]);
-  const services = await client.get<Service[]>('/services', { filters }).catch(() => []);
-  return services.filter(({ Spec }) => pinOf(Spec) === nodeId);
+function servicesLabelled(client: ApiClient, label: string): Promise<Service[]> {
+  return client.get<Service[]>('/services', { filters: filterQuery([`label=${label}`]) }).catch(() => []);
 }
 
 /** A drain moves neither host directories nor volumes that are mounted together with a host directory. */

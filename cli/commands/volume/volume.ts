@@ -2,12 +2,21 @@
 
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
+import { addHints } from '../docker-command-hints.ts';
 import { addExport, addImport } from './volume-archive.ts';
 import { addVolumeBackup } from './volume-backup.ts';
-import { addAssign, addRemove, addVolumeHints } from './volume-changes.ts';
+import { addAssign, addRemove } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
 import { addMove } from './volume-move.ts';
 import { addUpdate } from './volume-update.ts';
+
+/** Docker's volume subcommands that Shoal lacks, and what to use instead. */
+const dockerVerbs: Readonly<Record<string, string>> = {
+  create:
+    'a volume is created when the first task that mounts it starts. "shoal volume assign NAME NODE --empty" chooses its node in advance',
+  prune:
+    '"shoal volume rm $(shoal volume ls -q --filter dangling=true)" removes the volumes that no service mounts',
+};
 
 /** Shell completion recognizes the arguments named `volume` and `node`. */
 export function addVolumeCommands(program: Command, context: Context): void {
@@ -21,5 +30,5 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addExport(volume, context);
   addRemove(volume, context);
   addVolumeBackup(volume, context);
-  addVolumeHints(volume);
+  addHints(volume, dockerVerbs, (verb) => `"docker volume ${verb}" is for this node's engine`);
 }
