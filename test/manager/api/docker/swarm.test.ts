@@ -23,14 +23,15 @@ function clusterHandlers(): { method: string; path: string }[] {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((file) =>
     file.endsWith('.js'),
   );
+  // Matches `router.get('/path'` and `router.answer('get', '/path'`.
+  const handler = /router\.(?:answer\(\s*')?(\w+)(?:\(|',)\s*['`](\/[^'`]+)['`]/g;
   const handlers = files.flatMap((file) =>
-    [...readFileSync(join(folder, file), 'utf8').matchAll(/router\.(\w+)\(\s*['`](\/[^'`]+)['`]/g)].flatMap(
-      ([, method, path]) =>
-        // Some handlers are defined once for two kinds of objects.
-        (path!.includes('{kind}') ? ['secret', 'config'] : ['']).map((kind) => ({
-          method: method!.toUpperCase(),
-          path: path!.replace(/\$\{kind\}/, kind).replace(/\$\{clusterHost\}/, clusterHost),
-        })),
+    [...readFileSync(join(folder, file), 'utf8').matchAll(handler)].flatMap(([, method, path]) =>
+      // Some handlers are defined once for two kinds of objects.
+      (path!.includes('{kind}') ? ['secret', 'config'] : ['']).map((kind) => ({
+        method: method!.toUpperCase(),
+        path: path!.replace(/\$\{kind\}/, kind).replace(/\$\{clusterHost\}/, clusterHost),
+      })),
     ),
   );
   // Requests that the engine can also handle, such as exec, are forwarded to the engine while there is no cluster.
@@ -70,7 +71,7 @@ describe('api: membership', () => {
   it('a locked node answers every cluster request with the error that it is locked, even when the request is invalid', async () => {
     api.host.become({ kind: 'locked', nodeId });
     const handlers = clusterHandlers();
-    assert.ok(handlers.length > 40, `${handlers.length} handlers found`);
+    assert.ok(handlers.length > 100, `${handlers.length} handlers found`);
     for (const { method, path } of handlers) {
       const body = method === 'GET' || method === 'DELETE' ? undefined : '{}';
       const answer = await api.send(method, path.replace(/:\w+/, 'some-name'), body);
