@@ -68,15 +68,11 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly post?: Post;
   /** Lists the problems that are sent to webhooks. Defaults to the manager's own list. */
   readonly listProblems?: () => readonly Problem[];
-  /** Overrides Raft's default settings; see RaftNodeOptions. */
-  readonly tuning?: {
-    readonly tickMs?: number;
-    readonly electionTicks?: number;
-    readonly snapshotEntries?: number;
-    readonly keepEntries?: number;
-    readonly proposalTimeoutMs?: number;
-    readonly appliedBytes?: number;
-  };
+  /** Overrides Raft's default settings. */
+  readonly tuning?: Pick<
+    RaftNodeOptions,
+    'tickMs' | 'electionTicks' | 'snapshotEntries' | 'keepEntries' | 'proposalTimeoutMs' | 'appliedBytes'
+  >;
 }
 
 /** The index of a bootstrap's snapshot, which includes the first entry. */
@@ -160,20 +156,12 @@ export class Manager {
       const first = store.applyEntry(index, { now, changes: allocate(store, options.firstChanges, now) });
       if (!first.ok) throw new ShoalError(first.code, first.message);
     }
-    const { start, disk, dataKeys, transport, clock, random, log, tuning } = options;
     const raft = await createRaftNode({
-      start,
-      disk,
-      dataKeys,
-      transport,
-      clock,
-      random,
-      log,
+      ...options,
       stateMachine: store,
-      ...raftOptionsOf(store, tuning, options.mayLeave),
-      ...(options.observeCommit ? { onCommit: options.observeCommit } : {}),
-      onFailure: options.onFailure,
-      ...tuning,
+      ...raftOptionsOf(store, options.tuning, options.mayLeave),
+      onCommit: options.observeCommit,
+      ...options.tuning,
     });
     return new Manager(options, store, raft);
   }
@@ -213,13 +201,9 @@ export class Manager {
    * repeated.
    */
   async propose(changes: readonly Change[], audit?: Entry['audit']): Promise<number> {
-    if (!this.#needsAllocation(changes)) return this.#proposeOnce(changes, audit);
-    return this.#allocating(() => this.#proposeWithAddresses(changes, audit));
-  }
-
-  #needsAllocation(changes: readonly Change[]): boolean {
     const allocated = allocate(this.store, changes, this.#options.clock.now());
-    return !sameValue(changes, allocated);
+    if (sameValue(changes, allocated)) return this.#proposeOnce(changes, audit);
+    return this.#allocating(() => this.#proposeWithAddresses(changes, audit));
   }
 
   async #proposeWithAddresses(changes: readonly Change[], audit: Entry['audit']): Promise<number> {
@@ -291,9 +275,7 @@ export class Manager {
   }
 
   managerAddresses(): ReturnType<ManagedCluster['managerAddresses']> {
-    return this.raft
-      .status()
-      .members.map((member) => ({ NodeID: member.nodeId as NodeId, Addr: member.address }));
+    return this.members().map((member) => ({ NodeID: member.nodeId as NodeId, Addr: member.address }));
   }
 
   /**

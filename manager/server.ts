@@ -34,7 +34,7 @@ import { registerServices } from './port/services.ts';
 import { openDisk } from './raft/log/file-disk.ts';
 import { createKeyFile, keyFileState, openKeyFile } from './raft/log/key-file.ts';
 import type { ReleaseEncoder } from './raft/transport/peer.ts';
-import { createPeers, ownRelease, type Peers } from './raft/transport/transport.ts';
+import { ownRelease, Peers } from './raft/transport/transport.ts';
 import { registerRaftServices } from './raft/transport/transport-server.ts';
 import { Store } from './store/store.ts';
 import { TransferRelay } from './volumes/operations/transfer-relay.ts';
@@ -78,8 +78,10 @@ export class ManagerServer {
     this.#server = server;
     this.#peers = peers;
     this.manager = manager;
-    this.#gossip = createGossipRelay(options, manager);
-    const { clusterId, clock, random, log, advertiseAddress: address } = options;
+    const { clusterId, clock, random, log, gossipAddress, advertiseAddress: address } = options;
+    if (gossipAddress) {
+      this.#gossip = new GossipRelay({ store: manager.store, ...splitHostPort(gossipAddress), clock, log });
+    }
     const identity = (): NodeIdentity => current.identity;
     const commands = new ExecSessions({
       clock,
@@ -126,7 +128,7 @@ export class ManagerServer {
       clock,
     });
     const current = { identity };
-    const peers = createPeers({
+    const peers = new Peers({
       clusterId,
       release,
       timeoutFactor,
@@ -207,10 +209,4 @@ function releaseFor(store: Store, release: ReleaseEncoder): ReleaseEncoder {
       return release.linkVersions.filter((version) => version >= least);
     },
   };
-}
-
-function createGossipRelay(options: ManagerServerOptions, manager: Manager): GossipRelay | undefined {
-  const { gossipAddress, clock, log } = options;
-  if (!gossipAddress) return undefined;
-  return new GossipRelay({ store: manager.store, ...splitHostPort(gossipAddress), clock, log });
 }

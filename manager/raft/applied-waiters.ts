@@ -3,7 +3,6 @@
  * promises; there are no timers here.
  */
 import type { ShoalError } from '../../proto/runtime/errors.ts';
-import type { Snapshot } from './core/types.ts';
 
 interface Waiter {
   readonly index: number;
@@ -12,18 +11,14 @@ interface Waiter {
   readonly reject: (error: ShoalError) => void;
 }
 
-/** Callers that wait until an index is applied. */
 export class AppliedWaiters {
   #waiters: Waiter[] = [];
   #applied: number;
   readonly #refuse: () => void;
 
-  /**
-   * The index of the snapshot in `storage` counts as applied. `refuse` must throw once the member has stopped. Otherwise a new waiter would wait
-   * forever.
-   */
-  constructor(storage: { snapshot(): Snapshot }, refuse: () => void) {
-    this.#applied = storage.snapshot().metadata.index;
+  /** `refuse` must throw once the member has stopped. Otherwise a new waiter would wait forever. */
+  constructor(applied: number, refuse: () => void) {
+    this.#applied = applied;
     this.#refuse = refuse;
   }
 
@@ -38,31 +33,20 @@ export class AppliedWaiters {
 
   reached(applied: number): void {
     this.#applied = applied;
-    this.#release(
-      (waiter) => waiter.index <= applied,
-      (waiter) => waiter.resolve(),
-    );
+    for (const waiter of this.#take(({ index }) => index <= applied)) waiter.resolve();
   }
 
   expire(nowMs: number, error: () => ShoalError): void {
-    this.#release(
-      (waiter) => waiter.deadlineMs <= nowMs,
-      (waiter) => waiter.reject(error()),
-    );
+    for (const waiter of this.#take(({ deadlineMs }) => deadlineMs <= nowMs)) waiter.reject(error());
   }
 
   failAll(error: () => ShoalError): void {
-    this.#release(
-      () => true,
-      (waiter) => waiter.reject(error()),
-    );
+    for (const waiter of this.#waiters.splice(0)) waiter.reject(error());
   }
 
-  #release(isDue: (waiter: Waiter) => boolean, settle: (waiter: Waiter) => void): void {
-    if (this.#waiters.length === 0) return;
+  #take(isDue: (waiter: Waiter) => boolean): Waiter[] {
     const due = this.#waiters.filter(isDue);
-    if (due.length === 0) return;
-    this.#waiters = this.#waiters.filter((waiter) => !isDue(waiter));
-    for (const waiter of due) settle(waiter);
+    if (due.length > 0) this.#waiters = this.#waiters.filter((waiter) => !isDue(waiter));
+    return due;
   }
 }

@@ -24,26 +24,18 @@ export function notLeader(leader: Member | undefined): ShoalError {
   });
 }
 
-function wasRemoved(): ShoalError {
-  return new ShoalError(
-    'not-a-manager',
-    'this manager was removed from the cluster; join it again to manage the cluster',
-    { details: notAppended },
-  );
-}
-
-function hasFailed(failure: unknown): ShoalError {
-  return new ShoalError('internal', `this manager has stopped: ${messageOf(failure)}`, { cause: failure });
-}
-
 export function shuttingDown(): ShoalError {
   return new ShoalError('unavailable', 'this manager is shutting down', { details: notAppended });
 }
 
 /** The error of a member that accepts no requests: it was removed, has failed or is shutting down. */
 export function stoppedError(isRemoved: boolean, failure: unknown): ShoalError {
-  if (isRemoved) return wasRemoved();
-  return failure === undefined ? shuttingDown() : hasFailed(failure);
+  if (isRemoved) {
+    const message = 'this manager was removed from the cluster; join it again to manage the cluster';
+    return new ShoalError('not-a-manager', message, { details: notAppended });
+  }
+  if (failure === undefined) return shuttingDown();
+  return new ShoalError('internal', `this manager has stopped: ${messageOf(failure)}`, { cause: failure });
 }
 
 export function tooLarge(sizeBytes: number, limitBytes: number): ShoalError {

@@ -9,7 +9,8 @@ import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.
 import type { Timer } from '../../proto/runtime/runtime.ts';
 import { SharedRequest } from '../../proto/runtime/shared-request.ts';
 import { AppliedWaiters } from './applied-waiters.ts';
-import type { ConfChangeV2, MemberId, Message, RawNode } from './core/types.ts';
+import type { Core } from './core/core.ts';
+import type { ConfChangeV2, MemberId, Message } from './core/types.ts';
 import { LinearizableReads } from './linearizable-reads.ts';
 import type { Sealer } from './log/sealer.ts';
 import {
@@ -60,7 +61,7 @@ export class RaftMember implements RaftNode {
   readonly #failover: LeaderFailover;
   readonly #listeners = new StatusListeners();
   /** Callbacks of requests that wait for any change, such as a new leader or role. Each callback is called once. */
-  #waiting: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
   #ledTerm = 0;
   /** The number of forwarded proposals that have no response yet. */
   #forwarded = 0;
@@ -69,13 +70,14 @@ export class RaftMember implements RaftNode {
   #failure: unknown;
   #ticker: Timer | undefined;
 
-  constructor(settings: RaftSettings, recovered: Recovered, core: RawNode, sealer: Sealer) {
+  constructor(settings: RaftSettings, recovered: Recovered, core: Core, sealer: Sealer) {
     this.#settings = settings;
     this.#self = recovered.self;
     this.#recovered = recovered;
-    const { clock, random, proposalTimeoutMs, onCommit, electionTicks } = settings;
-    this.#pending = new PendingProposals({ clock, random, timeoutMs: proposalTimeoutMs, onCommit });
-    this.#waiters = new AppliedWaiters(recovered.storage, () => this.#refuseWhenUnable());
+    const { clock, proposalTimeoutMs, electionTicks } = settings;
+    this.#pending = new PendingProposals(settings);
+    const applied = recovered.storage.snapshot().metadata.index;
+    this.#waiters = new AppliedWaiters(applied, () => this.#refuseWhenUnable());
     this.#changes = new MembershipChanges(this.#membershipHost(), proposalTimeoutMs);
     this.#reads = new LinearizableReads((context) => {
       this.#refuseUnlessLeading();
@@ -338,9 +340,7 @@ export class RaftMember implements RaftNode {
   }
 
   #wakeWaiting(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const resolve of waiting) resolve();
+    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
   #loopEvents(): LoopEvents {

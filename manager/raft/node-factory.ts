@@ -1,7 +1,7 @@
 /**
  * Creates a running RaftNode from RaftNodeOptions: recovers the disk's state and connects core, loop and member.
  */
-import { createRawNode } from './core/core.ts';
+import { Core } from './core/core.ts';
 import { createSealer } from './log/sealer.ts';
 import { RaftMember } from './member.ts';
 import type { RaftNode } from './raft-node.ts';
@@ -24,10 +24,10 @@ export async function createRaftNode(options: RaftNodeOptions): Promise<RaftNode
   const settings: RaftSettings = { ...defaults, ...options };
   const sealer = createSealer(options.dataKeys, options.random);
   const recovered = await recover({ ...options, sealer });
-  const core = createRawNode({
+  const core = new Core({
     id: recovered.self.raftId,
     electionTicks: settings.electionTicks,
-    heartbeatTicks: settings.heartbeatTicks,
+    heartbeatTicks: 1,
     storage: recovered.storage,
     applied: recovered.storage.snapshot().metadata.index,
     maxSizePerMessageBytes: messageBytes,

@@ -5,9 +5,9 @@
  * committed. A proposal is identified by an id in the first bytes of its entry. This module never retries a proposal.
  */
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Random } from '../../proto/runtime/runtime.ts';
 import type { Entry } from './core/types.ts';
 import type { ProposalResult } from './raft-node.ts';
+import type { RaftSettings } from './settings.ts';
 
 /** A proposal's id is a random prefix of this size plus a counter. The prefix distinguishes this process from earlier runs. */
 const incarnationBytes = 8;
@@ -27,21 +27,14 @@ interface Pending {
   readonly reject: (error: ShoalError) => void;
 }
 
-export interface PendingOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly timeoutMs: number;
-  readonly onCommit: ((latencyMs: number) => void) | undefined;
-}
-
 /** Pending proposals by id, in the order in which they were made. */
 export class PendingProposals {
-  readonly #options: PendingOptions;
+  readonly #options: RaftSettings;
   readonly #incarnation: Buffer;
   readonly #pending = new Map<number, Pending>();
   #counter = 0;
 
-  constructor(options: PendingOptions) {
+  constructor(options: RaftSettings) {
     this.#options = options;
     this.#incarnation = Buffer.from(options.random.bytes(incarnationBytes));
   }
@@ -60,7 +53,7 @@ export class PendingProposals {
     propose(bytes);
     const startedMs = this.#options.clock.monotonicMs();
     return new Promise((resolve, reject) => {
-      const deadlineMs = startedMs + this.#options.timeoutMs;
+      const deadlineMs = startedMs + this.#options.proposalTimeoutMs;
       this.#pending.set(id, { startedMs, deadlineMs, index: 0, resolve, reject });
     });
   }
@@ -70,8 +63,7 @@ export class PendingProposals {
     if (this.#pending.size === 0) return;
     for (const entry of entries) {
       const pending = this.#pending.get(this.#idOf(entry));
-      if (pending === undefined) continue;
-      pending.index = entry.index;
+      if (pending !== undefined) pending.index = entry.index;
     }
   }
 

@@ -8,9 +8,9 @@
  * the disk is full the loop retries its write, and this member looks slow to the others.
  */
 import { isShoalError, messageOf, type ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log } from '../../proto/runtime/runtime.ts';
+import { delay } from '../../proto/runtime/runtime.ts';
 import { pause } from '../event-loop/time-slicing.ts';
-import { ConfChangeError, decodeConfChange, StepError } from './core/core.ts';
+import { ConfChangeError, type Core, decodeConfChange, StepError } from './core/core.ts';
 import type {
   ConfChangeV2,
   ConfState,
@@ -18,13 +18,11 @@ import type {
   HardState,
   MemberId,
   Message,
-  RawNode,
   ReadState,
   Ready,
   RoleName,
   Snapshot,
 } from './core/types.ts';
-import type { Disk } from './log/disk.ts';
 import type { LogBatch } from './log/log-record.ts';
 import type { Sealer } from './log/sealer.ts';
 import {
@@ -34,9 +32,10 @@ import {
   snapshotDataPieces,
 } from './membership/member-directory.ts';
 import { payloadOf } from './proposals.ts';
-import type { StateMachine, StatePieces } from './raft-node.ts';
+import type { StatePieces } from './raft-node.ts';
 import type { Recovered } from './recovery.ts';
-import { Compaction, type CompactionPolicy, type StateInPieces } from './snapshot/compaction.ts';
+import type { RaftSettings } from './settings.ts';
+import { Compaction, type StateInPieces } from './snapshot/compaction.ts';
 import { restoreInSlices, saveSnapshot } from './snapshot/snapshot.ts';
 import { Outbox } from './transport/outbox.ts';
 
@@ -60,32 +59,26 @@ export interface LoopEvents {
   failed(error: unknown): void;
 }
 
-export interface LoopOptions {
-  readonly core: RawNode;
+export interface LoopOptions extends RaftSettings {
+  readonly core: Core;
   readonly recovered: Recovered;
-  readonly disk: Disk;
   readonly sealer: Sealer;
-  readonly stateMachine: StateMachine;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly send: (to: MemberId, messages: readonly Message[]) => void;
   /** Whether another member waits for the result of a forwarded proposal. */
   readonly isAwaited: () => boolean;
-  readonly snapshotEntries: number;
-  readonly keepEntries: number;
-  readonly compactionPolicy?: (() => CompactionPolicy) | undefined;
-  readonly diskRetryMs: number;
   readonly events: LoopEvents;
 }
 
 /** The loop yields to the process's other work after this time. */
 const sliceMs = 5;
+/** Time between two attempts at writing to a full disk. */
+const diskRetryMs = 500;
 
 /** These messages don't acknowledge any write to this member's disk, so they are sent before the flush. */
 const needsNoFlush: ReadonlySet<Message['type']> = new Set(['MsgApp', 'MsgHeartbeat', 'MsgSnap']);
 
 export class ReadyLoop {
-  readonly core: RawNode;
+  readonly core: Core;
   readonly #options: LoopOptions;
   readonly #compaction: Compaction;
   readonly #outbox: Outbox;
@@ -117,13 +110,7 @@ export class ReadyLoop {
     this.directory = recovered.directory;
     this.#hardState = recovered.storage.initialState().hardState;
     this.applied = recovered.storage.snapshot().metadata.index;
-    this.#compaction = new Compaction({
-      ...options,
-      storage: recovered.storage,
-      wal: recovered.wal,
-      marks: recovered.marks,
-      ready: () => this.wake(),
-    });
+    this.#compaction = new Compaction({ ...options, ...recovered, ready: () => this.wake() });
     recovered.storage.setSource(() =>
       this.#isChanging ? undefined : this.#compaction.snapshotSoon(() => this.#stateNow()),
     );
@@ -185,7 +172,7 @@ export class ReadyLoop {
   }
 
   /** Reports an observation of the transport to the core. */
-  report(tell: (core: RawNode) => void): void {
+  report(tell: (core: Core) => void): void {
     this.#input(() => tell(this.core));
   }
 
@@ -194,8 +181,7 @@ export class ReadyLoop {
     try {
       action();
     } catch (error) {
-      if (error instanceof StepError) return;
-      this.#fail(error);
+      if (!(error instanceof StepError)) this.#fail(error);
       return;
     }
     this.wake();
@@ -341,7 +327,7 @@ export class ReadyLoop {
     batch: LogBatch,
     begun?: Promise<void>,
   ): Promise<void> {
-    const { disk, sealer, recovered, clock, diskRetryMs } = this.#options;
+    const { disk, sealer, recovered, clock } = this.#options;
     for (let flush = begun; ; flush = undefined) {
       try {
         if (snapshot !== undefined) await saveSnapshot(disk, sealer, snapshot, clock);

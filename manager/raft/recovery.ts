@@ -6,13 +6,11 @@
  * snapshot. Throws when files of the log or its snapshots are missing.
  */
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
 import { decodeConfChange } from './core/core.ts';
+import { nobody } from './core/membership.ts';
 import type { ConfState, HardState, Snapshot } from './core/types.ts';
-import type { Disk } from './log/disk.ts';
 import type { SnapshotMark } from './log/log-record.ts';
 import { headArrival } from './log/sealed-file-reader.ts';
-import type { Sealer } from './log/sealer.ts';
 import { damageRecoverySteps } from './log/segment.ts';
 import { StableLog } from './log/stable-log.ts';
 import { createWal, openWal, type Wal, type WalContents, type WalOptions } from './log/wal.ts';
@@ -25,18 +23,11 @@ import {
   onlyMember,
 } from './membership/member-directory.ts';
 import { payloadOf } from './proposals.ts';
-import type { Member, RaftStart, StateMachine } from './raft-node.ts';
+import type { Member, RaftStart } from './raft-node.ts';
+import type { RaftNodeOptions } from './settings.ts';
 import { loadSnapshot, restoreInSlices, saveSnapshot } from './snapshot/snapshot.ts';
 
-export interface RecoveryOptions {
-  readonly start: RaftStart;
-  readonly disk: Disk;
-  readonly sealer: Sealer;
-  readonly stateMachine: StateMachine;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly segmentBytes?: number | undefined;
-}
+type RecoveryOptions = RaftNodeOptions & WalOptions;
 
 /** A member ready to run. */
 export interface Recovered {
@@ -51,22 +42,15 @@ export interface Recovered {
 
 const firstIndex = 1;
 const firstTerm = 1;
-const emptyConfState: ConfState = {
-  voters: [],
-  votersOutgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
-};
+const emptyConfState = nobody.configuration;
 
 /**
  * Throws 'failed-precondition' when the disk holds a log and none is expected, or holds none and one is expected
  * (details.reason 'no-log'); 'corrupted' when the log or its snapshots are damaged; 'disk-full'.
  */
 export async function recover(options: RecoveryOptions): Promise<Recovered> {
-  const { start, disk, sealer, segmentBytes } = options;
-  const walOptions = { disk, sealer, ...(segmentBytes === undefined ? {} : { segmentBytes }) };
-  const opened = await openWal(walOptions);
+  const { start } = options;
+  const opened = await openWal(options);
   switch (start.kind) {
     case 'bootstrap':
     case 'join':
@@ -78,8 +62,8 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
         );
       }
       return start.kind === 'bootstrap'
-        ? bootstrap(options, walOptions, start)
-        : join(walOptions, start.self, start.members);
+        ? bootstrap(options, start)
+        : join(options, start.self, start.members);
     case 'restart':
     case 'force-new-cluster': {
       if (opened === undefined) {
@@ -98,7 +82,6 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
 /** A new group starts with a snapshot, so that joining members always receive the state that existed before the first log entry. */
 async function bootstrap(
   options: RecoveryOptions,
-  walOptions: WalOptions,
   { self, after }: Extract<RaftStart, { kind: 'bootstrap' }>,
 ): Promise<Recovered> {
   const directory = onlyMember(buildDirectory(after?.members ?? []), self);
@@ -110,15 +93,15 @@ async function bootstrap(
   };
   const hardState: HardState = { term: mark.term, vote: 0, commit: mark.index };
   await saveSnapshot(options.disk, options.sealer, snapshot, options.clock);
-  const wal = await createWal(walOptions, self, { hardState, mark, entries: [] });
+  const wal = await createWal(options, self, { hardState, mark, entries: [] });
   const storage = new StableLog();
   storage.applySnapshot(snapshot);
   storage.setHardState(hardState);
   return { self, storage, wal, directory, confState, marks: [mark] };
 }
 
-async function join(walOptions: WalOptions, self: Member, members: readonly Member[]): Promise<Recovered> {
-  const wal = await createWal(walOptions, self, { hardState: undefined, mark: undefined, entries: [] });
+async function join(options: WalOptions, self: Member, members: readonly Member[]): Promise<Recovered> {
+  const wal = await createWal(options, self, { hardState: undefined, mark: undefined, entries: [] });
   return {
     self,
     storage: new StableLog(),

@@ -1,22 +1,25 @@
 /** The options of a Raft member and their defaults. */
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { Disk } from './log/disk.ts';
 import type { DataKeys } from './log/sealer.ts';
 import type { RaftStart, RaftTransport, StateMachine } from './raft-node.ts';
-import type { CompactionPolicy } from './snapshot/compaction.ts';
 
-export interface RaftNodeOptions {
+/** The cluster's compaction settings, which may change while the member runs. Undefined settings use their defaults. */
+export interface CompactionPolicy {
+  readonly snapshotEntries?: number | undefined;
+  readonly keepEntries?: number | undefined;
+  /** How many snapshots are kept in addition to the newest. */
+  readonly keepSnapshots?: number | undefined;
+}
+
+export interface RaftNodeOptions extends Runtime {
   readonly start: RaftStart;
   readonly disk: Disk;
   /** The keys returned by createKeyFile or openKeyFile. */
   readonly dataKeys: DataKeys;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   readonly transport: RaftTransport;
   readonly stateMachine: StateMachine;
   readonly tickMs?: number;
-  readonly heartbeatTicks?: number;
   readonly electionTicks?: number;
   /** Returns the factor by which ticks are lengthened while there is a leader. Called for each tick. */
   readonly timeoutFactor?: () => number;
@@ -34,8 +37,6 @@ export interface RaftNodeOptions {
   readonly isAutolocked?: () => boolean;
   /** Time limit of a proposal, a read or a membership change. */
   readonly proposalTimeoutMs?: number;
-  /** Time between two attempts at writing to a full disk. */
-  readonly diskRetryMs?: number;
   readonly segmentBytes?: number;
   /**
    * Committed entries are applied in batches of this size, which take a few milliseconds each. A member that is catching up can
@@ -43,20 +44,18 @@ export interface RaftNodeOptions {
    */
   readonly appliedBytes?: number;
   /** Receives the time from proposing an entry to applying it, for each proposal that this member made as the leader. */
-  readonly onCommit?: (latencyMs: number) => void;
+  readonly onCommit?: ((latencyMs: number) => void) | undefined;
   /** Called when the member has failed (disk error, damaged log). The process should then exit. */
   readonly onFailure?: (error: unknown) => void;
 }
 
 export const defaults = {
   tickMs: 100,
-  heartbeatTicks: 1,
   electionTicks: 10,
   timeoutFactor: () => 1,
   snapshotEntries: 10_000,
   keepEntries: 500,
   proposalTimeoutMs: 5_000,
-  diskRetryMs: 500,
   appliedBytes: 2 ** 16,
 };
 

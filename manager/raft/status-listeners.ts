@@ -8,9 +8,7 @@ export class StatusListeners {
   /** Returns a function that removes the listener. */
   add(listener: (status: RaftStatus) => void): () => void {
     this.#listeners.add(listener);
-    return () => {
-      this.#listeners.delete(listener);
-    };
+    return () => this.#listeners.delete(listener);
   }
 
   /**

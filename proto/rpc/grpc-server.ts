@@ -12,7 +12,7 @@ import type { AuthenticatedCall } from './caller-identity.ts';
 import type { Admission } from './connection-admission.ts';
 import { loadPackage, type MethodsOf, maxMessageBytes, type ServiceName, windowBytes } from './grpc.ts';
 import { acceptedKeepalive, pingSilentClients } from './keepalive.ts';
-import { type Link, SocketLink } from './link.ts';
+import { Link } from './link.ts';
 import {
   type BulkProtocol,
   bulkProtocols,
@@ -121,7 +121,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
     acceptLinks(accept, clock) {
       acceptLink = (socket) => {
         const timing = { clock, ...acceptedKeepalive };
-        accept(new SocketLink(socket, 'accepting', timing), callOf(socket));
+        accept(new Link(socket, 'accepting', timing), callOf(socket));
       };
     },
     addService(name, handlers) {

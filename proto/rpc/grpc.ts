@@ -2,7 +2,6 @@ import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { connect, createSecureContext } from 'node:tls';
 import { fileURLToPath } from 'node:url';
-import type { ChannelCredentials } from '@grpc/grpc-js';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import type { ProtoGrpcType as DataPlanePackage } from '../generated/data-plane.ts';
@@ -17,7 +16,7 @@ import { ShoalError } from '../runtime/errors.ts';
 import { splitHostPort } from '../syntax/host-port.ts';
 import { fromGrpcError } from './grpc-status.ts';
 import { defaultKeepalive, type Keepalive } from './keepalive.ts';
-import { type Link, type LinkTiming, SocketLink } from './link.ts';
+import { Link, type LinkTiming } from './link.ts';
 import { linkVersions, protocolsOf } from './link-version.ts';
 import { clientContext, clientSettings, type NodeIdentity } from './tls-context.ts';
 
@@ -169,7 +168,7 @@ export function openLink(address: string, options: LinkOptions): Link {
     ALPNProtocols: protocolsOf(versions),
     secureContext: clientContext(roots, identity),
   });
-  return new SocketLink(socket, 'opening', { clock, timeoutFactor: options.timeoutFactor, ...keepalive });
+  return new Link(socket, 'opening', { clock, timeoutFactor: options.timeoutFactor, ...keepalive });
 }
 
 /**
@@ -252,7 +251,7 @@ function openChannel(
  * Returns a function that tells whether a channel with `credentials` has had a TCP connection. grpc-js only reports a completed TLS handshake, which
  * takes long on a busy server. But grpc-js calls the credentials for each new TCP connection, so this function intercepts those calls.
  */
-function watchReachability(credentials: ChannelCredentials): () => boolean {
+function watchReachability(credentials: grpc.ChannelCredentials): () => boolean {
   let isReached = false;
   const create = credentials._createSecureConnector.bind(credentials);
   credentials._createSecureConnector = (...parameters) => {

@@ -45,24 +45,8 @@ export interface LinkTiming {
   readonly timeoutFactor?: (() => number) | undefined;
 }
 
-export interface Link {
-  /** The protocol's version (link-version.ts); undefined until both sides have agreed. */
-  readonly version: number | undefined;
-  /** Call this once, before any data can arrive. */
-  start(handlers: LinkHandlers): void;
-  /**
-   * Sends a frame. If this returns false, the frame is still sent, but the caller should wait for drained() before the next
-   * write. Does nothing on a closed link.
-   */
-  write(frame: Uint8Array): boolean;
-  /** Sends what was written, then closes. */
-  end(): void;
-  /** Closes at once. */
-  destroy(): void;
-}
-
 /** A link over a socket. `side` says whether this process opened or accepted the connection. */
-export class SocketLink implements Link {
+export class Link {
   readonly #socket: TLSSocket;
   readonly #side: 'opening' | 'accepting';
   readonly #timing: LinkTiming;
@@ -88,10 +72,12 @@ export class SocketLink implements Link {
     socket.setNoDelay(true);
   }
 
+  /** The protocol's version (link-version.ts); undefined until both sides have agreed. */
   get version(): number | undefined {
     return this.#version;
   }
 
+  /** Call this once, before any data can arrive. */
   start(handlers: LinkHandlers): void {
     this.#handlers = handlers;
     const socket = this.#socket;
@@ -118,6 +104,10 @@ export class SocketLink implements Link {
     if (this.#side === 'accepting') this.#sendKeepalive();
   }
 
+  /**
+   * Sends a frame. If this returns false, the frame is still sent, but the caller should wait for drained() before the next
+   * write. Does nothing on a closed link.
+   */
   write(frame: Uint8Array): boolean {
     const socket = this.#socket;
     if (!socket.writable || frame.length === 0) return true;
@@ -133,10 +123,12 @@ export class SocketLink implements Link {
     return socket.write(frame);
   }
 
+  /** Sends what was written, then closes. */
   end(): void {
     this.#socket.end();
   }
 
+  /** Closes at once. */
   destroy(): void {
     this.#socket.destroy();
   }

@@ -27,7 +27,6 @@ import type {
   Message,
   MessageType,
   ProgressStatus,
-  RawNode,
   Ready,
   Snapshot,
   SoftState,
@@ -36,11 +35,6 @@ import type {
 export { decodeConfChange, encodeConfChange, leaveJointChange } from './conf-change-codec.ts';
 export { ConfChangeError, ProposalDropped, StepError } from './errors.ts';
 
-/** The pseudo-member that makes entries, hard state and snapshots durable when asyncStorageWrites is on. No real member has this id. */
-export const appendThread: MemberId = -1;
-/** The pseudo-member that applies committed entries when asyncStorageWrites is on. No real member has this id. */
-export const applyThread: MemberId = -2;
-
 /** A member sends these message types only to itself. Such a message from another member is forged. */
 const localTypes: ReadonlySet<MessageType> = new Set([
   'MsgHup',
@@ -48,10 +42,6 @@ const localTypes: ReadonlySet<MessageType> = new Set([
   'MsgUnreachable',
   'MsgSnapStatus',
   'MsgCheckQuorum',
-  'MsgStorageAppend',
-  'MsgStorageAppendResp',
-  'MsgStorageApply',
-  'MsgStorageApplyResp',
 ]);
 
 const responseTypes: ReadonlySet<MessageType> = new Set([
@@ -70,17 +60,16 @@ interface Outstanding {
   readonly committed: readonly Entry[];
 }
 
-/** A RawNode with a hook for tests. */
-export class Core implements RawNode {
+/** Modelled on etcd's RawNode. Methods throw ProposalDropped or StepError (core/errors.ts). */
+export class Core {
   readonly #state: CoreState;
-  readonly #writesAsynchronously: boolean;
   #softState: SoftState;
   #hardState: HardState;
   #outstanding: Outstanding | undefined;
 
+  /** Creates a member from the state in its storage. Throws ShoalError 'invalid-argument' for a bad configuration. */
   constructor(config: CoreConfig) {
     this.#state = new CoreState(config);
-    this.#writesAsynchronously = config.asyncStorageWrites === true;
     this.#softState = { lead: this.#state.lead, role: this.#state.role };
     this.#hardState = this.#currentHardState();
   }
@@ -107,15 +96,12 @@ export class Core implements RawNode {
     stepRole(this.#state, { type: 'MsgProp', to: id, from: id, term: 0, entries: [entry] });
   }
 
+  /** To be called when a committed conf-change entry is applied; returns the new membership. */
   applyConfChange(change: ConfChangeV2): ConfState {
     return reconfigure(this.#state, change);
   }
 
   step(message: Message): void {
-    if (message.from === appendThread || message.from === applyThread) {
-      step(this.#state, message);
-      return;
-    }
     if (localTypes.has(message.type)) {
       throw new StepError(
         'local-message',
@@ -138,7 +124,7 @@ export class Core implements RawNode {
       state.messages.length > 0 ||
       state.messagesAfterAppend.length > 0 ||
       unstable.hasNextEntries ||
-      state.log.hasNextCommitted(!this.#writesAsynchronously) ||
+      state.log.hasNextCommitted() ||
       state.readStates.length > 0 ||
       unstable.nextSnapshot() !== undefined ||
       this.#softState.lead !== state.lead ||
@@ -156,7 +142,7 @@ export class Core implements RawNode {
     const state = this.#state;
     const { log } = state;
     const entries = log.unstable.nextEntries();
-    const committedEntries = log.nextCommitted(!this.#writesAsynchronously);
+    const committedEntries = log.nextCommitted();
     const snapshot = log.unstable.nextSnapshot();
     const before = this.#hardState;
     const hardState = this.#takeHardState();
@@ -167,9 +153,7 @@ export class Core implements RawNode {
       entries,
       snapshot,
       committedEntries,
-      messages: this.#writesAsynchronously
-        ? this.#takeMessagesAndWork(entries, hardState, snapshot, committedEntries)
-        : this.#takeMessages(snapshot, committedEntries),
+      messages: this.#takeMessages(snapshot, committedEntries),
       mustSync: entries.length > 0 || before.term !== state.term || before.vote !== state.vote,
     };
     state.readStates = [];
@@ -177,9 +161,7 @@ export class Core implements RawNode {
     state.messagesAfterAppend = [];
     log.unstable.acceptInProgress();
     const last = committedEntries.at(-1);
-    if (last !== undefined) {
-      log.acceptApplying(last.index, entriesSizeBytes(committedEntries), !this.#writesAsynchronously);
-    }
+    if (last !== undefined) log.acceptApplying(last.index, entriesSizeBytes(committedEntries));
     return ready;
   }
 
@@ -191,69 +173,10 @@ export class Core implements RawNode {
       if (message.to === state.id) own.push(message);
       else state.messages.push(message);
     }
-    this.#outstanding = { own, written: this.#writing(snapshot), committed };
-    return state.messages;
-  }
-
-  /** Returns the batch's work as messages to the append and apply threads. */
-  #takeMessagesAndWork(
-    entries: readonly Entry[],
-    hardState: HardState | undefined,
-    snapshot: Snapshot | undefined,
-    committed: readonly Entry[],
-  ): readonly Message[] {
-    const { id, messages, messagesAfterAppend } = this.#state;
-    const toWrite = entries.length > 0 || hardState !== undefined || snapshot !== undefined;
-    if (toWrite || messagesAfterAppend.length > 0) {
-      const response = this.#appendResponse(this.#writing(snapshot));
-      messages.push({
-        type: 'MsgStorageAppend',
-        to: appendThread,
-        from: id,
-        term: hardState?.term ?? 0,
-        vote: hardState?.vote ?? 0,
-        commit: hardState?.commit ?? 0,
-        entries,
-        ...(snapshot === undefined ? {} : { snapshot }),
-        responses: response === undefined ? messagesAfterAppend : [...messagesAfterAppend, response],
-      });
-    }
-    if (committed.length > 0) {
-      const response: Message = {
-        type: 'MsgStorageApplyResp',
-        to: id,
-        from: applyThread,
-        term: 0,
-        entries: committed,
-      };
-      messages.push({
-        type: 'MsgStorageApply',
-        to: applyThread,
-        from: id,
-        term: 0,
-        entries: committed,
-        responses: [response],
-      });
-    }
-    return messages;
-  }
-
-  #writing(snapshot: Snapshot | undefined): Written {
-    const { term, log } = this.#state;
+    const { term, log } = state;
     const stable = log.unstable.isEmpty ? undefined : { term: log.lastTerm, index: log.lastIndex };
-    return { term, stable, snapshot };
-  }
-
-  #appendResponse({ term, stable, snapshot }: Written): Message | undefined {
-    if (stable === undefined && snapshot === undefined) return undefined;
-    return {
-      type: 'MsgStorageAppendResp',
-      to: this.#state.id,
-      from: appendThread,
-      term,
-      ...(stable === undefined ? {} : { index: stable.index, logTerm: stable.term }),
-      ...(snapshot === undefined ? {} : { snapshot }),
-    };
+    this.#outstanding = { own, written: { term, stable, snapshot }, committed };
+    return state.messages;
   }
 
   #takeSoftState(): SoftState | undefined {
@@ -276,13 +199,8 @@ export class Core implements RawNode {
     return this.#hardState;
   }
 
+  /** Reports that the last Ready was handled completely. */
   advance(): void {
-    if (this.#writesAsynchronously) {
-      throw new ShoalError(
-        'internal',
-        'raft: with asyncStorageWrites, responses take the place of advance()',
-      );
-    }
     const done = this.#outstanding;
     if (done === undefined) return;
     this.#outstanding = undefined;
@@ -328,6 +246,7 @@ export class Core implements RawNode {
     stepRole(this.#state, { type: 'MsgForgetLeader', to: this.#state.id, from: 0, term: 0 });
   }
 
+  /** Requests a read index; it is returned in Ready.readStates with the same context. */
   readIndex(context: Uint8Array): void {
     stepRole(this.#state, { type: 'MsgReadIndex', to: this.#state.id, from: 0, term: 0, context });
   }
@@ -336,9 +255,4 @@ export class Core implements RawNode {
   setRandomizedElectionTicks(ticks: number): void {
     this.#state.randomizedElectionTicks = ticks;
   }
-}
-
-/** Creates a member from the state in its storage. Throws ShoalError 'invalid-argument' for a bad configuration. */
-export function createRawNode(config: CoreConfig): Core {
-  return new Core(config);
 }

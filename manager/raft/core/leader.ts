@@ -67,12 +67,6 @@ export function reduceUncommitted(core: CoreState, payloadBytes: number): void {
 
 export function stepLeader(core: CoreState, message: Message): void {
   switch (message.type) {
-    case 'MsgBeat':
-      broadcastHeartbeat(core);
-      return;
-    case 'MsgCheckQuorum':
-      checkQuorum(core);
-      return;
     case 'MsgProp':
       propose(core, message.entries ?? []);
       return;

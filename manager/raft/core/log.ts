@@ -183,29 +183,26 @@ export class RaftLog {
     return true;
   }
 
-  /** Whether nextCommitted() would return any entries. `allowUnstable` includes entries that are not durable yet. */
-  hasNextCommitted(allowUnstable: boolean): boolean {
+  hasNextCommitted(): boolean {
     if (this.#applyingPaused || this.unstable.snapshot !== undefined) return false;
-    return this.applying < this.#appliable(allowUnstable);
+    return this.applying < this.committed;
   }
 
-  /** Returns the next committed entries to apply. The result respects the size limit for entries being applied, but has at least one entry. */
-  nextCommitted(allowUnstable: boolean): readonly Entry[] {
-    if (!this.hasNextCommitted(allowUnstable)) return [];
+  /**
+   * Returns the next committed entries to apply, durable or not. The result respects the size limit for entries being applied, but
+   * has at least one entry.
+   */
+  nextCommitted(): readonly Entry[] {
+    if (!this.hasNextCommitted()) return [];
     const room = this.#maxApplyingBytes - this.#applyingBytes;
-    return this.slice(this.applying + 1, this.#appliable(allowUnstable) + 1, room);
+    return this.slice(this.applying + 1, this.committed + 1, room);
   }
 
-  #appliable(allowUnstable: boolean): number {
-    return allowUnstable ? this.committed : Math.min(this.committed, this.unstable.offset - 1);
-  }
-
-  acceptApplying(index: number, sizeBytes: number, allowUnstable: boolean): void {
+  acceptApplying(index: number, sizeBytes: number): void {
     this.applying = index;
     this.#applyingBytes += sizeBytes;
     // Pause if committed entries remain, because that means the next entry would exceed the size limit.
-    this.#applyingPaused =
-      this.#applyingBytes >= this.#maxApplyingBytes || index < this.#appliable(allowUnstable);
+    this.#applyingPaused = this.#applyingBytes >= this.#maxApplyingBytes || index < this.committed;
   }
 
   appliedTo(index: number, sizeBytes: number): void {

@@ -50,20 +50,8 @@ export function step(state: CoreState, message: Message): void {
     answerEarlierTerm(state, message);
     return;
   }
-  switch (message.type) {
-    case 'MsgVote':
-    case 'MsgPreVote':
-      handleVoteRequest(state, message);
-      return;
-    case 'MsgStorageAppendResp':
-      written(state, writtenOf(message));
-      return;
-    case 'MsgStorageApplyResp':
-      applied(state, message.entries ?? []);
-      return;
-    default:
-      stepRole(state, message);
-  }
+  if (message.type === 'MsgVote' || message.type === 'MsgPreVote') handleVoteRequest(state, message);
+  else stepRole(state, message);
 }
 
 /** Handles a message without a term. */
@@ -115,12 +103,5 @@ function answerEarlierTerm(state: CoreState, message: Message): void {
       term: state.term,
       reject: true,
     });
-  } else if (type === 'MsgStorageAppendResp') {
-    written(state, writtenOf(message));
   }
-}
-
-function writtenOf({ term, index, logTerm, snapshot }: Message): Written {
-  const stable = index === undefined ? undefined : { term: logTerm ?? 0, index };
-  return { term, stable, snapshot };
 }

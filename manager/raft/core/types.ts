@@ -64,11 +64,7 @@ export type MessageType =
   | 'MsgReadIndexResp'
   | 'MsgPreVote'
   | 'MsgPreVoteResp'
-  | 'MsgForgetLeader'
-  | 'MsgStorageAppend'
-  | 'MsgStorageAppendResp'
-  | 'MsgStorageApply'
-  | 'MsgStorageApplyResp';
+  | 'MsgForgetLeader';
 
 /** A message between members. Absent numbers count as 0, absent lists as empty, and absent flags as false. */
 export interface Message {
@@ -80,15 +76,13 @@ export interface Message {
   readonly index?: number;
   readonly entries?: readonly Entry[];
   readonly commit?: number;
-  /** The sender's vote, in vote messages of async storage; 0 otherwise. */
+  /** Always 0. The field has a position in the wire format. */
   readonly vote?: MemberId;
   readonly snapshot?: Snapshot;
   readonly reject?: boolean;
   readonly rejectHint?: number;
   /** Opaque data: the context of a read-index request, or the mark 'CampaignTransfer'. */
   readonly context?: Uint8Array;
-  /** Used in MsgStorageAppend and MsgStorageApply: the messages to deliver, to other members or to this member, once the work is done. */
-  readonly responses?: readonly Message[];
 }
 
 export type ConfChangeType = 'add-voter' | 'remove' | 'add-learner' | 'update';
@@ -208,32 +202,5 @@ export interface CoreConfig {
   readonly stepDownOnRemoval?: boolean;
   /** If set, a member that rejects a pre-vote because the candidate's log is behind campaigns at once, without waiting for a timeout. */
   readonly replacesOutdatedCandidates?: boolean;
-  /**
-   * If set, a Ready's work comes as messages to `appendThread` and `applyThread` (core/core.ts). Each thread handles its messages
-   * in order and at its own speed, and then delivers their responses. advance() is not used.
-   */
-  readonly asyncStorageWrites?: boolean;
   readonly disableProposalForwarding?: boolean;
-}
-
-/** The core's interface, modelled on etcd's RawNode. Methods throw ProposalDropped or StepError (core/errors.ts). */
-export interface RawNode {
-  tick(): void;
-  campaign(): void;
-  propose(data: Uint8Array): void;
-  proposeConfChange(change: ConfChangeV2): void;
-  /** To be called when a committed conf-change entry is applied; returns the new membership. */
-  applyConfChange(change: ConfChangeV2): ConfState;
-  step(message: Message): void;
-  hasReady(): boolean;
-  ready(): Ready;
-  /** Reports that the last Ready was handled completely. Not used with asyncStorageWrites. */
-  advance(): void;
-  status(): CoreStatus;
-  reportUnreachable(member: MemberId): void;
-  reportSnapshot(member: MemberId, ok: boolean): void;
-  transferLeader(to: MemberId): void;
-  forgetLeader(): void;
-  /** Requests a read index; it is returned in Ready.readStates with the same context. */
-  readIndex(context: Uint8Array): void;
 }

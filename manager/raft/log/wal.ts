@@ -35,19 +35,6 @@ export interface WalContents {
   readonly tornBytes: number;
 }
 
-/** The open log. Appends must not overlap. */
-export interface Wal {
-  /**
-   * Makes the batch durable. Returns undefined if it already is durable, and otherwise a promise. After 'disk-full', none of the
-   * batch is stored and appending may continue. After any other error the log accepts no more batches. `self` replaces this
-   * member's identity (force-new-cluster).
-   */
-  append(batch: LogBatch, self?: Member): Promise<void> | undefined;
-  /** Removes the segments whose entries all have an index of at most `index`. */
-  removeUpTo(index: number): Promise<void>;
-  close(): Promise<void>;
-}
-
 interface Segment {
   readonly number: number;
   /** The highest entry index in the segment. */
@@ -57,7 +44,7 @@ interface Segment {
 /** Creates a log with `first` as its first batch, and removes any leftover files of an earlier log. */
 export async function createWal(options: WalOptions, self: Member, first: LogBatch): Promise<Wal> {
   for (const number of await segmentsOn(options.disk)) await options.disk.remove(segmentName(number));
-  const wal = new SegmentedWal(options, self);
+  const wal = new Wal(options, self);
   await wal.append(first);
   return wal;
 }
@@ -88,7 +75,7 @@ export async function openWal(
   }
   const contents = replay.contents(tornBytes);
   if (contents === undefined) return undefined;
-  const wal = new SegmentedWal(options, contents.self);
+  const wal = new Wal(options, contents.self);
   wal.resume(replay, goodBytes);
   return { wal, contents };
 }
@@ -176,7 +163,8 @@ function withMark(marks: readonly SnapshotMark[], mark: SnapshotMark): SnapshotM
   return [...marks.filter((other) => other.index !== mark.index), mark].slice(-keptMarks);
 }
 
-class SegmentedWal implements Wal {
+/** The open log. Appends must not overlap. */
+export class Wal {
   readonly #options: WalOptions;
   #self: Member;
   #segments: Segment[] = [];
@@ -208,6 +196,11 @@ class SegmentedWal implements Wal {
     this.#hasPartialWrite = true;
   }
 
+  /**
+   * Makes the batch durable. Returns undefined if it already is durable, and otherwise a promise. After 'disk-full', none of the
+   * batch is stored and appending may continue. After any other error the log accepts no more batches. `self` replaces this
+   * member's identity (force-new-cluster).
+   */
   append(batch: LogBatch, self?: Member): Promise<void> | undefined {
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     const flush = this.#write(batch, self);
@@ -237,6 +230,7 @@ class SegmentedWal implements Wal {
     segment.lastIndex = Math.max(segment.lastIndex, last.index);
   }
 
+  /** Removes the segments whose entries all have an index of at most `index`. */
   async removeUpTo(index: number): Promise<void> {
     for (let first = this.#segments[0]; this.#segments.length > 1 && first !== undefined; ) {
       if (first.lastIndex > index) return;

@@ -5,20 +5,9 @@
  * to transfer leadership to. A live leader is not replaced, because voters that still hear from it refuse the pre-vote.
  */
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import type { ConfState, MemberId, RawNode, RoleName } from '../core/types.ts';
+import type { MemberId } from '../core/types.ts';
 import type { Member, RaftStatus } from '../raft-node.ts';
-import type { Directory } from './member-directory.ts';
-
-/** The properties of ReadyLoop that are used here. */
-export interface LoopView {
-  readonly core: RawNode;
-  readonly role: RoleName;
-  readonly lead: MemberId;
-  readonly confState: ConfState;
-  readonly directory: Directory;
-  readonly isStopped: boolean;
-  report(tell: (core: RawNode) => void): void;
-}
+import type { ReadyLoop } from '../ready-loop.ts';
 
 /** Returns the voter that campaigns first when the leader's process exits, which makes it the most likely next leader. */
 export function likelySuccessor({
@@ -32,14 +21,14 @@ export function likelySuccessor({
 }
 
 export class LeaderFailover {
-  readonly #loop: LoopView;
+  readonly #loop: ReadyLoop;
   readonly #self: MemberId;
   readonly #clock: Clock;
   readonly #tickMs: number;
   /** The leader whose process was reported to have exited; 0 for none. */
   #gone: MemberId = 0;
 
-  constructor(loop: LoopView, self: MemberId, clock: Clock, tickMs: number) {
+  constructor(loop: ReadyLoop, self: MemberId, clock: Clock, tickMs: number) {
     this.#loop = loop;
     this.#self = self;
     this.#clock = clock;

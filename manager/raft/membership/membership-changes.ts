@@ -137,9 +137,7 @@ export class MembershipChanges {
     for (const learner of this.#host.learnersCaughtUp()) {
       if (this.#promoting.has(learner)) continue;
       this.#promoting.add(learner);
-      const done = () => {
-        this.#promoting.delete(learner);
-      };
+      const done = () => this.#promoting.delete(learner);
       const make: MakeChange = (request) => {
         // The learner may have been removed while the request was queued.
         if (!this.#host.learnersCaughtUp().includes(learner)) return undefined;

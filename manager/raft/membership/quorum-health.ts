@@ -24,8 +24,8 @@ export interface QuorumView {
 
 /** Returns the error for a request that timed out, with the most likely reason. */
 export function overdueError(view: QuorumView, leader: Member | undefined, timeoutMs: number): ShoalError {
-  const voters = votersOf(view);
-  const reachable = voters.filter((raftId) => isReachable(view, raftId)).length;
+  const { voters } = view.confState;
+  const reachable = reachableOf(view, voters).length;
   if (leader === undefined || reachable < quorumSize(voters.length)) return noQuorumError(view);
   return new ShoalError(
     'timeout',
@@ -35,7 +35,7 @@ export function overdueError(view: QuorumView, leader: Member | undefined, timeo
 
 /** Returns the error for a group that has no leader, or whose leader can't reach a majority. */
 function noQuorumError(view: QuorumView): ShoalError {
-  const voters = votersOf(view);
+  const { voters } = view.confState;
   if (voters.length === 0) {
     return new ShoalError(
       'no-quorum',
@@ -79,7 +79,7 @@ function recoverySteps({ isAutolocked }: QuorumView, missing: number, lacking: n
 
 /** Throws 'failed-precondition' when the group would have no reachable quorum without `removed`. */
 export function refuseQuorumLoss(view: QuorumView, removed: MemberId): void {
-  const voters = votersOf(view);
+  const { voters } = view.confState;
   if (!voters.includes(removed)) return;
   const name = nameOf(view, removed);
   const remaining = voters.filter((raftId) => raftId !== removed);
@@ -89,7 +89,7 @@ export function refuseQuorumLoss(view: QuorumView, removed: MemberId): void {
       `manager ${name} is the last manager: without it the cluster's state would be lost; to remove the cluster, run "shoal swarm leave --force" on that node`,
     );
   }
-  const reachable = remaining.filter((raftId) => isReachable(view, raftId)).length;
+  const reachable = reachableOf(view, remaining).length;
   if (reachable >= quorumSize(remaining.length)) return;
   throw new ShoalError(
     'failed-precondition',
@@ -99,10 +99,6 @@ export function refuseQuorumLoss(view: QuorumView, removed: MemberId): void {
 
 export function reachableOf(view: QuorumView, members: readonly MemberId[]): readonly MemberId[] {
   return members.filter((raftId) => isReachable(view, raftId));
-}
-
-function votersOf(view: QuorumView): readonly MemberId[] {
-  return view.confState.voters;
 }
 
 function isReachable(view: QuorumView, raftId: MemberId): boolean {

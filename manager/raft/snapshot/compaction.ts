@@ -6,14 +6,13 @@
  */
 import pLimit from 'p-limit';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
 import { BufferAssembler } from '../../event-loop/time-slicing.ts';
 import type { ConfState, Snapshot } from '../core/types.ts';
-import type { Disk } from '../log/disk.ts';
 import type { SnapshotMark } from '../log/log-record.ts';
 import type { Sealer } from '../log/sealer.ts';
 import type { StableLog } from '../log/stable-log.ts';
 import type { Wal } from '../log/wal.ts';
+import type { RaftSettings } from '../settings.ts';
 import { removeOlderSnapshots, saveSnapshot } from './snapshot.ts';
 
 /** The newest snapshot is kept, plus a fallback in case it is damaged. */
@@ -38,26 +37,10 @@ export interface StateInPieces {
   readonly keptIn: (data: Uint8Array) => void;
 }
 
-/** The cluster's compaction settings, which may change while the member runs. Undefined settings use their defaults. */
-export interface CompactionPolicy {
-  readonly snapshotEntries?: number | undefined;
-  readonly keepEntries?: number | undefined;
-  /** How many snapshots are kept in addition to the newest. */
-  readonly keepSnapshots?: number | undefined;
-}
-
-export interface CompactionOptions {
-  readonly disk: Disk;
+export interface CompactionOptions extends RaftSettings {
   readonly sealer: Sealer;
   readonly storage: StableLog;
   readonly wal: Wal;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** A snapshot is created after this many applied entries. */
-  readonly snapshotEntries: number;
-  /** How many entries from before a snapshot stay in memory for followers that lag slightly. */
-  readonly keepEntries: number;
-  readonly compactionPolicy?: (() => CompactionPolicy) | undefined;
   readonly marks: readonly SnapshotMark[];
   /** Called when a snapshot's file is durable and its mark may be written to the log. */
   readonly ready: () => void;

@@ -5,8 +5,8 @@
  * that would stall the leader. The worker thread's heap holds only the chunks.
  */
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
-import { createChannel, type NodeIdentity } from '../../../proto/rpc/grpc.ts';
-import type { Keepalive } from '../../../proto/rpc/keepalive.ts';
+import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
+import { managerChannel } from '../../../proto/rpc/manager-channel.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { isShared } from '../../event-loop/shared-memory.ts';
 import { lowerThreadPriority, runInWorker } from '../../event-loop/worker-thread.ts';
@@ -31,20 +31,13 @@ export interface SnapshotOffer {
 /** How to connect to the receiver. */
 export interface SnapshotTarget {
   readonly address: string;
-  readonly serverName: 'swarm-manager';
   readonly identity: NodeIdentity;
-  readonly keepalive: Keepalive | undefined;
 }
 
 interface Job {
   readonly name: typeof jobName;
   readonly target: SnapshotTarget;
   readonly offer: SnapshotOffer;
-}
-
-/** The thread's result. */
-interface Outcome {
-  readonly failure?: string;
 }
 
 /** Sends a snapshot over a connection of its own. Rejects with an Error that says why it was not accepted. */
@@ -54,19 +47,13 @@ export function sendSnapshot(target: SnapshotTarget, offer: SnapshotOffer): Prom
 
 async function sendInWorker(target: SnapshotTarget, offer: SnapshotOffer): Promise<void> {
   const job: Job = { name: jobName, target, offer };
-  const { failure } = await runInWorker<Outcome>(import.meta.url, job, heapMegabytes);
+  const failure = await runInWorker<string | undefined>(import.meta.url, job, heapMegabytes);
   if (failure !== undefined) throw new Error(failure);
 }
 
-function sendOverGrpc(target: SnapshotTarget, offer: SnapshotOffer): Promise<void> {
-  const { address, identity, serverName, keepalive } = target;
+function sendOverGrpc({ address, identity }: SnapshotTarget, offer: SnapshotOffer): Promise<void> {
   const { clusterId, announcement, data, deadline } = offer;
-  const channel = createChannel(address, {
-    identity,
-    roots: identity.rootsPem,
-    serverName,
-    ...(keepalive && { keepalive }),
-  });
+  const channel = managerChannel(address, identity);
   return new Promise((resolve, reject) => {
     const call = channel.client('Raft').InstallSnapshot({ deadline }, (error) => {
       channel.close();
@@ -94,17 +81,18 @@ function sendOverGrpc(target: SnapshotTarget, offer: SnapshotOffer): Promise<voi
   });
 }
 
-async function run({ target, offer }: Job): Promise<Outcome> {
+/** Resolves with the reason of a failure. */
+async function run({ target, offer }: Job): Promise<string | undefined> {
   try {
     await sendOverGrpc(target, offer);
-    return {};
+    return undefined;
   } catch (error) {
-    return { failure: messageOf(error) };
+    return messageOf(error);
   }
 }
 
-const input = workerData as Partial<Job> | null;
+const input = workerData as Job | null;
 if (!isMainThread && input?.name === jobName) {
   lowerThreadPriority();
-  void run(input as Job).then((outcome) => parentPort?.postMessage(outcome));
+  void run(input).then((failure) => parentPort?.postMessage(failure));
 }

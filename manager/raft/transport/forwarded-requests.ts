@@ -5,8 +5,10 @@
  * Each request ends with its response, or with an error that says whether the leader may have received it. Requests
  * are never repeated.
  */
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../../../proto/runtime/runtime.ts';
+import { unknownOutcome } from '../proposals.ts';
+import type { ProposalResult } from '../raft-node.ts';
 import {
   encodeRequests,
   type ForwardedKind,
@@ -15,14 +17,11 @@ import {
   groupsThatFit,
 } from './frame.ts';
 
-export interface ForwardedResult {
-  readonly index: number;
-  readonly result: unknown;
-}
+const timeoutMs = 10_000;
 
 interface Pending {
   readonly timer: Timer;
-  readonly resolve: (response: ForwardedResult) => void;
+  readonly resolve: (response: ProposalResult) => void;
   readonly reject: (error: ShoalError) => void;
 }
 
@@ -30,7 +29,6 @@ export interface ForwardedRequestsOptions {
   readonly clock: Clock;
   /** The leader's address, for the error. */
   readonly address: string;
-  readonly timeoutMs: number;
   readonly write: (frame: Buffer) => void;
 }
 
@@ -44,25 +42,22 @@ export class ForwardedRequests {
     this.#options = options;
   }
 
-  send(kind: ForwardedKind, data: Uint8Array): Promise<ForwardedResult> {
+  send(kind: ForwardedKind, data: Uint8Array): Promise<ProposalResult> {
     this.#lastId += 1;
     const id = this.#lastId;
     if (this.#unsent.length === 0) queueMicrotask(() => this.flush());
     this.#unsent.push({ id, kind, data });
     return new Promise((resolve, reject) => {
-      const timer = this.#options.clock.after(this.#options.timeoutMs, () => this.#fail(id, 'in time'));
+      const timer = this.#options.clock.after(timeoutMs, () => this.#fail(id, 'in time'));
       this.#pending.set(id, { timer, resolve, reject });
     });
   }
 
   handleResponses(responses: readonly ForwardedResponse[]): void {
     for (const response of responses) {
-      const pending = this.#pending.get(response.id);
-      if (pending === undefined) continue;
-      this.#pending.delete(response.id);
-      pending.timer.cancel();
-      if ('error' in response) pending.reject(response.error);
-      else pending.resolve(response);
+      const pending = this.#take(response.id);
+      if ('error' in response) pending?.reject(response.error);
+      else pending?.resolve(response);
     }
   }
 
@@ -81,16 +76,13 @@ export class ForwardedRequests {
   }
 
   #fail(id: number, when: string): void {
+    this.#take(id)?.reject(unknownOutcome(`the leader at ${this.#options.address} did not answer ${when}`));
+  }
+
+  #take(id: number): Pending | undefined {
     const pending = this.#pending.get(id);
-    if (pending === undefined) return;
     this.#pending.delete(id);
-    pending.timer.cancel();
-    pending.reject(
-      new ShoalError(
-        'unavailable',
-        `the leader at ${this.#options.address} did not answer ${when}; whether the change was made is unknown: check it before you repeat it`,
-        { details: { outcome: 'unknown' } },
-      ),
-    );
+    pending?.timer.cancel();
+    return pending;
   }
 }

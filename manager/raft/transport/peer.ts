@@ -6,16 +6,17 @@
  * member is reported as unreachable; the consensus core resends what matters. The link reconnects automatically with a short
  * backoff.
  */
+import { type NodeIdentity, openLink } from '../../../proto/rpc/grpc.ts';
 import type { Link } from '../../../proto/rpc/link.ts';
 import { versionsOnly } from '../../../proto/rpc/link-version.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
-import { assertNever, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { Message } from '../core/types.ts';
 import { incompatible, type Release, releaseOf } from '../member-errors.ts';
-import type { Member } from '../raft-node.ts';
-import type { SnapshotOffer } from '../snapshot/snapshot-sender.ts';
-import { ForwardedRequests, type ForwardedResult } from './forwarded-requests.ts';
+import type { Member, ProposalResult, RaftNode } from '../raft-node.ts';
+import { sendSnapshot } from '../snapshot/snapshot-sender.ts';
+import { ForwardedRequests } from './forwarded-requests.ts';
 import { decodeFrame, type ForwardedKind, groupsThatFit, sizeOfMessage } from './frame.ts';
 
 const firstBackoffMs = 100;
@@ -38,21 +39,14 @@ export interface ReleaseEncoder extends Release {
   readonly encode: (messages: readonly Message[], linkVersion: number) => Buffer;
 }
 
-export interface PeerOptions {
+export interface PeerOptions extends ClockAndLog {
   readonly member: Member;
   readonly clusterId: string;
   readonly release: ReleaseEncoder;
-  readonly openLink: () => Link;
-  /** Sends a snapshot over a connection of its own. */
-  readonly sendSnapshot: (offer: SnapshotOffer) => Promise<void>;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly requestTimeoutMs: number;
-  readonly receive: (message: Message) => void;
-  readonly unreachable: () => void;
-  /** Called when the member's port refuses connections. */
-  readonly gone: () => void;
-  readonly snapshotSent: (ok: boolean) => void;
+  readonly identity: NodeIdentity;
+  readonly timeoutFactor?: () => number;
+  /** Returns the node that gets received messages and reports; undefined while it is being created. */
+  readonly node: () => RaftNode | undefined;
 }
 
 export class Peer {
@@ -74,7 +68,6 @@ export class Peer {
     this.#requests = new ForwardedRequests({
       clock: options.clock,
       address: options.member.address,
-      timeoutMs: options.requestTimeoutMs,
       write: (frame) => this.#write(frame),
     });
     this.#connection = this.#open();
@@ -119,7 +112,7 @@ export class Peer {
    * Forwards a request to the leader. Throws 'unavailable'; details.outcome says whether the leader may have
    * received it.
    */
-  async forward(kind: ForwardedKind, data: Uint8Array): Promise<ForwardedResult> {
+  async forward(kind: ForwardedKind, data: Uint8Array): Promise<ProposalResult> {
     // Only a request that was never sent is certain to have no effect.
     if (!this.isConnected) throw unreachableLeader(this.member);
     return this.#requests.send(kind, data);
@@ -149,7 +142,7 @@ export class Peer {
     }
     const sizeBytes = connection.kind === 'open' ? sizeOf(payload) : 0;
     if (connection.kind !== 'open' || this.#queuedBytes + sizeBytes > maxQueuedBytes) {
-      this.#options.unreachable();
+      this.#options.node()?.reportUnreachable(this.member.raftId);
       return;
     }
     this.#queue.push(payload);
@@ -167,8 +160,15 @@ export class Peer {
   }
 
   #open(): Connection {
-    const { openLink, log, member, gone } = this.#options;
-    const link = openLink();
+    const { identity, clock, timeoutFactor, release, log, member, node } = this.#options;
+    const link = openLink(member.address, {
+      identity,
+      roots: identity.rootsPem,
+      serverName: 'swarm-manager',
+      clock,
+      timeoutFactor,
+      versions: release.linkVersions,
+    });
     // The link accepts nothing before both sides have agreed on a version.
     const connection: Connection = { kind: 'open', link, isEstablished: false, isFull: true };
     let closeReason: ShoalError | undefined;
@@ -193,7 +193,7 @@ export class Peer {
         }
       },
       closed: (problem, end) => {
-        if (end === 'not-listening') gone();
+        if (end === 'not-listening') node()?.reportGone(member.raftId);
         // Uses the longest backoff, because an immediate retry would be refused again.
         if (closeReason !== undefined || end === 'no-common-version') {
           this.#failures = Infinity;
@@ -209,20 +209,10 @@ export class Peer {
   /** Handles a received frame; returns the reason if the other side is closing the connection. */
   #handleFrame(bytes: Buffer): ShoalError | undefined {
     const frame = decodeFrame(bytes);
-    switch (frame.kind) {
-      case 'messages':
-        for (const message of frame.messages) this.#options.receive(message);
-        return undefined;
-      case 'responses':
-        this.#requests.handleResponses(frame.responses);
-        return undefined;
-      case 'refusal':
-        return frame.error;
-      case 'requests':
-        return undefined;
-      default:
-        return assertNever(frame);
-    }
+    if (frame.kind === 'messages')
+      for (const message of frame.messages) this.#options.node()?.receive(message);
+    if (frame.kind === 'responses') this.#requests.handleResponses(frame.responses);
+    return frame.kind === 'refusal' ? frame.error : undefined;
   }
 
   /** Records, and logs once, that the connection ended because the two releases have no common protocol version. */
@@ -244,7 +234,7 @@ export class Peer {
       this.#requests.connectionLost();
     }
     if (this.#connection.kind !== 'open' || this.#connection.link !== link) return;
-    const { clock, log, member, unreachable } = this.#options;
+    const { clock, log, member, node } = this.#options;
     const wasEstablished = this.#connection.isEstablished;
     this.#queue = [];
     this.#queuedBytes = 0;
@@ -259,18 +249,19 @@ export class Peer {
       log.warn({ manager: member.address, problem }, 'the connection to a manager is lost');
     this.#wasReported = true;
     this.#requests.connectionLost();
-    unreachable();
+    node()?.reportUnreachable(member.raftId);
   }
 
   #sendSnapshot(message: Message): void {
     const linkVersion = this.#connection.kind === 'open' ? this.#connection.link.version : undefined;
+    if (this.#isSendingSnapshot) return;
+    const { identity, clock, clusterId, log, member, node, release } = this.#options;
     // Report a failure, so that the core sends the snapshot again later.
-    if (this.#isSendingSnapshot || linkVersion === undefined) {
-      if (!this.#isSendingSnapshot) this.#options.snapshotSent(false);
+    if (linkVersion === undefined) {
+      node()?.reportSnapshot(member.raftId, false);
       return;
     }
     this.#isSendingSnapshot = true;
-    const { sendSnapshot, clock, clusterId, log, member, snapshotSent, release } = this.#options;
     const offer = {
       clusterId,
       announcement: release.encode([message], linkVersion),
@@ -281,9 +272,9 @@ export class Peer {
       this.#isSendingSnapshot = false;
       if (problem !== undefined)
         log.warn({ manager: member.address, problem }, 'cannot send a snapshot to another manager');
-      snapshotSent(problem === undefined);
+      node()?.reportSnapshot(member.raftId, problem === undefined);
     };
-    sendSnapshot(offer).then(
+    sendSnapshot({ address: member.address, identity }, offer).then(
       () => ended(),
       (error: unknown) => ended(messageOf(error)),
     );

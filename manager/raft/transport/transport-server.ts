@@ -15,7 +15,7 @@ import type { Link } from '../../../proto/rpc/link.ts';
 import { versionsOnly } from '../../../proto/rpc/link-version.ts';
 import { asShoalError, assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import type { MemberId, Message } from '../core/types.ts';
+import type { MemberId } from '../core/types.ts';
 import { noCommonVersion } from '../member-errors.ts';
 import type { ProposalResult, RaftNode } from '../raft-node.ts';
 import { ChunkAssembly } from '../snapshot/snapshot.ts';
@@ -67,15 +67,15 @@ export function registerRaftServices(
 class RequestHandler {
   readonly #node: RaftNode;
   readonly #link: Link;
-  readonly #requireMember: () => void;
+  readonly #nodeId: string;
   #unsent: ForwardedResponse[] = [];
   #pending = 0;
   #isEnding = false;
 
-  constructor(node: RaftNode, link: Link, requireMember: () => void) {
+  constructor(node: RaftNode, link: Link, nodeId: string) {
     this.#node = node;
     this.#link = link;
-    this.#requireMember = requireMember;
+    this.#nodeId = nodeId;
   }
 
   /** Closes the link as soon as all requests are answered. */
@@ -93,7 +93,7 @@ class RequestHandler {
   }
 
   async #resultOf(kind: ForwardedRequest['kind'], data: Uint8Array): Promise<ProposalResult> {
-    this.#requireMember();
+    requireMember(this.#nodeId, this.#node);
     if (kind === 'propose') return this.#node.proposeAsLeader(data);
     return { index: await this.#node.readIndexAsLeader(), result: undefined };
   }
@@ -178,7 +178,7 @@ function linkHandler(node: RaftNode, peers: Peers, options: RaftServicesOptions)
     }
     let isKnown = false;
     let isRefused = false;
-    const requestHandler = new RequestHandler(node, link, () => requireMember(nodeId, node));
+    const requestHandler = new RequestHandler(node, link, nodeId);
     link.start({
       frame: (bytes) => {
         if (isRefused) return;
@@ -212,7 +212,7 @@ function snapshotHandler(
   options: RaftServicesOptions,
 ): handleClientStreamingCall<SnapshotChunk__Output, SnapshotResult> {
   return (call, callback) => {
-    let announced: { readonly message: Message; readonly assembly: ChunkAssembly } | undefined;
+    let announced: ReturnType<typeof announcementOf> | undefined;
     let isOver = false;
     const refuse = (error: unknown) => {
       if (isOver) return;
@@ -255,10 +255,7 @@ function snapshotHandler(
   };
 }
 
-function announcementOf(chunk: SnapshotChunk__Output): {
-  readonly message: Message;
-  readonly assembly: ChunkAssembly;
-} {
+function announcementOf(chunk: SnapshotChunk__Output) {
   const frame = decodeFrame(chunk.message ?? new Uint8Array(0));
   const message = frame.kind === 'messages' ? frame.messages[0] : undefined;
   const totalBytes = Number(chunk.total_bytes ?? 0);

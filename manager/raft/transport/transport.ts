@@ -4,15 +4,13 @@
  * Received messages, unreachable members and the results of sent snapshots are reported to this member's node.
  * Messages may be lost, and are never repeated.
  */
-import { type NodeIdentity, openLink } from '../../../proto/rpc/grpc.ts';
-import type { Keepalive } from '../../../proto/rpc/keepalive.ts';
+import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import type { Link } from '../../../proto/rpc/link.ts';
 import { linkVersions } from '../../../proto/rpc/link-version.ts';
-import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
+import type { ClockAndLog } from '../../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../../proto/runtime/version.ts';
 import type { MemberId, Message } from '../core/types.ts';
 import type { Member, ProposalResult, RaftNode, RaftTransport } from '../raft-node.ts';
-import { sendSnapshot } from '../snapshot/snapshot-sender.ts';
 import type { ForwardedKind } from './frame.ts';
 import { encodeMessages } from './message-codec.ts';
 import { Peer, type ReleaseEncoder, unreachableLeader } from './peer.ts';
@@ -20,40 +18,18 @@ import { Peer, type ReleaseEncoder, unreachableLeader } from './peer.ts';
 /** The running release, with its protocol versions and message encoder. */
 export const ownRelease: ReleaseEncoder = { version: packageVersion(), linkVersions, encode: encodeMessages };
 
-export interface PeersOptions {
+export interface PeersOptions extends ClockAndLog {
   readonly clusterId: string;
   /** Defaults to ownRelease. */
   readonly release?: ReleaseEncoder | undefined;
   /** Returns this node's present certificate; called for each new connection. */
   readonly identity: () => NodeIdentity;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly keepalive?: Keepalive;
   /** Returns the factor by which a link's timeouts are lengthened; see LinkTiming. */
   readonly timeoutFactor?: () => number;
 }
 
-/** The transport, with additional methods that the RaftNode and the transport's server side call. */
-export interface Peers extends RaftTransport {
-  /** Sets the node that receives messages; to be called once, right after createRaftNode. */
-  attach(node: RaftNode): void;
-  isConnected(member: Member): boolean;
-  /** The server side calls this when member `from` opens `link`. That link carries our responses if we have no connection to the member. */
-  opened(from: MemberId, link: Link): void;
-  closed(link: Link): void;
-  /** Reconnects to all members with the present certificate, after it was renewed or the roots changed. */
-  reconnect(): void;
-  close(): void;
-}
-
-const forwardTimeoutMs = 10_000;
-
-/** Creates the transport, which connects to no member before setMembers is called. */
-export function createPeers(options: PeersOptions): Peers {
-  return new GrpcPeers(options);
-}
-
-class GrpcPeers implements Peers {
+/** Connects to no member before setMembers is called. */
+export class Peers implements RaftTransport {
   readonly #options: PeersOptions;
   readonly #release: ReleaseEncoder;
   readonly #peers = new Map<MemberId, Peer>();
@@ -65,6 +41,7 @@ class GrpcPeers implements Peers {
     this.#release = options.release ?? ownRelease;
   }
 
+  /** Sets the node that receives messages; to be called once, right after createRaftNode. */
   attach(node: RaftNode): void {
     this.#node = node;
   }
@@ -121,6 +98,7 @@ class GrpcPeers implements Peers {
     return peer.forward(kind, data);
   }
 
+  /** The server side calls this when member `from` opens `link`. That link carries our responses if we have no connection to the member. */
   opened(from: MemberId, link: Link): void {
     this.#inbound.set(from, link);
   }
@@ -129,6 +107,7 @@ class GrpcPeers implements Peers {
     for (const [from, known] of this.#inbound) if (known === link) this.#inbound.delete(from);
   }
 
+  /** Reconnects to all members with the present certificate, after it was renewed or the roots changed. */
   reconnect(): void {
     const members = [...this.#peers.values()].map(({ member }) => member);
     this.close();
@@ -141,30 +120,7 @@ class GrpcPeers implements Peers {
   }
 
   #connect(member: Member): Peer {
-    const { clusterId, clock, log, identity, keepalive } = this.#options;
-    const own = identity();
-    const { raftId, address } = member;
-    const connectionOptions = { identity: own, serverName: 'swarm-manager', keepalive } as const;
-    return new Peer({
-      member,
-      clusterId,
-      release: this.#release,
-      openLink: () =>
-        openLink(address, {
-          ...connectionOptions,
-          roots: own.rootsPem,
-          clock,
-          timeoutFactor: this.#options.timeoutFactor,
-          versions: this.#release.linkVersions,
-        }),
-      sendSnapshot: (offer) => sendSnapshot({ ...connectionOptions, address }, offer),
-      clock,
-      log,
-      requestTimeoutMs: forwardTimeoutMs,
-      receive: (message) => this.#node?.receive(message),
-      unreachable: () => this.#node?.reportUnreachable(raftId),
-      gone: () => this.#node?.reportGone(raftId),
-      snapshotSent: (ok) => this.#node?.reportSnapshot(raftId, ok),
-    });
+    const identity = this.#options.identity();
+    return new Peer({ ...this.#options, member, identity, release: this.#release, node: () => this.#node });
   }
 }

@@ -12,8 +12,8 @@ import { openDisk } from '../../../manager/raft/log/file-disk.ts';
 import { createKeyFile, openKeyFile } from '../../../manager/raft/log/key-file.ts';
 import { createRaftNode } from '../../../manager/raft/node-factory.ts';
 import type { Member, RaftNode, RaftStart, StateMachine } from '../../../manager/raft/raft-node.ts';
-import type { CompactionPolicy } from '../../../manager/raft/snapshot/compaction.ts';
-import { createPeers } from '../../../manager/raft/transport/transport.ts';
+import type { CompactionPolicy } from '../../../manager/raft/settings.ts';
+import { Peers } from '../../../manager/raft/transport/transport.ts';
 import { registerRaftServices } from '../../../manager/raft/transport/transport-server.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { createRpcServer } from '../../../proto/rpc/grpc-server.ts';
@@ -213,7 +213,7 @@ export async function startMember(
       ? { kind: 'bootstrap', self: member }
       : { kind: 'join', self: member, members };
   const disk = await openDisk(folder, realClock);
-  const peers = createPeers({ clusterId, identity: () => identity, clock: realClock, log: silentLog });
+  const peers = new Peers({ clusterId, identity: () => identity, clock: realClock, log: silentLog });
   const node = await createRaftNode({
     ...settings,
     ...(compactionPolicy && { compactionPolicy }),

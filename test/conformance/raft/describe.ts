@@ -1,5 +1,5 @@
 /** Formats the core's data as in the output of etcd's scenarios. */
-import { appendThread, applyThread, decodeConfChange } from '../../../manager/raft/core/core.ts';
+import { decodeConfChange } from '../../../manager/raft/core/core.ts';
 import type {
   ConfChangeSingle,
   ConfChangeType,
@@ -104,8 +104,6 @@ function describeHardState({ term, vote, commit }: HardState): string {
 }
 
 function target(id: number): string {
-  if (id === appendThread) return 'AppendThread';
-  if (id === applyThread) return 'ApplyThread';
   return id === 0 ? 'None' : hex(id);
 }
 
@@ -122,11 +120,6 @@ export function describeMessage(message: Message, indent = ''): string {
   }
   if (message.snapshot !== undefined && message.snapshot.metadata.index !== 0) {
     text += `\n${indent}  Snapshot: ${describeSnapshot(message.snapshot)}`;
-  }
-  const { responses = [] } = message;
-  if (responses.length > 0) {
-    const described = responses.map((response) => `\n${describeMessage(response, `${indent}  `)}`);
-    text += ` Responses:[${described.join('')}\n${indent}]`;
   }
   return text;
 }

@@ -4,10 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import {
-  appendThread,
-  applyThread,
-  type Core,
-  createRawNode,
+  Core,
   decodeConfChange,
   encodeConfChange,
   ProposalDropped,
@@ -41,9 +38,6 @@ interface Member {
   readonly config: CoreConfig;
   readonly storage: HistoryStorage;
   readonly core: Core;
-  /** Queued work for the two threads of asynchronous storage, oldest first. */
-  readonly appendWork: Message[];
-  readonly applyWork: Message[];
 }
 
 interface Recipient {
@@ -62,7 +56,7 @@ function wordsOf(error: unknown): string {
 
 /** A member's messages to itself can't be lost. */
 function isLocal({ from, to }: Message): boolean {
-  return from === to || from === appendThread || from === applyThread;
+  return from === to;
 }
 
 function indented(text: string): string {
@@ -88,14 +82,6 @@ export class InteractionEnvironment {
     'forget-leader': (_, id) => this.#member(id).core.forgetLeader(),
     'log-level': (directive) => {
       this.#quiet = directive.arguments[0]!.key.toLowerCase() === 'none';
-    },
-    'process-append-thread': (directive) => {
-      const work = (member: Member) => this.#work(member, 'append');
-      this.#each(plainNumbers(directive), 'processing append thread', work);
-    },
-    'process-apply-thread': (directive) => {
-      const work = (member: Member) => this.#work(member, 'apply');
-      this.#each(plainNumbers(directive), 'processing apply thread', work);
     },
     'process-ready': (directive) => {
       this.#each(plainNumbers(directive), 'handling Ready', (member) => this.#processReady(member));
@@ -175,7 +161,7 @@ export class InteractionEnvironment {
       if (bootstrap) storage.applySnapshot(snapshot);
       const id = this.#members.length + 1;
       const config = this.#config(id, storage, index, directive);
-      this.#members.push({ id, config, storage, core: createRawNode(config), appendWork: [], applyWork: [] });
+      this.#members.push({ id, config, storage, core: new Core(config) });
     }
   }
 
@@ -198,7 +184,6 @@ export class InteractionEnvironment {
       random: () => 0,
       disableConfChangeValidation: flag('disable-conf-change-validation'),
       stepDownOnRemoval: flag('step-down-on-removal'),
-      asyncStorageWrites: flag('async-storage-writes'),
     };
   }
 
@@ -216,17 +201,9 @@ export class InteractionEnvironment {
   }
 
   #processReady(member: Member): void {
-    const { core, config } = member;
+    const { core } = member;
     const ready = core.ready();
     this.#print(describeReady(ready));
-    if (config.asyncStorageWrites === true) {
-      for (const message of ready.messages) {
-        if (message.to === appendThread) member.appendWork.push(message);
-        else if (message.to === applyThread) member.applyWork.push(message);
-        else this.#messages.push(message);
-      }
-      return;
-    }
     this.#write(member, ready.hardState, ready.entries, ready.snapshot);
     this.#apply(member, ready.committedEntries);
     this.#messages.push(...ready.messages);
@@ -253,24 +230,6 @@ export class InteractionEnvironment {
         storage.record(entry, change.context, core.applyConfChange(change));
       }
     }
-  }
-
-  #work(member: Member, thread: 'append' | 'apply'): void {
-    const message = (thread === 'append' ? member.appendWork : member.applyWork).shift();
-    if (message === undefined) {
-      this.#print(`no ${thread} work to perform`);
-      return;
-    }
-    const { responses = [], term, vote = 0, commit = 0, entries = [], snapshot } = message;
-    this.#print(`Processing:\n${describeMessage({ ...message, responses: [] })}\n`);
-    if (thread === 'append') {
-      const hardState = term === 0 && vote === 0 && commit === 0 ? undefined : { term, vote, commit };
-      this.#write(member, hardState, entries, snapshot);
-    } else {
-      this.#apply(member, entries);
-    }
-    this.#print(`Responses:\n${responses.map((response) => `${describeMessage(response)}\n`).join('')}`);
-    this.#messages.push(...responses);
   }
 
   #proposeConfChange({ id, core }: Member, directive: Directive): void {
@@ -354,10 +313,6 @@ export class InteractionEnvironment {
   }
 
   #stabilize(members: readonly Member[]): void {
-    const drain = (member: Member, work: Message[], thread: 'append' | 'apply'): void => {
-      this.#print(`> ${member.id} processing ${thread} thread\n`);
-      while (work.length > 0) this.#printIndented(() => this.#work(member, thread));
-    };
     const round: readonly [(member: Member) => boolean, (member: Member) => void][] = [
       [({ core }) => core.hasReady(), (m) => this.#titled(m, 'handling Ready', () => this.#processReady(m))],
       [
@@ -365,8 +320,6 @@ export class InteractionEnvironment {
         (m) =>
           this.#titled(m, 'receiving messages', ({ id }) => this.#deliver({ id, drop: false }, undefined)),
       ],
-      [({ appendWork }) => appendWork.length > 0, (m) => drain(m, m.appendWork, 'append')],
-      [({ applyWork }) => applyWork.length > 0, (m) => drain(m, m.applyWork, 'apply')],
     ];
     for (let busy = true; busy; ) {
       busy = false;

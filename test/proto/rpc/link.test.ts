@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { SocketLink } from '../../../proto/rpc/link.ts';
+import { Link } from '../../../proto/rpc/link.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 
 const frame = Buffer.from([3, 0, 0, 0, 1, 2, 3]);
@@ -18,7 +18,7 @@ describe('a link', () => {
     const [far] = await accepting;
     const clock = new VirtualClock();
     // A plain socket has all the properties that the link needs, so the test uses no TLS.
-    const link = new SocketLink(near as TLSSocket, 'opening', { clock, timeMs: 1_000, timeoutMs: 1_000 });
+    const link = new Link(near as TLSSocket, 'opening', { clock, timeMs: 1_000, timeoutMs: 1_000 });
     const opened = new Promise<void>((resolve) => {
       far.write(signOfLife);
       link.start({ opened: resolve, frame: (bytes) => heard(bytes), closed: (problem) => closed(problem) });

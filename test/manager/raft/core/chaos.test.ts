@@ -144,13 +144,7 @@ class Chaos {
   }
 
   #process(member: Member): void {
-    if (member.options.asyncStorageWrites === true) {
-      for (let count = this.#dice.integer(4); count >= 0; count--) {
-        const die = this.#dice.integer(3);
-        if (die === 0 && member.core.hasReady()) this.group.process(member);
-        else this.group.work(member, die === 1 ? 'append' : 'apply');
-      }
-    } else if (this.#dice.integer(3) > 0) {
+    if (this.#dice.integer(3) > 0) {
       this.#drain(member);
       if (member.core.hasReady()) this.group.process(member);
     } else {
@@ -280,13 +274,7 @@ const kinds: readonly { name: string; options: Options; changes: boolean }[] = [
     changes: false,
   },
   { name: 'without either', options: { preVote: false, checkQuorum: false }, changes: false },
-  { name: 'with asynchronous writes', options: { asyncStorageWrites: true }, changes: false },
   { name: 'while members come and go', options: { stepDownOnRemoval: true }, changes: true },
-  {
-    name: 'while members come and go, with asynchronous writes',
-    options: { asyncStorageWrites: true, stepDownOnRemoval: true },
-    changes: true,
-  },
 ];
 
 describe('raft group under lost messages, crashes and snapshots', () => {

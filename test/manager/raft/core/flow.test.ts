@@ -104,49 +104,24 @@ describe('raft flow control for a follower', () => {
   });
 });
 
-describe('raft with asynchronous writes', () => {
-  const options = { ...plain, asyncStorageWrites: true };
-
+describe('raft while a write is in progress', () => {
   it('keeps entries in memory until the write of their current version is durable', () => {
-    // Three writes are still in progress on member 2. It received entries from leader 1 in term 2, other entries from leader 3 in term 3, and the first
-    // entries again from leader 1 in term 4.
-    const group = new Group(3, options);
+    // Member 2 is writing an entry from leader 1 in term 2. Meanwhile it receives another entry from leader 3 in term 3, and the first entry again
+    // from leader 1 in term 4.
+    const group = new Group(3, plain);
     const follower = group.get(2);
     const entry = (term: number): Entry => ({ term, index: 2, type: 'normal', data: noBytes });
-    for (const [term, from, of] of [
-      [2, 1, 2],
-      [3, 3, 3],
-      [4, 1, 2],
-    ] as const) {
-      const entries = [entry(of)];
+    const receive = (term: number, from: number, entries: Entry[]) =>
       follower.core.step({ type: 'MsgApp', from, to: 2, term, logTerm: 1, index: 1, entries });
-      group.process(follower);
-    }
-    group.work(follower, 'append');
-    group.work(follower, 'append');
-    assert.equal(follower.storage.term(2), 3, 'on the disk stands what is not meant to stay');
-    const heartbeat = { type: 'MsgHeartbeat', from: 1, to: 2, term: 4, commit: 2 } as const;
-    follower.core.step(heartbeat);
-    assert.equal(group.process(follower).committedEntries.length, 0, 'nothing is applied from there');
-    while (group.work(follower, 'append')) group.process(follower);
-    while (group.work(follower, 'apply')) group.process(follower);
+    receive(2, 1, [entry(2)]);
+    const first = follower.core.ready();
+    receive(3, 3, [entry(3)]);
+    receive(4, 1, [entry(2)]);
+    follower.write(first.hardState, first.entries, first.snapshot);
+    follower.core.advance();
+    assert.deepEqual(group.process(follower).entries, [entry(2)], 'the earlier write does not count');
+    follower.core.step({ type: 'MsgHeartbeat', from: 1, to: 2, term: 4, commit: 2 });
+    group.process(follower);
     assert.deepEqual([follower.storage.term(2), follower.applied], [2, 2]);
-  });
-
-  it('keeps sending new entries without waiting for the disk', () => {
-    const group = new Group(3, options);
-    group.elect(1);
-    for (let i = 0; i < 3; i++) {
-      group.propose(1, `${i}`);
-      group.process(group.get(1));
-    }
-    assert.equal(group.get(1).appendWork.length, 3);
-    assert.deepEqual(
-      group.appends().filter((sent) => sent.startsWith('2')),
-      ['2:3-3', '2:4-4', '2:5-5'],
-    );
-    group.settle();
-    assert.deepEqual(group.texts(1), ['0', '1', '2']);
-    assert.throws(() => group.core(1).advance(), { code: 'internal' });
   });
 });

@@ -3,15 +3,7 @@
  * message until the test delivers or drops it, so the test controls message order, message loss and crashes.
  */
 import assert from 'node:assert/strict';
-import {
-  appendThread,
-  applyThread,
-  type Core,
-  createRawNode,
-  decodeConfChange,
-  ProposalDropped,
-  StepError,
-} from '../../../../manager/raft/core/core.ts';
+import { Core, decodeConfChange, ProposalDropped, StepError } from '../../../../manager/raft/core/core.ts';
 import { MemoryStorage } from '../../../../manager/raft/core/memory-storage.ts';
 import type {
   ConfState,
@@ -61,8 +53,6 @@ export class Member {
   confState: ConfState;
   readonly appliedTexts: string[] = [];
   readonly readStates: ReadState[] = [];
-  readonly appendWork: Message[] = [];
-  readonly applyWork: Message[] = [];
   /** Called for every applied entry and every installed snapshot. */
   onApplied: (member: Member) => void = () => {};
 
@@ -83,14 +73,12 @@ export class Member {
     this.digest = decoder.decode(data);
     this.confState = metadata.confState;
     const { id, storage, applied, options } = this;
-    return createRawNode({ ...defaults, random: () => 0, ...options, id, storage, applied });
+    return new Core({ ...defaults, random: () => 0, ...options, id, storage, applied });
   }
 
   /** Discards all state that was not written to disk. */
   crash(): void {
     this.isUp = false;
-    this.appendWork.length = 0;
-    this.applyWork.length = 0;
   }
 
   restart(): void {
@@ -175,41 +163,15 @@ export class Group {
     return this.get(id).core;
   }
 
-  /** Takes the member's Ready, and either processes all of it at once or passes it to the member's simulated threads. */
+  /** Takes the member's Ready, and processes all of it at once. */
   process(member: Member): Ready {
     const ready = member.core.ready();
     member.readStates.push(...ready.readStates);
-    if (member.options.asyncStorageWrites === true) {
-      this.#distribute(member, ready.messages);
-      return ready;
-    }
     member.write(ready.hardState, ready.entries, ready.snapshot);
     this.network.push(...ready.messages);
     member.apply(ready.committedEntries);
     member.core.advance();
     return ready;
-  }
-
-  #distribute(member: Member, messages: readonly Message[]): void {
-    for (const message of messages) {
-      if (message.to === appendThread) member.appendWork.push(message);
-      else if (message.to === applyThread) member.applyWork.push(message);
-      else this.network.push(message);
-    }
-  }
-
-  /** Runs the next job of one of the member's threads. Returns false when that thread has no job. */
-  work(member: Member, thread: 'append' | 'apply'): boolean {
-    const message = (thread === 'append' ? member.appendWork : member.applyWork).shift();
-    if (message === undefined) return false;
-    const { term, vote = 0, commit = 0, entries = [], snapshot, responses = [] } = message;
-    if (thread === 'append') member.write(term === 0 ? undefined : { term, vote, commit }, entries, snapshot);
-    else member.apply(entries);
-    for (const response of responses) {
-      if (response.to === member.id) this.#step(member, response);
-      else this.network.push(response);
-    }
-    return true;
   }
 
   /** Delivers a message, or drops it when its receiver is absent or `loses` returns true. */
@@ -253,7 +215,6 @@ export class Group {
           this.process(member);
           busy = true;
         }
-        while (this.work(member, 'append') || this.work(member, 'apply')) busy = true;
       }
       const messages = this.network;
       this.network = [];

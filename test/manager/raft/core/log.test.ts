@@ -250,21 +250,20 @@ describe('raft log', () => {
     storage.append(entriesOf(1, 1, 1, 1));
     const one = entrySizeBytes(entriesOf(1, 1)[0]!);
     const log = new RaftLog(1, storage, 2 * one);
-    assert.equal(log.hasNextCommitted(true), false);
+    assert.equal(log.hasNextCommitted(), false);
     log.commitTo(3);
-    const page = log.nextCommitted(true);
+    const page = log.nextCommitted();
     assert.deepEqual(page, entriesOf(1, 1, 1));
-    log.acceptApplying(2, 2 * one, true);
-    assert.equal(log.hasNextCommitted(true), false, 'full until some are applied');
+    log.acceptApplying(2, 2 * one);
+    assert.equal(log.hasNextCommitted(), false, 'full until some are applied');
     log.appliedTo(2, 2 * one);
-    assert.deepEqual(log.nextCommitted(true), entriesOf(3, 1));
+    assert.deepEqual(log.nextCommitted(), entriesOf(3, 1));
   });
 
-  it('can withhold committed entries that are not durable yet', () => {
+  it('hands out committed entries that are not durable yet', () => {
     const { log } = logOf([1, 1, 1], 2);
     log.commitTo(3);
-    assert.equal(log.nextCommitted(true).length, 3);
-    assert.equal(log.nextCommitted(false).length, 2);
+    assert.equal(log.nextCommitted().length, 3);
   });
 
   it('restarts from a received snapshot, and applies nothing until the snapshot is stored', () => {
@@ -276,7 +275,7 @@ describe('raft log', () => {
     assert.equal(log.term(8), undefined);
     log.append(entriesOf(10, 4));
     log.commitTo(10);
-    assert.equal(log.hasNextCommitted(true), false);
+    assert.equal(log.hasNextCommitted(), false);
     assert.equal(log.unstable.nextSnapshot()?.metadata.index, 9);
     log.unstable.stableSnapshot(9);
     assert.equal(log.unstable.nextSnapshot(), undefined);

@@ -18,16 +18,16 @@ describe('manager/raft/snapshot/snapshot-sender', () => {
       const identity = await root.issue({ nodeId: 'node-1', role: 'manager', clusterId });
       const server = createRpcServer({ credentials: identity });
       const port = await server.listen('127.0.0.1:0');
-      const way = { address: `127.0.0.1:${port}`, serverName: 'swarm-manager', identity } as const;
+      const way = { address: `127.0.0.1:${port}`, identity } as const;
       const offer = () => ({
         clusterId,
         announcement: Buffer.alloc(0),
         data,
         deadline: realClock.now() + 60_000,
       });
-      await assert.rejects(sendSnapshot({ ...way, keepalive: undefined }, offer()), /InstallSnapshot/);
+      await assert.rejects(sendSnapshot(way, offer()), /InstallSnapshot/);
       await server.close();
-      await assert.rejects(sendSnapshot({ ...way, keepalive: undefined }, offer()), /ECONNREFUSED/);
+      await assert.rejects(sendSnapshot(way, offer()), /ECONNREFUSED/);
     });
   }
 });

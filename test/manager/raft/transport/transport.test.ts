@@ -16,7 +16,7 @@ import {
   sizeOfMessage,
 } from '../../../../manager/raft/transport/frame.ts';
 import { encodeMessages, withSnapshotData } from '../../../../manager/raft/transport/message-codec.ts';
-import { createPeers, ownRelease, type Peers } from '../../../../manager/raft/transport/transport.ts';
+import { ownRelease, Peers } from '../../../../manager/raft/transport/transport.ts';
 import { registerRaftServices } from '../../../../manager/raft/transport/transport-server.ts';
 import { createChannel } from '../../../../proto/rpc/grpc.ts';
 import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-server.ts';
@@ -167,7 +167,7 @@ describe('managers over gRPC', function () {
     const disk = await openDisk(join(folder, String(raftId)), realClock);
     const hasKeys = (await keyFileState(disk)) !== 'absent';
     const dataKeys = hasKeys ? await openKeyFile(disk) : await createKeyFile(disk, realRandom);
-    const peers = createPeers({
+    const peers = new Peers({
       clusterId,
       release,
       identity: () => identity,
