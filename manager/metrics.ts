@@ -69,63 +69,44 @@ const nodeStates = ['unknown', 'down', 'ready', 'disconnected'] as const;
 /** Creates the registry of a daemon. */
 export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   const registry = new Registry();
-  const commit = new Histogram({
-    name: 'swarm_raft_transaction_latency_seconds',
-    help: 'Raft transaction latency.',
-    buckets: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
-    registers: [registry],
-  });
-  const scheduling = new Histogram({
-    name: 'swarm_dispatcher_scheduling_delay_seconds',
-    help: 'Scheduling delay is the time a task takes to go from NEW to ASSIGNED state.',
-    buckets: [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60],
-    registers: [registry],
-  });
-  const programming = new Histogram({
-    name: 'shoal_network_programming_seconds',
-    help: 'Time from the arrival of a network update at this node until its rules are in the kernel',
-    buckets: networkBuckets,
-    registers: [registry],
-  });
-  const convergence = new Histogram({
-    name: 'shoal_network_convergence_seconds',
-    help: 'On the leader: time from the commit of a network change until a node confirms that its kernel has it',
-    buckets: networkBuckets,
-    registers: [registry],
-  });
+  const histogram = (name: string, help: string, buckets: number[]) => {
+    const seconds = new Histogram({ name, help, buckets, registers: [registry] });
+    return (durationMs: number) => seconds.observe(durationMs / 1000);
+  };
+  const metrics: Metrics = {
+    registry,
+    observeCommit: histogram(
+      'swarm_raft_transaction_latency_seconds',
+      'Raft transaction latency.',
+      [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
+    ),
+    observeSchedulingDelay: histogram(
+      'swarm_dispatcher_scheduling_delay_seconds',
+      'Scheduling delay is the time a task takes to go from NEW to ASSIGNED state.',
+      [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60],
+    ),
+    observeProgramming: histogram(
+      'shoal_network_programming_seconds',
+      'Time from the arrival of a network update at this node until its rules are in the kernel',
+      networkBuckets,
+    ),
+    observeConvergence: histogram(
+      'shoal_network_convergence_seconds',
+      'On the leader: time from the commit of a network change until a node confirms that its kernel has it',
+      networkBuckets,
+    ),
+  };
   addRaftGauges(registry, source);
   addObjectGauges(registry, source);
   addServiceGauges(registry, () => source.store(), clock);
   addCertificateGauges(registry, source);
-  addProblemGauge(registry, source);
-  addClockGauge(registry, source);
-  addBackupGauges(registry, source, clock);
-  addMirrorGauges(registry, source);
+  addProblemGauges(registry, source);
+  addVolumeGauges(registry, source, clock);
   addNetworkGauges(registry, source);
   addKernelCounters(registry, source);
   for (const metric of routeMetrics(() => source.routes?.()))
     registry.registerMetric(metric as unknown as Metric);
-  return {
-    registry,
-    observeCommit: (latencyMs) => commit.observe(latencyMs / 1000),
-    observeSchedulingDelay: (delayMs) => scheduling.observe(delayMs / 1000),
-    observeProgramming: (tookMs) => programming.observe(tookMs / 1000),
-    observeConvergence: (tookMs) => convergence.observe(tookMs / 1000),
-  };
-}
-
-function addProblemGauge(registry: Registry, source: MetricsSource): void {
-  const gauge = new Gauge({
-    name: 'shoal_problems',
-    help: 'Problems that `shoal doctor` lists, excluding problems caused by planned updates and restarts',
-    labelNames: ['kind', 'type', 'name'],
-    registers: [registry],
-    collect() {
-      gauge.reset();
-      for (const { Kind, Object: object, IsPlanned } of source.problems?.() ?? [])
-        if (!IsPlanned) gauge.inc({ kind: Kind, type: object.Type, name: object.Name });
-    },
-  });
+  return metrics;
 }
 
 function addNetworkGauges(registry: Registry, source: MetricsSource): void {
@@ -201,6 +182,26 @@ function addGauge(
   });
 }
 
+/** At each scrape, the gauge is emptied and `fill` sets its values. */
+function addLabelledGauge(
+  registry: Registry,
+  name: string,
+  help: string,
+  labelNames: string[],
+  fill: (gauge: Gauge) => void,
+): void {
+  new Gauge({
+    name,
+    help,
+    labelNames,
+    registers: [registry],
+    collect() {
+      this.reset();
+      fill(this);
+    },
+  });
+}
+
 function addRaftGauges(registry: Registry, source: MetricsSource): void {
   const gauge = (name: string, help: string, read: (status: RaftStatus) => number) =>
     addGauge(registry, name, help, () => {
@@ -211,16 +212,10 @@ function addRaftGauges(registry: Registry, source: MetricsSource): void {
     s.role === 'leader' ? 1 : 0,
   );
   gauge('swarm_node_manager', 'Whether this node is a manager or not', () => 1);
-  new Gauge({
-    name: 'swarm_node_info',
-    help: 'Information related to the swarm',
-    labelNames: ['swarm_id', 'node_id'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      const node = source.node();
-      if (node) this.set({ swarm_id: node.clusterId, node_id: node.nodeId }, 1);
-    },
+  const info = 'Information related to the swarm';
+  addLabelledGauge(registry, 'swarm_node_info', info, ['swarm_id', 'node_id'], (labelled) => {
+    const node = source.node();
+    if (node) labelled.set({ swarm_id: node.clusterId, node_id: node.nodeId }, 1);
   });
   gauge('shoal_raft_term', 'Raft term', (s) => s.term);
   gauge('shoal_raft_commit_index', 'Index of the last committed log entry', (s) => s.commitIndex);
@@ -228,111 +223,71 @@ function addRaftGauges(registry: Registry, source: MetricsSource): void {
   gauge('shoal_raft_members', 'Members of the Raft group', (s) => s.members.length);
 }
 
-function addClockGauge(registry: Registry, source: MetricsSource): void {
-  new Gauge({
-    name: 'shoal_manager_clock_ahead_seconds',
-    help: 'How far the clock of each manager is ahead of the leader’s; 0 for less than a second',
-    labelNames: ['node'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const { ID, Description, ClockAheadMs = 0, ManagerStatus } of source.store()?.list('node') ?? []) {
-        if (ManagerStatus) this.set({ node: nodeName({ Description, ID }) }, ClockAheadMs / 1000);
-      }
-    },
+function addProblemGauges(registry: Registry, source: MetricsSource): void {
+  const problems =
+    'Problems that `shoal doctor` lists, excluding problems caused by planned updates and restarts';
+  addLabelledGauge(registry, 'shoal_problems', problems, ['kind', 'type', 'name'], (gauge) => {
+    for (const { Kind, Object: object, IsPlanned } of source.problems?.() ?? [])
+      if (!IsPlanned) gauge.inc({ kind: Kind, type: object.Type, name: object.Name });
+  });
+  const ahead = 'How far the clock of each manager is ahead of the leader’s; 0 for less than a second';
+  addLabelledGauge(registry, 'shoal_manager_clock_ahead_seconds', ahead, ['node'], (gauge) => {
+    for (const { ID, Description, ClockAheadMs = 0, ManagerStatus } of source.store()?.list('node') ?? []) {
+      if (ManagerStatus) gauge.set({ node: nodeName({ Description, ID }) }, ClockAheadMs / 1000);
+    }
   });
 }
 
 function addCertificateGauges(registry: Registry, source: MetricsSource): void {
   for (const { name, help, read } of certificateGauges) {
-    new Gauge({
-      name,
-      help,
-      labelNames: ['host'],
-      registers: [registry],
-      collect() {
-        this.reset();
-        const store = source.store();
-        for (const { host, value } of store ? read(store) : []) this.set({ host }, value);
-      },
+    addLabelledGauge(registry, name, help, ['host'], (gauge) => {
+      const store = source.store();
+      for (const { host, value } of store ? read(store) : []) gauge.set({ host }, value);
     });
   }
 }
 
 /** In the time series for the cluster's own backup, the label `volume` is empty. */
-function addBackupGauges(registry: Registry, source: MetricsSource, clock: Clock): void {
+function addVolumeGauges(registry: Registry, source: MetricsSource, clock: Clock): void {
   for (const { name, help, read } of backupGauges) {
-    new Gauge({
-      name,
-      help,
-      labelNames: ['of', 'volume'],
-      registers: [registry],
-      collect() {
-        this.reset();
-        const store = source.store();
-        for (const status of store ? backupStatuses(store, clock.now()) : []) {
-          const value = read(status);
-          if (value !== undefined)
-            this.set({ of: status.Volume ? 'volume' : 'cluster', volume: status.Volume }, value);
-        }
-      },
+    addLabelledGauge(registry, name, help, ['of', 'volume'], (gauge) => {
+      const store = source.store();
+      for (const status of store ? backupStatuses(store, clock.now()) : []) {
+        const value = read(status);
+        if (value !== undefined)
+          gauge.set({ of: status.Volume ? 'volume' : 'cluster', volume: status.Volume }, value);
+      }
     });
   }
-}
-
-function addMirrorGauges(registry: Registry, source: MetricsSource): void {
-  new Gauge({
-    name: 'shoal_volume_protected',
-    help: 'For each replicated volume: 1 if its secondary could take over now, and otherwise 0.',
-    labelNames: ['volume'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      const store = source.store();
-      for (const volume of store?.find('volume', 'copies', '2') ?? [])
-        this.set({ volume: volume.Spec.Name }, lackOfProtection(store!, volume) ? 0 : 1);
-    },
+  const protection = 'For each replicated volume: 1 if its secondary could take over now, and otherwise 0.';
+  addLabelledGauge(registry, 'shoal_volume_protected', protection, ['volume'], (gauge) => {
+    const store = source.store();
+    for (const volume of store?.find('volume', 'copies', '2') ?? [])
+      gauge.set({ volume: volume.Spec.Name }, lackOfProtection(store!, volume) ? 0 : 1);
   });
-  new Gauge({
-    name: 'shoal_volume_copy_synced_ratio',
-    help: 'For each copy of a replicated volume: 1 if it is current, the progress while it catches up, and otherwise 0.',
-    labelNames: ['volume', 'node', 'role', 'state'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      const store = source.store();
-      for (const volume of store?.find('volume', 'copies', '2') ?? []) {
-        for (const { Node: node, Role: role, State: state, Percent = 0 } of listedMirrors(store!, volume))
-          this.set({ volume: volume.Spec.Name, node, role, state }, state === 'current' ? 1 : Percent / 100);
-      }
-    },
+  const synced =
+    'For each copy of a replicated volume: 1 if it is current, the progress while it catches up, and otherwise 0.';
+  const copyLabels = ['volume', 'node', 'role', 'state'];
+  addLabelledGauge(registry, 'shoal_volume_copy_synced_ratio', synced, copyLabels, (gauge) => {
+    const store = source.store();
+    for (const volume of store?.find('volume', 'copies', '2') ?? []) {
+      for (const { Node: node, Role: role, State: state, Percent = 0 } of listedMirrors(store!, volume))
+        gauge.set({ volume: volume.Spec.Name, node, role, state }, state === 'current' ? 1 : Percent / 100);
+    }
   });
 }
 
 function addObjectGauges(registry: Registry, source: MetricsSource): void {
-  const byState = (name: string, help: string, kind: 'node' | 'task'): void => {
-    new Gauge({
-      name,
-      help,
-      labelNames: ['state'],
-      registers: [registry],
-      collect() {
-        const store = source.store();
-        const states = kind === 'task' ? taskStates : nodeStates;
-        for (const state of states) this.set({ state }, store ? countInState(store, kind, state) : 0);
-      },
+  const byState = (name: string, help: string, kind: 'node' | 'task') =>
+    addLabelledGauge(registry, name, help, ['state'], (gauge) => {
+      const store = source.store();
+      const states = kind === 'task' ? taskStates : nodeStates;
+      for (const state of states) gauge.set({ state }, store ? countInState(store, kind, state) : 0);
     });
-  };
   byState('swarm_manager_nodes', 'The number of nodes', 'node');
   byState('swarm_manager_tasks_total', 'The number of tasks in the cluster object store', 'task');
-  new Gauge({
-    name: 'shoal_store_objects',
-    help: 'Objects in the store, by kind',
-    labelNames: ['kind'],
-    registers: [registry],
-    collect() {
-      for (const kind of kinds) this.set({ kind }, source.store()?.count(kind) ?? 0);
-    },
+  addLabelledGauge(registry, 'shoal_store_objects', 'Objects in the store, by kind', ['kind'], (gauge) => {
+    for (const kind of kinds) gauge.set({ kind }, source.store()?.count(kind) ?? 0);
   });
   const totals = { service: 'services', network: 'networks', secret: 'secrets', config: 'configs' } as const;
   for (const [kind, plural] of Object.entries(totals)) {
