@@ -4,13 +4,8 @@
  */
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { versionMetadataKey } from '../../proto/pki/credentials.ts';
-import {
-  peerCertificateDigest,
-  peerIdentity,
-  type RequireCaller,
-  requireRole,
-} from '../../proto/rpc/caller-identity.ts';
-import type { HandlersOf } from '../../proto/rpc/grpc-server.ts';
+import { peerCertificateDigest, peerIdentity, type RequireCaller } from '../../proto/rpc/caller-identity.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Applicant, CertificateIssuer } from './certificate-issuer.ts';
@@ -21,24 +16,13 @@ const availabilityOf: Readonly<Record<string, NodeAvailability>> = {
   DRAIN: 'drain',
 };
 
-/** Handlers for RpcServer.addService. `requireCaller` authorizes callers of GetUnlockKey. */
-export function certificateHandlers(
+/** `requireCaller` authorizes callers of GetUnlockKey. */
+export function registerCertificateServices(
+  server: RpcServer,
   service: CertificateIssuer,
-  requireCaller: RequireCaller = requireRole,
-): {
-  readonly CA: HandlersOf<'CA'>;
-  readonly NodeCA: HandlersOf<'NodeCA'>;
-  readonly Returning: HandlersOf<'Returning'>;
-} {
-  return {
-    CA: rootHandlers(service, requireCaller),
-    NodeCA: nodeHandlers(service),
-    Returning: reEnrolmentHandlers(service),
-  };
-}
-
-function reEnrolmentHandlers(service: CertificateIssuer): HandlersOf<'Returning'> {
-  return {
+  requireCaller: RequireCaller,
+): void {
+  server.addService('Returning', {
     Renew: unaryHandler(async (request) => {
       const certificate = await service.reEnrol({
         certificatePem: textOf(request.certificate),
@@ -47,22 +31,16 @@ function reEnrolmentHandlers(service: CertificateIssuer): HandlersOf<'Returning'
       });
       return { certificate: Buffer.from(certificate) };
     }),
-  };
-}
-
-function rootHandlers(service: CertificateIssuer, requireCaller: RequireCaller): HandlersOf<'CA'> {
-  return {
+  });
+  server.addService('CA', {
     GetRootCACertificate: unaryHandler(() => ({ certificate: Buffer.from(service.rootCertificates()) })),
     GetUnlockKey: unaryHandler(async (_request, call) => {
       const caller = requireCaller(call, 'manager');
       const { key, versionIndex } = await service.unlockKey(caller.nodeId);
       return { unlock_key: Buffer.from(key ?? ''), version: { index: String(versionIndex) } };
     }),
-  };
-}
-
-function nodeHandlers(service: CertificateIssuer): HandlersOf<'NodeCA'> {
-  return {
+  });
+  server.addService('NodeCA', {
     IssueNodeCertificate: unaryHandler(async (request, call) => {
       const token = request.token ?? '';
       const caller = peerIdentity(call);
@@ -94,7 +72,7 @@ function nodeHandlers(service: CertificateIssuer): HandlersOf<'NodeCA'> {
         },
       };
     }),
-  };
+  });
 }
 
 /** Returns the request as text. Its bytes must be preserved exactly, because the response repeats them. */

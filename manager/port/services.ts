@@ -3,7 +3,7 @@
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { imageProtocol, transferProtocol } from '../../proto/rpc/link-version.ts';
-import { certificateHandlers } from '../ca/certificate-service.ts';
+import { registerCertificateServices } from '../ca/certificate-service.ts';
 import { callerAuthorization } from '../caller-authorization.ts';
 import {
   registerDataPlanes,
@@ -39,10 +39,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     raft: manager.raft,
     isLeading: () => manager.leading() !== undefined,
   });
-  const handlers = certificateHandlers(manager.certificates, requireCaller);
-  server.addService('CA', handlers.CA);
-  server.addService('NodeCA', handlers.NodeCA);
-  server.addService('Returning', handlers.Returning);
+  registerCertificateServices(server, manager.certificates, requireCaller);
   const leadership = {
     dispatcher: () => manager.dispatcher(),
     leader: () => manager.leaderMember(),

@@ -1,11 +1,12 @@
 /** Runs a manager's certificate service on a real loopback port, with a store that is not backed by Raft. */
 import { type Bootstrapped, bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
 import { CertificateIssuer } from '../../../manager/ca/certificate-issuer.ts';
-import { certificateHandlers } from '../../../manager/ca/certificate-service.ts';
+import { registerCertificateServices } from '../../../manager/ca/certificate-service.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, SwarmSpec } from '../../../proto/objects/objects.ts';
+import { requireRole } from '../../../proto/rpc/caller-identity.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { createRpcServer, type RpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -58,10 +59,7 @@ export class TestAuthority {
 
   async listen(): Promise<void> {
     this.#server = createRpcServer({ credentials: this.first.identity });
-    const handlers = certificateHandlers(this.service);
-    this.#server.addService('CA', handlers.CA);
-    this.#server.addService('NodeCA', handlers.NodeCA);
-    this.#server.addService('Returning', handlers.Returning);
+    registerCertificateServices(this.#server, this.service, requireRole);
     this.address = `127.0.0.1:${await this.#server.listen('127.0.0.1:0')}`;
   }
 
