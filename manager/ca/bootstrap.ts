@@ -141,7 +141,7 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
     Spec,
     TLSInfo: tlsInfoOfIssuer(root.certificatePem, root.certificatePem),
     RootRotationInProgress: false,
-    DefaultAddrPool: [...nonEmpty(options.defaultAddrPool, ['10.0.0.0/8'])],
+    DefaultAddrPool: options.defaultAddrPool?.length ? [...options.defaultAddrPool] : ['10.0.0.0/8'],
     SubnetSize: options.subnetSize || 24,
     DataPathPort: options.dataPathPort || 4789,
     JoinTokens: newJoinTokens(root.certificatePem, random),
@@ -176,10 +176,6 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
     { op: 'create', kind: 'network', object: ingressNetwork(newId<NetworkId>(random)) },
   ];
   return { cluster, node, identity, changes };
-}
-
-function nonEmpty(given: readonly string[] | undefined, fallback: readonly string[]): readonly string[] {
-  return given !== undefined && given.length > 0 ? given : fallback;
 }
 
 /** Docker's CLI sends every section of a spec, with zeros for unset values. A zero therefore selects the default. */

@@ -131,25 +131,21 @@ export class CertificateIssuer {
 
   async #join(token: string, request: CertificateRequest): Promise<NodeId> {
     const cluster = this.#cluster();
-    const role = joiningRole(cluster, token, request.release !== undefined);
-    if (role === 'manager') requireManagerRelease(this.#options.store, 'this node', request.release);
-    const known = this.#nodeOfRequest(request.requestPem, role);
-    if (known) return known.ID;
-    const { random, log } = this.#options;
-    const nodeId = newId<NodeId>(random);
-    const certificatePem = await this.#sign(cluster, request.requestPem, nodeId, role);
+    const { store, random, log } = this.#options;
     const { requestPem, availability } = request;
+    const role = joiningRole(cluster, token, request.release !== undefined);
+    if (role === 'manager') requireManagerRelease(store, 'this node', request.release);
+    // An identical earlier request may have created the node, because a node repeats its request when the response is lost.
+    const known = store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);
+    if (known) return known.ID;
+    const nodeId = newId<NodeId>(random);
+    const certificatePem = await this.#sign(cluster, requestPem, nodeId, role);
     const tlsInfo = cluster.TLSInfo;
     const dating = issuedAfter(cluster, this.#options.clock.now());
     const object = newNode({ nodeId, role, availability, tlsInfo, requestPem, certificatePem, dating });
     await this.#options.propose([{ op: 'create', kind: 'node', object }]);
     log.info({ nodeId, role }, 'a node joined: certificate issued');
     return nodeId;
-  }
-
-  /** Finds the node that an identical earlier request created. A node repeats its request when the response is lost. */
-  #nodeOfRequest(requestPem: string, role: NodeRole): ClusterNode | undefined {
-    return this.#options.store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);
   }
 
   async #renew(
@@ -256,7 +252,8 @@ export class CertificateIssuer {
         signal?.removeEventListener('abort', onAbort);
         finish();
       };
-      const onAbort = () => end(() => reject(new ShoalError('timeout', 'the caller closed the connection')));
+      const giveUp = (message: string) => end(() => reject(new ShoalError('timeout', message)));
+      const onAbort = () => giveUp('the caller closed the connection');
       const stop = store.onCommit(() => {
         try {
           const issued = issuedTo(this.#node(nodeId));
@@ -266,14 +263,7 @@ export class CertificateIssuer {
         }
       });
       const timer = clock.after(statusWaitMs, () =>
-        end(() =>
-          reject(
-            new ShoalError(
-              'timeout',
-              `no certificate was issued to node ${nodeId} within ${statusWaitMs} ms`,
-            ),
-          ),
-        ),
+        giveUp(`no certificate was issued to node ${nodeId} within ${statusWaitMs} ms`),
       );
       signal?.addEventListener('abort', onAbort);
     });

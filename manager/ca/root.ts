@@ -2,9 +2,9 @@
  * Creates the cluster's root certificate and signs node certificates with the CA key in the Cluster object. Subjects, names and the one-hour backdating
  * match SwarmKit, because SwarmKit's agents check them.
  */
-import type { ClusterId, NodeId } from '../../proto/objects/ids.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../proto/objects/objects.ts';
-import { readCertificates } from '../../proto/pki/certificate.ts';
+import { type IdentityPem, readCertificates } from '../../proto/pki/certificate.ts';
 import { authorityName, unitOfRole } from '../../proto/pki/credentials.ts';
 import { type Authority, makeAuthority, makeRequest, signRequest } from '../../proto/pki/x509.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
@@ -90,9 +90,8 @@ async function signNodeCertificate(
 ): Promise<string> {
   const { authority, intermediatesPem } = signerOf(cluster);
   const expiry = cluster.Spec.CAConfig.NodeCertExpiry ?? defaultNodeCertExpiry;
-  const clusterId: ClusterId = cluster.ID;
   const leaf = await signRequest(node.requestPem, authority, {
-    subject: { organization: clusterId, unit: unitOfRole(node.role), commonName: node.nodeId },
+    subject: { organization: cluster.ID, unit: unitOfRole(node.role), commonName: node.nodeId },
     dnsNames: dnsNamesOf(node.role, node.nodeId),
     notBeforeMs: now - backdateMs,
     notAfterMs: now + expiry / nanosecondsPerMs,
@@ -110,7 +109,7 @@ export interface Issuer {
 /** The certificate that a manager issues to itself with the CA's key. */
 export interface LocalIssue {
   readonly requestPem: string;
-  readonly identity: { readonly certificatePem: string; readonly keyPem: string; readonly rootsPem: string };
+  readonly identity: IdentityPem;
 }
 
 /**

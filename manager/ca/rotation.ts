@@ -24,9 +24,8 @@ import {
 import type { View } from '../model/view.ts';
 import { rotated } from './network-keys.ts';
 import { readReturnWithinMs } from './re-enrolment.ts';
-import { createRoot, crossSignedChain, type IssueContext, presentRoot } from './root.ts';
+import { createRoot, crossSignedChain, type IssueContext, presentRoot, serialBytes } from './root.ts';
 
-const serialBytes = 16;
 /** How many nodes renew at a time, to limit the managers' load. */
 const nodesAtATime = 30;
 

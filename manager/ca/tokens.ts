@@ -10,7 +10,6 @@ function newJoinToken(trustRootPem: string, random: Random): string {
   return formatJoinToken({ rootDigest: rootDigestOf(trustRootPem), secret: newTokenSecret(random) });
 }
 
-/** A new token for each role. */
 export function newJoinTokens(trustRootPem: string, random: Random): Cluster['JoinTokens'] {
   return { Worker: newJoinToken(trustRootPem, random), Manager: newJoinToken(trustRootPem, random) };
 }

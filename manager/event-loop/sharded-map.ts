@@ -18,14 +18,8 @@ export class ShardedMap<V> {
     return this.#mapOf(key).get(key);
   }
 
-  set(key: string, value: V): void {
-    const map = this.#mapOf(key);
-    map.set(key, value);
-    if (map === this.#plain && map.size > plainEntries) this.#split(map);
-  }
-
-  /** Works like set(), and returns whether the key is new. This is faster than a separate lookup. */
-  add(key: string, value: V): boolean {
+  /** Returns whether the key is new, which is faster than a separate lookup. */
+  set(key: string, value: V): boolean {
     const map = this.#mapOf(key);
     const { size } = map;
     map.set(key, value);

@@ -215,7 +215,7 @@ export class Claims implements ClaimsView {
       taken = { holders: new ShardedMap(), count: 0 };
       this.#addresses.set(network, taken);
     }
-    if (taken.holders.add(address, holder)) taken.count += 1;
+    if (taken.holders.set(address, holder)) taken.count += 1;
     if (!this.#networks.has(network)) return;
     this.#released.get(network)?.delete(address);
     this.#last.set(`${network}/${familyOf(address)}`, address);

@@ -7,7 +7,7 @@
  */
 
 import type { AuditRecord } from '../../proto/objects/access.ts';
-import { assertNever, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ApplyResult, decodeEntry, type Entry } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import type { ClusterEvent, Commit, StoreEvent } from '../model/store-event.ts';
@@ -104,7 +104,6 @@ export class Store implements View {
     return this.applyEntry(index, entry);
   }
 
-  /** Applies a decoded entry. */
   applyEntry(index: number, entry: Entry): ApplyResult {
     this.#lastIndex = index;
     let transaction: Transaction;
@@ -245,32 +244,22 @@ interface RestoredTables {
 /** Adds a part of a snapshot. Throws ShoalError 'corrupted' when it does not match the parts before it. */
 function addPart(into: RestoredTables, part: SnapshotPart): void {
   try {
-    addPartUnchecked(into, part);
-  } catch (cause) {
-    throw new ShoalError('corrupted', `the snapshot is inconsistent: ${messageOf(cause)}`, { cause });
-  }
-}
-
-function addPartUnchecked(into: RestoredTables, part: SnapshotPart): void {
-  switch (part.part) {
-    case 'objects': {
-      const { kind, objects, encoded } = part;
-      const table = into.data[kind];
-      const encodedBatch = encoded && { encoded, read: readerOf(kind, into.strings) };
-      const first = table.objects.addBatch(batchOf(kind, objects, into.strings), encodedBatch);
-      for (const [at, object] of objects.entries()) {
-        addToIndexes(table, first + at, object, indexesOf[kind]);
-        into.claims.note(kind, undefined, object, 0);
-      }
-      break;
-    }
-    case 'rest':
+    if (part.part === 'rest') {
       into.eventLog.add(part.events);
       into.claims.restore(part.claims);
       into.auditLog.restore(part.audit);
-      break;
-    default:
-      assertNever(part);
+      return;
+    }
+    const { kind, objects, encoded } = part;
+    const table = into.data[kind];
+    const encodedBatch = encoded && { encoded, read: readerOf(kind, into.strings) };
+    const first = table.objects.addBatch(batchOf(kind, objects, into.strings), encodedBatch);
+    for (const [at, object] of objects.entries()) {
+      addToIndexes(table, first + at, object, indexesOf[kind]);
+      into.claims.note(kind, undefined, object, 0);
+    }
+  } catch (cause) {
+    throw new ShoalError('corrupted', `the snapshot is inconsistent: ${messageOf(cause)}`, { cause });
   }
 }
 

@@ -3,7 +3,7 @@
  * and each detail in `shoal-<name>` (the leader's address in `shoal-leader`). A stock engine reads only the status.
  */
 import * as grpc from '@grpc/grpc-js';
-import { type ErrorCode, errorTable, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
+import { asShoalError, type ErrorCode, errorTable, ShoalError } from '../runtime/errors.ts';
 
 /** The header in which Shoal's managers send their version at the start of a session. A Docker Engine does not send it. */
 export const managerHeader = 'shoal-manager';
@@ -33,8 +33,7 @@ const codeOfStatus: Readonly<Record<number, ErrorCode>> = {
 
 /** Converts `error` to the status that ends a gRPC call. An error other than a ShoalError becomes INTERNAL. */
 export function toGrpcStatus(error: unknown): grpc.ServerErrorResponse {
-  const shoalError =
-    error instanceof ShoalError ? error : new ShoalError('internal', messageOf(error), { cause: error });
+  const shoalError = asShoalError(error);
   const metadata = new grpc.Metadata();
   metadata.set(codeKey, shoalError.code);
   for (const [name, value] of Object.entries(shoalError.details)) {
@@ -50,8 +49,7 @@ export function toGrpcStatus(error: unknown): grpc.ServerErrorResponse {
 
 /** Converts a gRPC client error to a ShoalError. Any other value gets the code `internal`. */
 export function fromGrpcError(error: unknown): ShoalError {
-  if (isShoalError(error)) return error;
-  if (!isServiceError(error)) return new ShoalError('internal', messageOf(error), { cause: error });
+  if (!isServiceError(error)) return asShoalError(error);
   const details: Record<string, string> = {};
   let code = codeOfStatus[error.code] ?? 'internal';
   for (const [key, value] of Object.entries(error.metadata?.getMap() ?? {})) {

@@ -1,5 +1,6 @@
 /** The TLS settings of connections to the cluster's port. */
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
+import type { IdentityPem } from '../pki/certificate.ts';
 
 const minTlsVersion = 'TLSv1.3';
 
@@ -13,11 +14,7 @@ const groups = major * 100 + minor >= 305 ? '?*X25519MLKEM768:?*X25519:P-256:P-3
 export const clientSettings = { minVersion: minTlsVersion, ecdhCurve: groups } as const;
 
 /** A node's own certificate (with any intermediates) and key, and the roots it trusts, all in PEM. */
-export interface NodeIdentity {
-  readonly certificatePem: string;
-  readonly keyPem: string;
-  readonly rootsPem: string;
-}
+export type NodeIdentity = IdentityPem;
 
 export function secureContextOptions({
   rootsPem,
