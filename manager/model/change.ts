@@ -2,9 +2,11 @@
  * Defines the object changes that are stored in the Raft log. Each entry is a list of changes, applied in order and atomically, with the same result on
  * every manager.
  */
+
 import { Packr } from 'msgpackr';
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { RevisionId, TaskId } from '../../proto/objects/ids.ts';
+import type { Meta, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, type DesiredState } from '../../proto/objects/task-state.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
@@ -71,13 +73,13 @@ export function decodeEntry(data: Uint8Array): Entry {
 }
 
 /** A new object's metadata; the store sets version and times when the creation is applied. */
-export function newMeta<I>(id: I): {
-  ID: I;
-  Version: { Index: number };
-  CreatedAt: string;
-  UpdatedAt: string;
-} {
+export function newMeta<I>(id: I): Meta<I> {
   return { ID: id, Version: { Index: 0 }, CreatedAt: '', UpdatedAt: '' };
+}
+
+/** Sets private fields of a task. Uses `update`, not `merge`: the store writes times into the same field, which a merge could revert. */
+export function markTask(task: Task, marks: Task['Private']): Change {
+  return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, ...marks } } };
 }
 
 const desiredStateRank: Record<DesiredState, number> = {

@@ -50,7 +50,6 @@ export function earlier(left: number | undefined, right: number | undefined): nu
   return Math.min(left, right);
 }
 
-/** Creates a result with `changes` and an optional wake-up time. */
 export function reconciliation(changes: readonly Change[], wakeAt: number | undefined): Reconciliation {
   return wakeAt === undefined ? { changes } : { changes, wakeAt };
 }

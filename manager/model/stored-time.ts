@@ -24,3 +24,8 @@ export function isRecent(storedMs: number, durationMs: number, now: number): boo
 export function endsAt(storedMs: number, durationMs: number, present: Present): number {
   return beganAt(storedMs - durationMs, present) + durationMs;
 }
+
+/** Converts ms since the epoch to RFC 3339. */
+export function timestamp(atMs: number): string {
+  return new Date(atMs).toISOString();
+}

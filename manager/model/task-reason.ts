@@ -3,10 +3,12 @@
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
 import {
-  compareTaskStates,
   isActive,
+  isAssigned,
   isLive,
+  isStopping,
   isTerminal,
   taskStates,
 } from '../../proto/objects/task-state.ts';
@@ -14,7 +16,7 @@ import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { graceMsOf } from './services/stop-grace.ts';
-import { isRecent } from './stored-time.ts';
+import { isRecent, timestamp } from './stored-time.ts';
 import { slotKey } from './tables.ts';
 import { nodeNameById, type View } from './view.ts';
 import { volumeOnNodeOf } from './volumes/location.ts';
@@ -98,10 +100,8 @@ function preparingReason(view: View, task: Task): Reason {
 function networkProblem(view: View, { NodeID, NetworksAttachments = [] }: Task): string | undefined {
   const node = view.get('node', NodeID);
   if (!node?.Problems?.length) return undefined;
-  return blockingProblem(
-    node,
-    NetworksAttachments.map(({ NetworkID }) => NetworkID),
-  )?.Message;
+  const networks = NetworksAttachments.map(({ NetworkID }) => NetworkID);
+  return blockingProblem(node, networks)?.Message;
 }
 
 export function cause(text: string): Reason {
@@ -133,14 +133,10 @@ const quickStepMs = 1_000;
 
 /** Returns the problem that the task's node reports for the service. The task still runs, but some clients can't reach it. */
 function nodeProblem(view: View, task: Task): string {
-  const problem = view
-    .get('node', task.NodeID)
-    ?.Problems?.find(
-      ({ ServiceID, NetworkID }) =>
-        ServiceID === task.ServiceID ||
-        (NetworkID !== undefined &&
-          (task.NetworksAttachments ?? []).some((one) => one.NetworkID === NetworkID)),
-    );
+  const isAttached = (id: string | undefined) =>
+    task.NetworksAttachments?.some((one) => one.NetworkID === id);
+  const problems = view.get('node', task.NodeID)?.Problems ?? [];
+  const problem = problems.find((one) => one.ServiceID === task.ServiceID || isAttached(one.NetworkID));
   return networkProblem(view, task) ?? problem?.Message ?? '';
 }
 
@@ -163,18 +159,17 @@ function limitReason(view: View, { ServiceID, Slot }: Task): string | undefined 
 export function problemsWith(view: View, service: Service): string[] {
   return view
     .list('node')
+    .filter((node) => node.Status.State !== 'down')
     .flatMap((node) =>
-      node.Status.State === 'down'
-        ? []
-        : (node.Problems ?? [])
-            .filter(({ ServiceID }) => ServiceID === service.ID)
-            .map(({ Message }) => `on node ${nodeName(node)}, ${Message}`),
+      (node.Problems ?? [])
+        .filter(({ ServiceID }) => ServiceID === service.ID)
+        .map(({ Message }) => `on node ${nodeName(node)}, ${Message}`),
     );
 }
 
 /** Explains a task's state when its node does not respond. */
 function unresponsiveNodeReason(view: View, task: Task): string | undefined {
-  if (task.NodeID === undefined || compareTaskStates(task.Status.State, 'assigned') < 0) return undefined;
+  if (task.NodeID === undefined || !isAssigned(task)) return undefined;
   const node = view.get('node', task.NodeID);
   if (!node) return `node ${task.NodeID} was removed`;
   const { State, RestartingUntil } = node.Status;
@@ -182,7 +177,7 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   const volume = State === 'down' && isActive(task) && volumeOnNodeOf(view, task);
   if (volume) return ownerDown(view, volume, node);
   const since = node.Private.DownSince;
-  const words = since === undefined ? '' : ` (silent since ${time(since)})`;
+  const words = since === undefined ? '' : ` (silent since ${timestamp(since)})`;
   const wish = isActive(task) ? 'to answer' : 'to confirm that the task has stopped';
   const state = RestartingUntil
     ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
@@ -194,26 +189,21 @@ function stoppingReason(view: View, task: Task): string {
   const since = task.Private.RetiredAt;
   const why = task.Private.History?.findLast((moment) => moment.Desired === task.DesiredState)?.Text;
   const order = why ? ` (${why})` : '';
-  return `stopping${order}: waiting for the task to exit within its stop grace period of ${graceMsOf(specOf(view, task)) / 1000} s${since === undefined ? '' : ` since ${time(since)}`}`;
+  return `stopping${order}: waiting for the task to exit within its stop grace period of ${graceMsOf(specOf(view, task)) / 1000} s${since === undefined ? '' : ` since ${timestamp(since)}`}`;
 }
 
 /** Why a task with the desired state `ready` is not started yet. */
 function startDelayReason(view: View, task: Task, now: number): string | undefined {
   const startAt = task.Private.StartAt ?? 0;
-  if (startAt > now) return `waiting for its restart delay until ${time(startAt)}`;
-  const before = view
-    .find('task', 'slot', slotKey(task))
-    .find((other) => other.ID !== task.ID && isStopping(other));
+  if (startAt > now) return `waiting for its restart delay until ${timestamp(startAt)}`;
+  const others = view.find('task', 'slot', slotKey(task)).filter((other) => other.ID !== task.ID);
+  const before = others.find(isStopping);
   if (before) {
     return `waiting for task ${before.ID}, which it replaces, to stop on node ${nodeNameById(view, before.NodeID)}`;
   }
   const service = view.get('service', task.ServiceID);
   if (!service) return undefined;
-  const isMove = view
-    .find('task', 'slot', slotKey(task))
-    .some(
-      (other) => other.ID !== task.ID && other.Status.State === 'running' && isOnDrainedNode(view, other),
-    );
+  const isMove = others.some((other) => other.Status.State === 'running' && isOnDrainedNode(view, other));
   return (isMove ? startingDependencies(view, service) : unmetDependencies(view, service))[0];
 }
 
@@ -234,10 +224,8 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
     const why = reason.kind === 'none' ? '' : `: ${reason.text}`;
     return `${drained}; task ${next.ID} will replace this task and is ${next.Status.State}${why}`;
   }
-  const { State, Message } = service.UpdateStatus ?? {};
-  if (State === 'updating' || State === 'rollback_started') {
-    return `${drained}; the task will move with the update of its service: ${Message}`;
-  }
+  if (isRollingOut(service))
+    return `${drained}; the task will move with the update of its service: ${service.UpdateStatus?.Message}`;
   const failed = later.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   if (failed) {
     return `${drained}; task ${failed.ID} was meant to replace this task and ${failed.Status.State}: ${failed.Status.Err || 'its node reported no reason'}`;
@@ -250,12 +238,6 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
   return `${drained}; waiting for ${turn}`;
 }
 
-function isStopping(task: Task): boolean {
-  return (
-    !isActive(task) && !isTerminal(task.Status.State) && compareTaskStates(task.Status.State, 'assigned') >= 0
-  );
-}
-
 function pendingReason(view: View, task: Task): string {
   const spec = specOf(view, task);
   if (spec && !hasAddresses(task, clusterAttachments(view, spec))) {
@@ -266,8 +248,4 @@ function pendingReason(view: View, task: Task): string {
 
 function specOf(view: View, task: Task) {
   return view.get('revision', task.RevisionID)?.Spec ?? view.get('service', task.ServiceID)?.Spec;
-}
-
-function time(atMs: number): string {
-  return new Date(atMs).toISOString();
 }

@@ -97,9 +97,11 @@ function measure(
 ): Measured {
   const measured = measuredService(view, service, options);
   const tasks = measured ? view.find('task', 'service', measured.ID).filter(isServing) : [];
-  const recent = tasks.map((task) => usage(task.ID)).filter((one) => one && now - one.atMs <= maximumAgeMs);
-  const samples = recent.filter((one) => one && one.atMs > shareSince(service, options, now));
-  const shares = samples.flatMap((sample) => (sample && shareOf(sample, service, options)) ?? []);
+  const recent = tasks
+    .flatMap((task) => usage(task.ID) ?? [])
+    .filter(({ atMs }) => now - atMs <= maximumAgeMs);
+  const samples = recent.filter(({ atMs }) => atMs > shareSince(service, options, now));
+  const shares = samples.flatMap((sample) => shareOf(sample, service, options) ?? []);
   const load = shares.reduce((sum, share) => sum + share, 0);
   return {
     running: tasks.length,
@@ -109,7 +111,7 @@ function measure(
     problem:
       measured === undefined
         ? `there is no service ${options.source}`
-        : (samples.map((sample) => sample?.problems[metricKey(options) ?? '']).find((one) => one) ?? ''),
+        : (samples.map((sample) => sample.problems[metricKey(options) ?? '']).find((one) => one) ?? ''),
     isOutdated: samples.length === 0 && recent.length > 0,
   };
 }
@@ -143,15 +145,13 @@ function shareOf(sample: TaskUsage, { Spec }: Service, options: AutoscaleOptions
       if (target.kind !== 'percent') return sample.memoryBytes / target.value;
       return whole === undefined ? undefined : sample.memoryBytes / (whole * (target.value / 100));
     }
-    case 'prometheus':
-      return shareOfMetric(sample.metrics[metricKey(options) ?? ''], target.value);
+    case 'prometheus': {
+      const value = sample.metrics[metricKey(options) ?? ''];
+      return value === undefined ? undefined : Math.max(0, value / target.value);
+    }
     default:
       return assertNever(metric);
   }
-}
-
-function shareOfMetric(value: number | undefined, target: number): number | undefined {
-  return value === undefined ? undefined : Math.max(0, value / target);
 }
 
 function describeUsage({ metric, target, source }: AutoscaleOptions, load: number, known: number): string {
@@ -205,7 +205,7 @@ export function decide(
   }
   if (measured.isOutdated) return { replicas: current, state };
   const advice = advise(options, current, measured);
-  if (advice.isUnmeasured) return keep(state, before, advice.kind, advice.text, current);
+  if (advice.isUnmeasured) return keep(state, advice.kind, advice.text, current);
   const Advice = withRecommendation(state.Advice, advice.replicas, options, now);
   const updated = Advice === state.Advice ? state : { ...state, Advice };
   const wanted = stabilized(Advice, current, options, now);
@@ -215,9 +215,9 @@ export function decide(
     const waits = wanted !== current ? 'cooldown' : 'window';
     const until = waits === 'cooldown' ? readyAt : windowEnd(Advice, advice.replicas, current, options);
     const text = `${advice.text}: plans to scale to ${advice.replicas} when the ${waits} ends at ${new Date(until).toISOString()}`;
-    return keep(updated, before, `${waits} ${advice.replicas} ${until}`, text, current);
+    return keep(updated, `${waits} ${advice.replicas} ${until}`, text, current);
   }
-  return keep(updated, before, advice.kind, advice.text, current);
+  return keep(updated, advice.kind, advice.text, current);
 }
 
 /**
@@ -248,12 +248,10 @@ function advise(options: AutoscaleOptions, current: number, measured: Measured):
   }
   const raw = options.source === undefined ? forOwnUsage(current, measured) : forSourceUsage(current, load);
   const replicas = within(options, raw);
-  if (raw > options.max)
-    return {
-      replicas,
-      kind: `most ${options.max}`,
-      text: `${description}: needs ${raw} replicas, but the maximum is ${options.max}`,
-    };
+  if (raw > options.max) {
+    const text = `${description}: needs ${raw} replicas, but the maximum is ${options.max}`;
+    return { replicas, kind: `most ${options.max}`, text };
+  }
   const partly = known < running ? ` (${known} of ${running} measured)` : '';
   return { replicas, kind: 'steady', text: `${description}${partly}` };
 }
@@ -276,7 +274,6 @@ function forSourceUsage(current: number, load: number): number {
   return Math.ceil(round(load));
 }
 
-/** Whether usage is within the tolerance of the target. */
 function isNear(share: number): boolean {
   return Math.abs(round(share - 1)) <= tolerance;
 }
@@ -345,14 +342,7 @@ function changed(state: AutoscaleState, replicas: number, from: number, why: str
 }
 
 /** Keeps the number of replicas. The stored reason for the last change is replaced only if there is a new reason to report. */
-function keep(
-  state: AutoscaleState,
-  before: AutoscaleState | undefined,
-  kind: string,
-  text: string,
-  replicas: number,
-): Decision {
+function keep(state: AutoscaleState, kind: string, text: string, replicas: number): Decision {
   const isOld = state.Kind === kind || (state.Kind === 'changed' && kind === 'steady');
-  if (isOld && state === before) return { replicas, state };
   return { replicas, state: isOld ? state : { ...state, Kind: kind, Reason: text } };
 }

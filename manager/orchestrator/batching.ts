@@ -26,20 +26,12 @@ export function inBatches(
     if (done) return reconciliation(changes, first.wakeAt);
     changes.push(...value(context));
   }
-  return {
-    ...reconciliation(changes, first.wakeAt),
-    rest: (now) => nextBatch({ ...context, now }, first, steps),
+  const { service, view } = context;
+  const rest = (now: number): Reconciliation => {
+    if (view.get('service', service.ID)?.Version.Index !== service.Version.Index) return nothing;
+    // Drop a wake-up time that has passed, because it already triggers a separate reconciliation.
+    const isAhead = first.wakeAt !== undefined && first.wakeAt > now;
+    return inBatches({ ...context, now }, reconciliation([], isAhead ? first.wakeAt : undefined), steps);
   };
-}
-
-function nextBatch(
-  context: ServiceContext,
-  { wakeAt }: Reconciliation,
-  steps: Iterator<Step>,
-): Reconciliation {
-  const { service, view, now } = context;
-  if (view.get('service', service.ID)?.Version.Index !== service.Version.Index) return nothing;
-  // Drop a wake-up time that has passed, because it already triggers a separate reconciliation.
-  const isAhead = wakeAt !== undefined && wakeAt > now;
-  return inBatches(context, reconciliation([], isAhead ? wakeAt : undefined), steps);
+  return { ...reconciliation(changes, first.wakeAt), rest };
 }

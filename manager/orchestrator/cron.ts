@@ -94,7 +94,6 @@ function decide(context: ServiceContext, options: CronOptions): Reconciliation {
   return store({ ...service, JobStatus }, { ...state, Runs });
 }
 
-/** The maximum number of concurrent runs. */
 function maximumConcurrentRuns({ view, service }: ServiceContext): number {
   const tasks = Math.max(1, scaleOf(service.Spec.Mode) ?? 1);
   const allowed = Math.floor(maxReplicasOf(view.cluster()?.Spec) / tasks);

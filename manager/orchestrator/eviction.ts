@@ -10,10 +10,10 @@ import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode, GenericResource, Service, Task } from '../../proto/objects/objects.ts';
-import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isLive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import type { Change } from '../model/change.ts';
+import { type Change, markTask } from '../model/change.ts';
 import {
   earlier,
   nothing,
@@ -24,7 +24,7 @@ import {
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { createdAtMs, isAssigned } from './slot/slot.ts';
+import { createdAtMs } from './slot/slot.ts';
 
 /** This is longer than an engine restart or upgrade takes. If the agent is gone too, the node is marked down within seconds. */
 export const engineLostAfterMs = 30_000;
@@ -51,10 +51,8 @@ function hasOtherPolicy({ op, object, previous }: Extract<StoreEvent, { kind: 's
 }
 
 function nodesWithoutEngine(view: View, service: Service): NodeId[] {
-  const ids = new Set(view.find('task', 'service', service.ID).map((task) => task.NodeID));
-  return [...ids].filter(
-    (id) => id && view.get('node', id)?.Private.EngineDownSince !== undefined,
-  ) as NodeId[];
+  const ids = new Set(view.find('task', 'service', service.ID).flatMap((task) => task.NodeID ?? []));
+  return [...ids].filter((id) => view.get('node', id)?.Private.EngineDownSince !== undefined);
 }
 
 /** Returns how long (ms) an engine may be unresponsive before this service's tasks are replaced; Infinity means never. */
@@ -81,7 +79,7 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
     const dueAt = sinceMs + waitMs;
     if (dueAt <= now) {
       const Reason = `the engine of node ${nodeName(node)} has not responded for ${formatDurationMs(waitMs)}: ${label}`;
-      changes.push(evict(task, { Reason, isUnreachable: true }));
+      changes.push(markTask(task, { Eviction: { Reason, isUnreachable: true } }));
     } else if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);
   }
   // Wake up again at the deadline, to check any tasks that were assigned to the node in the meantime.
@@ -92,14 +90,8 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
 function tasksOn(view: View, node: ClusterNode): Task[] {
   return view
     .find('task', 'node', node.ID)
-    .filter((task) => isActive(task) && isAssigned(task) && !isTerminal(task.Status.State))
-    .filter((task) => !task.Private.Eviction)
+    .filter((task) => isLive(task) && isAssigned(task) && !task.Private.Eviction)
     .sort((left, right) => createdAtMs(left) - createdAtMs(right));
-}
-
-/** Uses `update`, not `merge`: the store writes times into the same field, which a merge could revert. */
-function evict(task: Task, Eviction: NonNullable<Task['Private']['Eviction']>): Change {
-  return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
 }
 
 /** The node's resources that remain after subtracting the tasks counted so far. */
@@ -128,9 +120,8 @@ function evictSurplus(view: View, node: ClusterNode): Change[] {
   const counted = tasksOn(view, node).filter((task) => !reusesResources(view, task));
   return counted.flatMap((task) => {
     const missing = take(remaining, view, task);
-    return missing === undefined
-      ? []
-      : [evict(task, { Reason: `node ${nodeName(node)} no longer has enough ${missing} for the task` })];
+    const Reason = `node ${nodeName(node)} no longer has enough ${missing} for the task`;
+    return missing === undefined ? [] : [markTask(task, { Eviction: { Reason } })];
   });
 }
 

@@ -15,15 +15,9 @@ import type { View } from '../model/view.ts';
 import { concernsUpdate, rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler, slotsByNode } from './service-reconciler.ts';
 import { toleratedUntil } from './slot/partition-policy.ts';
-import {
-  constraintProblem,
-  createTask,
-  nodeProblem,
-  type ServiceContext,
-  stopTask,
-} from './slot/service-context.ts';
+import { ineligibility, type ServiceContext, stopTask } from './slot/service-context.ts';
 import type { Slot } from './slot/slot.ts';
-import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
+import { fillSlot, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const global = serviceReconciler('global', 'Global', {
   keyForTask: ({ object }, service) => (concernsUpdate(service, object) ? service.ID : slotKey(object)),
@@ -31,12 +25,12 @@ export const global = serviceReconciler('global', 'Global', {
   reconcile(context, key) {
     const nodeId = key.split('@')[1];
     if (nodeId === undefined) return reconcileService(context);
-    const slot = {
+    const tasks = context.view.find('task', 'slot', key);
+    const { changes, wakeAt } = reconcileNode(context, {
       key,
       place: { NodeID: asId<NodeId>(nodeId) },
-      tasks: context.view.find('task', 'slot', key),
-    };
-    const { changes, wakeAt } = reconcileNode(context, slot);
+      tasks,
+    });
     return reconciliation(changes, wakeAt);
   },
 });
@@ -54,9 +48,9 @@ function keysForNode(event: EventOf<'node'>, view: View): string[] {
 
 interface NodePlan {
   readonly changes: readonly Change[];
-  readonly wakeAt: number | undefined;
+  readonly wakeAt?: number | undefined;
   /** The slot's repair plan, for the rolling update; undefined when the update must ignore the node. */
-  readonly plan: SlotRepair | undefined;
+  readonly plan?: SlotRepair;
 }
 
 function reconcileNode(context: ServiceContext, slot: Slot): NodePlan {
@@ -64,35 +58,21 @@ function reconcileNode(context: ServiceContext, slot: Slot): NodePlan {
   const node = context.view.get('node', nodeId);
   const tolerations = node && slot.tasks.map((task) => isActive(task) && toleratedUntil(context, task, node));
   const until = tolerations?.find((one) => typeof one === 'number');
-  if (until !== undefined)
-    return { changes: [], wakeAt: Number.isFinite(until) ? until : undefined, plan: undefined };
-  const problem = nodeProblem(node, nodeId) ?? (node && constraintProblem(node, context.service.Spec));
-  if (!node || problem !== undefined) {
-    return {
-      changes: stopOnNode(context, slot, problem ?? 'its node was lost'),
-      wakeAt: undefined,
-      plan: undefined,
-    };
-  }
-  const takesTasks = node.Spec.Availability === 'active';
+  if (until !== undefined) return { changes: [], wakeAt: Number.isFinite(until) ? until : undefined };
+  const problem = ineligibility(context, nodeId);
+  if (problem !== undefined)
+    return { changes: slot.tasks.filter(isActive).map((task) => stopTask(context, task, problem)) };
+  const takesTasks = node?.Spec.Availability === 'active';
   const plan = repairSlot(context, slot, takesTasks);
   if (!takesTasks || plan.state !== 'dead') return { changes: plan.changes, wakeAt: plan.wakeAt, plan };
-  const creation = createTask(context, slot.place, { waits: awaitsStop(context, slot, []) });
-  return { changes: [...plan.changes, creation], wakeAt: plan.wakeAt, plan: undefined };
-}
-
-/** Stops the service's tasks on a node that is not eligible any more. */
-function stopOnNode(context: ServiceContext, slot: Slot, because: string): Change[] {
-  return slot.tasks.filter(isActive).map((task) => stopTask(context, task, because));
+  return { changes: [...plan.changes, fillSlot(context, slot)], wakeAt: plan.wakeAt };
 }
 
 function reconcileService(context: ServiceContext): Reconciliation {
   const tasks = context.view.find('task', 'service', context.service.ID);
   const plans = slotsByNode(context, tasks).map((slot) => reconcileNode(context, slot));
-  const update = rollOut(
-    context,
-    plans.map(({ plan }) => plan).filter((plan) => plan !== undefined),
-  );
+  const repairs = plans.flatMap(({ plan }) => plan ?? []);
+  const update = rollOut(context, repairs);
   const changes = plans.flatMap((plan) => plan.changes);
   const wakeAt = plans.map((plan) => plan.wakeAt).reduce(earlier, update.wakeAt);
   return reconciliation([...changes, ...update.changes], wakeAt);

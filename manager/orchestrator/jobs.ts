@@ -30,16 +30,9 @@ import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
 import { type EventOf, serviceReconciler, slotsByNode } from './service-reconciler.ts';
 import { lossReason } from './slot/disruption.ts';
-import {
-  constraintProblem,
-  createTask,
-  nodeProblem,
-  removeTask,
-  type ServiceContext,
-  stopTask,
-} from './slot/service-context.ts';
+import { ineligibility, removeTask, type ServiceContext, stopTask } from './slot/service-context.ts';
 import { isOfIteration, type Slot } from './slot/slot.ts';
-import { awaitsStop, repairSlot } from './slot/slot-repair.ts';
+import { fillSlot, repairSlot } from './slot/slot-repair.ts';
 
 type JobMode = 'ReplicatedJob' | 'GlobalJob';
 
@@ -104,7 +97,7 @@ export function outcomeOfIteration(context: ServiceContext): 'running' | 'comple
   const places: Slot['place'][] = isGlobal
     ? view
         .list('node')
-        .filter((node) => !nodeProblem(node, node.ID) && !constraintProblem(node, service.Spec))
+        .filter((node) => !ineligibility(context, node.ID))
         .map((node) => ({ NodeID: node.ID }))
     : Array.from({ length: slots }, (_, Slot) => ({ Slot }));
   const states = places.map((place) => {
@@ -161,10 +154,7 @@ function repairJobSlot(context: ServiceContext, slot: Slot): JobSlot {
       state: 'complete',
     };
   }
-  const plan = repairSlot(context, {
-    ...slot,
-    tasks: slot.tasks.map((task) => withoutEarlierIterations(service, task)),
-  });
+  const plan = repairSlot(context, withoutEarlierIterations(context, slot));
   const last = currentTask(current);
   const hasFailed = plan.state === 'finished' && last !== undefined && endedByItself(last);
   const state = plan.state === 'live' ? 'live' : hasFailed ? 'given-up' : 'open';
@@ -172,14 +162,14 @@ function repairJobSlot(context: ServiceContext, slot: Slot): JobSlot {
 }
 
 /** Tasks of earlier iterations matter only until they have stopped. */
-function withoutEarlierIterations(service: Service, task: Task): Task {
-  return isOfIteration(service, task) ? task : { ...task, DesiredState: 'remove' };
+function withoutEarlierIterations({ service }: ServiceContext, slot: Slot): Slot {
+  const retired = (task: Task): Task => ({ ...task, DesiredState: 'remove' });
+  return { ...slot, tasks: slot.tasks.map((task) => (isOfIteration(service, task) ? task : retired(task))) };
 }
 
 /** Creates a slot's first task of an iteration. The task waits for tasks of earlier iterations that are still stopping. */
 function startSlot(context: ServiceContext, slot: Slot): Change {
-  const past = slot.tasks.map((task) => withoutEarlierIterations(context.service, task));
-  return createTask(context, slot.place, { waits: awaitsStop(context, { ...slot, tasks: past }, []) });
+  return fillSlot(context, withoutEarlierIterations(context, slot));
 }
 
 // ---------------------------------------------------------------- replicated jobs
@@ -240,15 +230,14 @@ function reconcileNodes(context: ServiceContext): Reconciliation {
 
 function reconcileNode(context: ServiceContext, slot: Slot): Pick<JobSlot, 'changes' | 'wakeAt'> {
   const nodeId = slot.place.NodeID!;
-  const node = context.view.get('node', nodeId);
-  if (!node || nodeProblem(node, nodeId) || constraintProblem(node, context.service.Spec)) {
-    const problem =
-      nodeProblem(node, nodeId) ?? constraintProblem(node!, context.service.Spec) ?? 'its node was lost';
+  const problem = ineligibility(context, nodeId);
+  if (problem !== undefined) {
     const remaining = slot.tasks.filter(isLive);
     return { changes: remaining.map((task) => stopTask(context, task, problem)), wakeAt: undefined };
   }
   const repaired = repairJobSlot(context, slot);
-  const mayStart = repaired.state === 'open' && node.Spec.Availability === 'active';
-  if (!mayStart || node.Status.State !== 'ready') return repaired;
+  const node = context.view.get('node', nodeId);
+  const mayStart = node?.Spec.Availability === 'active' && node.Status.State === 'ready';
+  if (repaired.state !== 'open' || !mayStart) return repaired;
   return { changes: [...repaired.changes, startSlot(context, slot)], wakeAt: repaired.wakeAt };
 }

@@ -3,9 +3,11 @@
  * different times, so a new task could be placed on another failed node. Replacement then waits until no more nodes go down, and limits how many new
  * tasks start at a time.
  */
+
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { isActive, startupStates } from '../../proto/objects/task-state.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciler, reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
@@ -89,20 +91,16 @@ function mayHaveLost({ Status, Private }: ClusterNode): boolean {
 
 /** Returns the slots of replicated services whose task was lost with its node. Skips nodes for which `isAwaited` is true. */
 function lostSlots(view: View, isAwaited: (node: ClusterNode) => boolean): Map<Service, Set<string>> {
-  const slots = new Map<ServiceId, Set<string>>();
-  for (const node of view.list('node')) {
-    if (!mayHaveLost(node) || isAwaited(node)) continue;
-    for (const task of view.find('task', 'node', node.ID)) {
-      if (!isActive(task) || task.Slot === undefined || !isLostWith(task, node)) continue;
-      const ofService = slots.get(task.ServiceID);
-      if (ofService) ofService.add(slotKey(task));
-      else slots.set(task.ServiceID, new Set([slotKey(task)]));
-    }
-  }
+  const lost = view
+    .list('node')
+    .filter((node) => mayHaveLost(node) && !isAwaited(node))
+    .flatMap((node) => view.find('task', 'node', node.ID).filter((task) => isLostWith(task, node)))
+    .filter((task) => isActive(task) && task.Slot !== undefined);
   const found = new Map<Service, Set<string>>();
-  for (const [id, ofService] of slots) {
+  for (const [id, tasks] of groupBy(lost, (task) => task.ServiceID)) {
     const service = view.get('service', id);
-    if (service && modeName(service.Spec.Mode) === 'Replicated') found.set(service, ofService);
+    if (service && modeName(service.Spec.Mode) === 'Replicated')
+      found.set(service, new Set(tasks.map(slotKey)));
   }
   return found;
 }
@@ -121,7 +119,6 @@ function quietSince(view: View, now: number): number {
   return together.length < Math.max(manyNodes, manyNodesShare * nodes.length) ? 0 : last + quietMs;
 }
 
-/** Whether a node went down recently. */
 function isRecentlyDown({ Private: { DownSince = 0 } }: ClusterNode, now: number): boolean {
   return isRecent(DownSince, maximumQuietMs, now);
 }

@@ -28,10 +28,7 @@ export const serviceReconcilers: readonly Reconciler[] = [replicated, global, re
 /** The orchestrator's reconcilers, in the order in which the loop runs them. They all run before the scheduler. */
 export const reconcilers: readonly Reconciler[] = [
   lostTasks,
-  replicated,
-  global,
-  replicatedJobs,
-  globalJobs,
+  ...serviceReconcilers,
   cron,
   oneOffLeases,
   evictor,

@@ -8,7 +8,7 @@ import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
-import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { currentTask, isActive, isAssigned, isStopping, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
@@ -22,7 +22,7 @@ import { lastStartedTask, mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
-import { isAssigned, isOfIteration } from './slot/slot.ts';
+import { isOfIteration } from './slot/slot.ts';
 
 const defaultTaskHistory = 5;
 const keptRevisions = 10;
@@ -37,7 +37,7 @@ export const reaper: Reconciler = {
   name: 'reaper',
   keysFor,
   allKeys: (view) => [
-    ...slotKeys(view),
+    ...slotKeys(view.list('task')),
     ...serviceKeys(view),
     ...view.list('node').map((node) => `node:${node.ID}`),
     ...lostNodes(view),
@@ -54,10 +54,8 @@ export const reaper: Reconciler = {
 
 function keysFor(event: StoreEvent, view: View): string[] {
   switch (event.kind) {
-    case 'task': {
-      const wasRemoved = event.op === 'remove';
-      return wasRemoved ? revisionKeys(event.object, view) : [`slot:${slotKey(event.object)}`];
-    }
+    case 'task':
+      return event.op === 'remove' ? revisionKeys(event.object, view) : [`slot:${slotKey(event.object)}`];
     case 'service':
       return [`service:${event.object.ID}`, ...keysForUpdate(event, view), ...stackKeys(event)];
     case 'stack':
@@ -75,7 +73,7 @@ function keysFor(event: StoreEvent, view: View): string[] {
         (task) => `slot:${slotKey(task)}`,
       );
     case 'cluster':
-      return historyLimit(event.previous) === historyLimit(event.object) ? [] : slotKeys(view);
+      return historyLimit(event.previous) === historyLimit(event.object) ? [] : slotKeys(view.list('task'));
     default:
       return [];
   }
@@ -109,8 +107,7 @@ function keysForUpdate(event: Extract<StoreEvent, { kind: 'service' }>, view: Vi
   const isSame =
     previous?.UpdateStatus?.State === object.UpdateStatus?.State &&
     previous?.Private.RevisionID === object.Private.RevisionID;
-  if (isSame || event.op !== 'update') return [];
-  return [...new Set(view.find('task', 'service', object.ID).map((task) => `slot:${slotKey(task)}`))];
+  return isSame || event.op !== 'update' ? [] : slotKeys(view.find('task', 'service', object.ID));
 }
 
 /** The removed task may have been the last user of its revision. */
@@ -119,8 +116,8 @@ function revisionKeys(task: Task, view: View): string[] {
   return isCurrent ? [] : [`service:${task.ServiceID}`];
 }
 
-function slotKeys(view: View): string[] {
-  return [...new Set(view.list('task').map((task) => `slot:${slotKey(task)}`))];
+function slotKeys(tasks: readonly Task[]): string[] {
+  return [...new Set(tasks.map((task) => `slot:${slotKey(task)}`))];
 }
 
 function serviceKeys(view: View): string[] {
@@ -234,10 +231,10 @@ function neededForDecisions(tasks: readonly Task[], service: Service): (task: Ta
 
 function cleanService(view: View, id: ServiceId): Change[] {
   const service = view.get('service', id);
-  const revisions = view.find('revision', 'service', id);
-  if (service) return oldRevisions(view, service, revisions).map(dropRevision);
+  if (service) return oldRevisions(view, service).map(dropRevision);
   const tasks = view.find('task', 'service', id);
   if (tasks.length === 0) {
+    const revisions = view.find('revision', 'service', id);
     return revisions.filter((revision) => !isOfStack(view, revision)).map(dropRevision);
   }
   return tasks
@@ -255,14 +252,11 @@ function isOfStack(view: View, revision: ServiceRevision): boolean {
 }
 
 /** Returns the revisions that can be removed. The newest revisions are kept, as are revisions that the service or a task refers to. */
-function oldRevisions(
-  view: View,
-  service: Service,
-  revisions: readonly ServiceRevision[],
-): ServiceRevision[] {
+function oldRevisions(view: View, service: Service): ServiceRevision[] {
   const { RevisionID, PreviousRevisionID } = service.Private;
-  return [...revisions]
-    .sort((left, right) => right.Number - left.Number)
+  return view
+    .find('revision', 'service', service.ID)
+    .toSorted((left, right) => right.Number - left.Number)
     .slice(keptRevisions)
     .filter((revision) => revision.ID !== RevisionID && revision.ID !== PreviousRevisionID)
     .filter((revision) => view.find('task', 'revision', revision.ID).length === 0)
@@ -285,7 +279,7 @@ function cleanNode(view: View, id: NodeId, present: Present): Reconciliation {
 function orphanTasks(view: View, id: NodeId, now: number, reason: string): Change[] {
   return view
     .find('task', 'node', id)
-    .filter((task) => !isActive(task) && isAssigned(task) && !isTerminal(task.Status.State))
+    .filter(isStopping)
     .map((task) => ({
       op: 'merge',
       kind: 'task',

@@ -14,7 +14,7 @@ import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { endedByItself } from '../model/services/failures.ts';
 import { slotsAtATime } from './batching.ts';
-import { drainReason, moveOrder } from './slot/disruption.ts';
+import { drainReason, isToMove, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
 import { createdAtMs, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
@@ -41,7 +41,7 @@ export function relocate(context: ServiceContext, plans: readonly SlotRepair[]):
     .map((plan) => ({ plan, task: movableTask(context, plan) }))
     .filter(({ task }) => task !== undefined)
     .slice(0, Math.min(slotsAtATime, Math.max(0, parallelism - movingCount)))
-    .flatMap(({ plan, task }) => move(context, plan, task!));
+    .map(({ plan, task }) => move(context, plan, task!));
   const ends = waits.filter((wait) => !expired.includes(wait)).map((wait) => wait.endsAt);
   return reconciliation(
     [...expired.flatMap((wait) => endWait(context, wait)), ...moves],
@@ -71,9 +71,9 @@ function waitOf(context: ServiceContext, plan: SlotRepair): Wait | undefined {
 }
 
 /** Stops waiting for an unschedulable replacement. The old task is stopped if its node is drained, and kept if the move was only for rebalancing. */
-function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change[] {
+function endWait(context: ServiceContext, { serving, next }: Wait): Change[] {
   const node = serving && context.view.get('node', serving.NodeID);
-  if (!serving || !node || plan.changes.length > 0) return [];
+  if (!serving || !node) return [];
   if (node.Spec.Availability !== 'drain') {
     const { Move: _, ...Private } = serving.Private;
     return [{ op: 'update', kind: 'task', object: { ...serving, Private } }];
@@ -89,9 +89,9 @@ function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change
 function isMoving({ view }: ServiceContext, { slot }: SlotRepair): boolean {
   const active = slot.tasks.filter(isActive);
   if (active.every(isServing) && active.length === 1) return false;
-  const isLeaving = (task: Task) =>
-    task.Private.Move !== undefined || view.get('node', task.NodeID)?.Spec.Availability === 'drain';
-  return active.some((task) => task.Private.Cause === 'move') || slot.tasks.some(isLeaving);
+  return (
+    active.some((task) => task.Private.Cause === 'move') || slot.tasks.some((task) => isToMove(view, task))
+  );
 }
 
 /** Returns the slot's task if that task can be moved now. */
@@ -111,14 +111,13 @@ function movableTask(context: ServiceContext, plan: SlotRepair): Task | undefine
   return hasFailed ? undefined : task;
 }
 
-function move(context: ServiceContext, { slot }: SlotRepair, task: Task): Change[] {
+function move(context: ServiceContext, { slot }: SlotRepair, task: Task): Change {
   const why = drainReason(context, task) ?? 'it is moved to another node';
-  const creation = createTask(context, slot.place, {
+  return createTask(context, slot.place, {
     replaces: task.ID,
     takesOver: moveOrder(context, task) === 'stop-first' ? task.ID : undefined,
     cause: 'move',
-    waits: awaitsStop(context, slot, []),
+    waits: awaitsStop(context, slot),
     reason: `takes over from task ${task.ID}: ${why}`,
   });
-  return [creation];
 }

@@ -15,9 +15,10 @@ import { inBatches, type Step } from './batching.ts';
 import { relocate } from './relocation.ts';
 import { concernsUpdate, rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler } from './service-reconciler.ts';
-import { createTask, removeTask, type ServiceContext } from './slot/service-context.ts';
+import { isToMove } from './slot/disruption.ts';
+import { removeTask, type ServiceContext } from './slot/service-context.ts';
 import { type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
-import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
+import { fillSlot, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const replicated = serviceReconciler('replicated', 'Replicated', {
   keyForTask({ op, object: task }, service, view) {
@@ -112,22 +113,17 @@ function* scaleSteps(
   const taken = new Set(occupied.map((plan) => plan.slot.place.Slot));
   for (let number = 1; number <= lastAdded; number += 1) {
     if (taken.has(number)) continue;
+    const place = { Slot: number };
     const key = slotKey({ ServiceID: service.ID, Slot: number });
-    yield (context) =>
-      fill(context, { key, place: { Slot: number }, tasks: context.view.find('task', 'slot', key) });
+    yield (context) => [fillSlot(context, { key, place, tasks: context.view.find('task', 'slot', key) })];
   }
 }
 
 /** Whether a task's change may mean that a move has ended, so that another task of the service can be moved. */
 function isMoving(task: Task, view: View): boolean {
-  if (task.Private.Cause === 'move' || isLeaving(task, view)) return true;
+  if (task.Private.Cause === 'move' || isToMove(view, task)) return true;
   // The task may be the replacement of a failed task in a slot that is being moved.
-  return view.find('task', 'slot', slotKey(task)).some((other) => isLeaving(other, view));
-}
-
-function isLeaving(task: Task, view: View): boolean {
-  if (task.Private.Move !== undefined) return true;
-  return view.get('node', task.NodeID)?.Spec.Availability === 'drain';
+  return view.find('task', 'slot', slotKey(task)).some((other) => isToMove(view, other));
 }
 
 /** Returns the slots to keep when the service needs `wanted` slots, sorted by number. */
@@ -149,9 +145,4 @@ function removeTasks(tasks: readonly Task[]): Change[] {
   return tasks
     .filter((task) => task.DesiredState !== 'remove')
     .map((task) => removeTask(task, 'scaled down'));
-}
-
-/** Creates a slot's first task. The task waits for earlier tasks that are still stopping. */
-function fill(context: ServiceContext, slot: Slot): Change[] {
-  return [createTask(context, slot.place, { waits: awaitsStop(context, slot, []) })];
 }

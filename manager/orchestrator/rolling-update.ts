@@ -13,8 +13,8 @@
 
 import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
-import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
-import type { Change } from '../model/change.ts';
+import { currentTask, isActive, isAssigned, isStopping } from '../../proto/objects/task-state.ts';
+import { type Change, markTask } from '../model/change.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
@@ -26,12 +26,12 @@ import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { buildChangeRecord, managersAsAuthor, withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
-import { beganAt } from '../model/stored-time.ts';
+import { beganAt, timestamp } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isAssigned, isServing } from './slot/slot.ts';
+import { createdAtMs, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {
@@ -48,7 +48,8 @@ interface SlotProgress {
   readonly busyUntil: number;
 }
 
-interface Settings {
+/** A service's context, with the settings of its update or rollback. */
+interface Rollout extends ServiceContext {
   /** How many slots are updated at a time; Infinity means all at once. */
   readonly parallelism: number;
   readonly delayMs: number;
@@ -67,44 +68,41 @@ export function concernsUpdate(service: Service, task: Task): boolean {
 export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): Reconciliation {
   const { service, view } = context;
   if (isPaused(service)) return resume(context);
+  const { State = 'updating', Message = '', StartedAt = '' } = service.UpdateStatus ?? {};
   // A start time in the future comes from a clock that was ahead. It must be corrected, or new tasks would not count as part of
   // this update.
-  if (isRollingOut(service) && Date.parse(service.UpdateStatus?.StartedAt ?? '') > context.now) {
-    return { changes: [restartAt(service, context.now)] };
+  if (isRollingOut(service) && Date.parse(StartedAt) > context.now) {
+    return { changes: [setStatus(service, State, Message, { StartedAt: timestamp(context.now) })] };
   }
   // A slot without dirty tasks is the usual case. It is checked first, because large services have many such slots.
   const isCurrent = (plan: SlotRepair) => !plan.slot.tasks.some((task) => context.isDirty(task));
   if (!isRollingOut(service) && plans.every(isCurrent)) return nothing;
-  const settings = settingsOf(service);
-  const slots = plans.map((plan) => slotProgress(context, plan, settings));
+  const rollout = rolloutOf(context);
+  const slots = plans.map((plan) => slotProgress(rollout, plan));
   if (!isRollingOut(service)) return slots.some(needsReplacement) ? begin(context) : nothing;
-  const blocked = endBlocked(context, slots, settings);
+  const blocked = endBlocked(rollout, slots);
   if (blocked.changes.length > 0) return blocked;
-  const failed = failureToActOn(slots, settings);
-  if (failed) return { changes: [actOnFailure(context, failed, settings)] };
+  const failed = failureToActOn(rollout, slots);
+  if (failed) return { changes: [actOnFailure(rollout, failed)] };
   const unmet = slots.some(isUntried) ? unmetDependencies(view, service, 'update') : [];
   const message = unmet[0] ?? updatingMessage;
-  if (service.UpdateStatus && service.UpdateStatus.Message !== message && mayChangeMessage(service)) {
-    return { changes: [setStatus(service, service.UpdateStatus.State, message)] };
-  }
+  // A rollback's message gives the reason for the rollback and must be kept.
+  if (State === 'updating' && Message !== message) return { changes: [setStatus(service, State, message)] };
   // A running task is never stopped for a replacement that could not start.
   if (unmet.length > 0) return nothing;
-  const postponed = postpone(context, slots, settings);
+  const postponed = postpone(rollout, slots);
   if (postponed.changes.length > 0) return postponed;
-  const next = advance(context, slots, settings);
+  const next = advance(rollout, slots);
   return reconciliation(next.changes, [blocked.wakeAt, postponed.wakeAt].reduce(earlier, next.wakeAt));
 }
 
 const updatingMessage = 'update in progress';
 
-/** Whether the status message may change. A rollback's message gives the reason for the rollback and must be kept. */
-function mayChangeMessage(service: Service): boolean {
-  return service.UpdateStatus?.State === 'updating';
-}
-
-function settingsOf(service: Service): Settings {
+function rolloutOf(context: ServiceContext): Rollout {
+  const { service } = context;
   const { config, delayMs, monitorMs } = updateTimes(service);
   return {
+    ...context,
     parallelism: config.Parallelism > 0 ? config.Parallelism : Number.POSITIVE_INFINITY,
     delayMs,
     monitorMs,
@@ -116,7 +114,7 @@ function settingsOf(service: Service): Settings {
 
 // ---------------------------------------------------------------- state of a slot
 
-function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Settings): SlotProgress {
+function slotProgress(context: Rollout, plan: SlotRepair): SlotProgress {
   const { tasks } = plan.slot;
   const active = tasks.filter(isActive);
   const outdated = active.filter((task) => context.isDirty(task));
@@ -136,11 +134,8 @@ function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Setti
       !stillWaits(task),
   );
   const lastSettled = latest(attempts.map(settledAtMs));
-  const busyUntil = isUnsettled
-    ? Number.POSITIVE_INFINITY
-    : lastSettled === undefined
-      ? 0
-      : beganAt(lastSettled, context) + settings.delayMs;
+  const delayEndsAt = lastSettled === undefined ? 0 : beganAt(lastSettled, context) + context.delayMs;
+  const busyUntil = isUnsettled ? Number.POSITIVE_INFINITY : delayEndsAt;
   return { plan, outdated, isDirty, attempts, isPostponed: attempts.length < created.length, busyUntil };
 }
 
@@ -174,23 +169,21 @@ function needsReplacement(progress: SlotProgress): boolean {
  * Handles new tasks that would wait forever, because the slot's old task holds resources that they need. A start-first update fails. Any other update
  * now stops the old task first. Before that, new tasks get the monitoring period to start, counted from when the service's last old task stopped.
  */
-function endBlocked(
-  context: ServiceContext,
-  slots: readonly SlotProgress[],
-  { monitorMs, isStartFirst }: Settings,
-): Reconciliation {
+function endBlocked(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
+  const { monitorMs, isStartFirst } = context;
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
   // Let the replacement of a rejected task keep waiting. Rejecting it too would make the slot create tasks endlessly.
   const blocked = tasks.filter(
     (task) =>
       isActive(task) && isBlockedByReplaced(task) && !(isStartFirst && task.Private.Cause === 'failure'),
   );
-  if (blocked.length === 0 || tasks.some((task) => isStopping(context, task))) return nothing;
+  const isReady = ({ NodeID }: Task) => context.view.get('node', NodeID)?.Status.State === 'ready';
+  if (blocked.length === 0 || tasks.some((task) => isStopping(task) && isReady(task))) return nothing;
   const created = blocked.map(({ CreatedAt }) => Date.parse(CreatedAt));
   const lastChange = latest([...created, ...tasks.map(({ Private }) => Private.EndedAt)]) ?? 0;
   const dueAt = beganAt(lastChange, context) + monitorMs;
   if (dueAt > context.now) return { changes: [], wakeAt: dueAt };
-  const Timestamp = new Date(context.now).toISOString();
+  const Timestamp = timestamp(context.now);
   const changes = blocked.slice(0, slotsAtATime).flatMap((task): Change | Change[] => {
     const old = context.view.get('task', task.Private.TakesOver);
     if (old) return isActive(old) ? stopTask(context, old, `task ${task.ID} needs its address`) : [];
@@ -201,32 +194,27 @@ function endBlocked(
   return { changes };
 }
 
-function isStopping({ view }: ServiceContext, task: Task): boolean {
-  if (isActive(task) || !isAssigned(task) || isTerminal(task.Status.State)) return false;
-  return view.get('node', task.NodeID)?.Status.State === 'ready';
-}
-
 /** Returns the task whose failure exceeds the allowed failure ratio, if any. */
-function failureToActOn(slots: readonly SlotProgress[], settings: Settings): Task | undefined {
-  if (settings.failureAction === 'continue') return undefined;
-  const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(task, settings)));
+function failureToActOn(context: Rollout, slots: readonly SlotProgress[]): Task | undefined {
+  if (context.failureAction === 'continue') return undefined;
+  const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(context, task)));
   // The failure ratio ignores slots that are only waiting. Counting them could keep the ratio low even if every attempted slot has failed.
   const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
-  if (failed.length === 0 || failed.length / tried.length <= settings.maxFailureRatio) return undefined;
+  if (failed.length === 0 || failed.length / tried.length <= context.maxFailureRatio) return undefined;
   return failed.reduce((last, task) =>
     (task.Private.EndedAt ?? 0) > (last.Private.EndedAt ?? 0) ? task : last,
   );
 }
 
 /** Whether a task is unhealthy, or ended by itself before it ran or within the monitoring period afterwards. */
-function hasFailed(task: Task, settings: Settings): boolean {
+function hasFailed(context: Rollout, task: Task): boolean {
   if (task.Status.IsUnhealthy) return true;
   const { RunningSince, EndedAt } = task.Private;
   if (!endedByItself(task) || EndedAt === undefined) return false;
-  return RunningSince === undefined || EndedAt - RunningSince <= settings.monitorMs;
+  return RunningSince === undefined || EndedAt - RunningSince <= context.monitorMs;
 }
 
-function actOnFailure(context: ServiceContext, failed: Task, settings: Settings): Change {
+function actOnFailure(context: Rollout, failed: Task): Change {
   const { service, view, now } = context;
   const { Err } = failed.Status;
   const cause = `due to failure or early termination of task ${failed.ID}${Err ? `: ${Err}` : ''}`;
@@ -235,39 +223,24 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
     return setStatus(marked, 'rollback_paused', `rollback paused ${cause}`);
   }
   const pause = (more = '') => setStatus(marked, 'paused', `update paused ${cause}${more}`);
-  if (settings.failureAction !== 'rollback') return pause();
+  if (context.failureAction !== 'rollback') return pause();
   const { PreviousSpec, ...rest } = service;
   const { PreviousRevisionID, ...privateRest } = service.Private;
-  if (!PreviousSpec || PreviousRevisionID === undefined || !view.get('revision', PreviousRevisionID)) {
-    return pause('; there is no previous spec to roll back to');
-  }
+  const previous = view.get('revision', PreviousRevisionID);
+  if (!PreviousSpec || !previous) return pause('; there is no previous spec to roll back to');
   const missing = firstMissing(view, referencesOf(PreviousSpec));
   if (missing) return pause(`; the previous spec needs ${missing.kind} ${missing.name}, which was removed`);
   const conflict =
     describePortConflict(view, PreviousSpec, service.ID) ??
     describeRouteConflict(view, PreviousSpec, service.ID);
   if (conflict) return pause(`; it can't be rolled back, because ${conflict}`);
+  const Message = `update rolled back ${cause}`;
+  const History = withRecord(service, buildChangeRecord(previous, now, managersAsAuthor, Message));
   const rolledBack: Service = {
     ...rest,
     Spec: withCurrentCredentials(service, withCurrentReplicas(service, PreviousSpec)),
-    Private: {
-      ...privateRest,
-      RevisionID: PreviousRevisionID,
-      History: withRecord(
-        service,
-        buildChangeRecord(
-          view.get('revision', PreviousRevisionID)!,
-          now,
-          managersAsAuthor,
-          `update rolled back ${cause}`,
-        ),
-      ),
-    },
-    UpdateStatus: {
-      State: 'rollback_started',
-      StartedAt: new Date(now).toISOString(),
-      Message: `update rolled back ${cause}`,
-    },
+    Private: { ...privateRest, RevisionID: previous.ID, History },
+    UpdateStatus: { State: 'rollback_started', StartedAt: timestamp(now), Message },
   };
   return { op: 'update', kind: 'service', object: rolledBack };
 }
@@ -288,7 +261,7 @@ function resume({ view, service }: ServiceContext): Reconciliation {
 function begin({ service, now }: ServiceContext): Reconciliation {
   const UpdateStatus: UpdateStatus = {
     State: 'updating',
-    StartedAt: new Date(now).toISOString(),
+    StartedAt: timestamp(now),
     Message: updatingMessage,
   };
   return { changes: [{ op: 'update', kind: 'service', object: { ...service, UpdateStatus } }] };
@@ -298,11 +271,7 @@ function begin({ service, now }: ServiceContext): Reconciliation {
  * Withdraws a new task that has found no suitable node within the monitoring period, if its old task still serves. This lets other slots be updated. If
  * such tasks were kept, too many old tasks would stop at once when nodes become suitable.
  */
-function postpone(
-  context: ServiceContext,
-  slots: readonly SlotProgress[],
-  settings: Settings,
-): Reconciliation {
+function postpone(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
   const { Spec } = context.service;
   // Only these services can have slots with different placement requirements. In other services, a node suits all slots or none.
   const slotsDiffer = Spec.Mode.Global || mayClaim(Spec) || Spec.TaskTemplate.Resources?.Reservations;
@@ -312,28 +281,24 @@ function postpone(
     .filter(({ plan }) => plan.changes.length === 0)
     .flatMap(({ attempts }) => attempts)
     .filter((task) => isActive(task) && isUnschedulable(task) && !isBlockedByReplaced(task));
-  const dueAt = (task: Task) => beganAt(createdAtMs(task), context) + settings.monitorMs;
+  const dueAt = (task: Task) => beganAt(createdAtMs(task), context) + context.monitorMs;
   const changes = waiting
     .filter((task) => dueAt(task) <= context.now)
     .slice(0, slotsAtATime)
     .flatMap((task): Change[] => [
-      { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, IsWithdrawn: true } } },
+      markTask(task, { IsWithdrawn: true }),
       stopTask(context, task, 'no node is suitable for the task, so its slot will be updated later'),
     ]);
   return reconciliation(changes, waiting.map(dueAt).reduce<number | undefined>(earlier, undefined));
 }
 
-function advance(
-  context: ServiceContext,
-  slots: readonly SlotProgress[],
-  settings: Settings,
-): Reconciliation {
+function advance(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
   const busy = slots.filter((progress) => progress.busyUntil > context.now);
   const open = slots.filter(isUntried);
   // A slot that is being repaired is updated after the repair. If it is not serving, it counts towards the parallelism. Otherwise the update could stop
   // another task and leave too few tasks serving.
   const repairing = open.filter((progress) => progress.plan.changes.length > 0 && !isServingNow(progress));
-  const available = Math.max(0, settings.parallelism - busy.length - repairing.length);
+  const available = Math.max(0, context.parallelism - busy.length - repairing.length);
   const next = open
     .filter((progress) => progress.plan.changes.length === 0)
     .sort(
@@ -342,7 +307,7 @@ function advance(
         Number(left.isPostponed) - Number(right.isPostponed),
     )
     .slice(0, Math.min(available, slotsAtATime));
-  const changes = next.flatMap((progress) => replace(context, progress, settings));
+  const changes = next.flatMap((progress) => replace(context, progress));
   const delayEndsAt = busy
     .map((progress) => progress.busyUntil)
     .filter(Number.isFinite)
@@ -353,7 +318,7 @@ function advance(
   // An update is not complete until one of its tasks has shown that the new spec works.
   const isUnproven = slots.length > 0 && slots.every(({ attempts }) => attempts.some(stillWaits));
   if (isPending || isUnproven) return reconciliation(changes, delayEndsAt);
-  return complete(context, slots, settings);
+  return complete(context, slots);
 }
 
 /** Whether a slot has a serving task. Slots without such a task are updated first, because that interrupts nothing. */
@@ -361,7 +326,7 @@ function isServingNow(progress: SlotProgress): boolean {
   return progress.outdated.some(isServing);
 }
 
-function replace(context: ServiceContext, progress: SlotProgress, settings: Settings): Change[] {
+function replace(context: Rollout, progress: SlotProgress): Change[] {
   const { slot } = progress.plan;
   // Even with stop-first, the old task serves until the new task is prepared. A failed image pull then stops nothing, and a
   // successful pull finishes before the old task stops.
@@ -371,7 +336,7 @@ function replace(context: ServiceContext, progress: SlotProgress, settings: Sett
   const wasWaiting = progress.outdated.length > 0 && !progress.outdated.some(isAssigned);
   const creation = createTask(context, slot.place, {
     ...(replaced ? { replaces: replaced.ID } : {}),
-    takesOver: settings.isStartFirst ? undefined : serving?.ID,
+    takesOver: context.isStartFirst ? undefined : serving?.ID,
     cause: 'update',
     marks: wasWaiting ? { WasSlotWaiting: true } : {},
     waits: awaitsStop(context, slot, stopped),
@@ -381,21 +346,17 @@ function replace(context: ServiceContext, progress: SlotProgress, settings: Sett
 }
 
 /** Completes the update when its last task has run for the monitoring period. */
-function complete(
-  context: ServiceContext,
-  slots: readonly SlotProgress[],
-  settings: Settings,
-): Reconciliation {
+function complete(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
   const { service, now } = context;
   const lastSettled = latest(slots.flatMap((progress) => progress.attempts.map(settledAtMs)));
-  const completeAt = lastSettled === undefined ? now : beganAt(lastSettled, context) + settings.monitorMs;
+  const completeAt = lastSettled === undefined ? now : beganAt(lastSettled, context) + context.monitorMs;
   if (completeAt > now) return { changes: [], wakeAt: completeAt };
   const { State, Message = '' } = service.UpdateStatus ?? {};
   const isRollback = State === 'rollback_started';
   // Keep the reason for an automatic rollback in the message, because the rollback may complete before anyone has read it. An automatic rollback leaves
   // no previous spec.
   const why = service.PreviousSpec === undefined ? ` (${Message})` : '';
-  const CompletedAt = new Date(now).toISOString();
+  const CompletedAt = timestamp(now);
   return {
     changes: [
       isRollback
@@ -403,11 +364,6 @@ function complete(
         : setStatus(service, 'completed', 'update completed', { CompletedAt }),
     ],
   };
-}
-
-function restartAt(service: Service, now: number): Change {
-  const { State = 'updating', Message = '' } = service.UpdateStatus ?? {};
-  return setStatus(service, State, Message, { StartedAt: new Date(now).toISOString() });
 }
 
 /** Uses `update`, not `merge`, so that the change is refused when the service has changed since the decision. */

@@ -11,7 +11,7 @@ import {
   type Task,
   type Volume,
 } from '../../proto/objects/objects.ts';
-import { currentTask, isLive } from '../../proto/objects/task-state.ts';
+import { currentTask, isAssigned, isLive } from '../../proto/objects/task-state.ts';
 import { mountsDockerSocket } from '../../proto/options/docker-socket.ts';
 import { pinOf } from '../../proto/options/placement-constraint.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
@@ -32,7 +32,6 @@ import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, namesPlacedWith } from '../model/volumes/users.ts';
 import { mayRestart } from '../orchestrator/slot/restart-policy.ts';
 import type { ServiceContext } from '../orchestrator/slot/service-context.ts';
-import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
 import { refusalOfConversion, refusalOfNodes } from '../volumes/replication/conversion.ts';

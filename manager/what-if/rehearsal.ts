@@ -5,7 +5,7 @@
 import type { NewId, NodeId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task, Volume } from '../../proto/objects/objects.ts';
 import { type MirrorStatus, membersOf } from '../../proto/objects/pair.ts';
-import { compareTaskStates, isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { compareTaskStates, isActive, isAssigned, isTerminal } from '../../proto/objects/task-state.ts';
 import { allocate, networkReconciler } from '../allocator/allocator.ts';
 import { WakeQueue } from '../leader/wake-queue.ts';
 import type { Change } from '../model/change.ts';
@@ -14,7 +14,6 @@ import type { View } from '../model/view.ts';
 import { mirrorOn } from '../model/volumes/pairs.ts';
 import { lostTasks } from '../orchestrator/lost-tasks.ts';
 import { serviceReconcilers } from '../orchestrator/orchestrator.ts';
-import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import { failuresToAvoid } from '../scheduler/spread.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';

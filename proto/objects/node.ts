@@ -85,7 +85,6 @@ export interface ContainerAttachment {
   Names: string[];
 }
 
-/** The addresses of a ContainerAttachment. */
 export interface ContainerAddress {
   /** The attachment's id. */
   ID: string;

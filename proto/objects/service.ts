@@ -50,7 +50,6 @@ export interface Service extends Meta<ServiceId> {
 
 /** A change of a service, with its new revision. */
 export interface ServiceChangeRecord {
-  /** The revision's number. */
   Number: number;
   RevisionID: RevisionId;
   At: string;

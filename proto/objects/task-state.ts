@@ -67,6 +67,16 @@ export function isActive({ DesiredState }: SlotTask): boolean {
   return DesiredState !== 'shutdown' && DesiredState !== 'remove';
 }
 
+/** Whether the task was, or may have been, sent to a node's agent. */
+export function isAssigned({ Status }: { readonly Status: { readonly State: TaskState } }): boolean {
+  return compareTaskStates(Status.State, 'assigned') >= 0;
+}
+
+/** Whether the task is meant to stop, and its agent has not reported its end. */
+export function isStopping(task: SlotTask & { readonly Status: { readonly State: TaskState } }): boolean {
+  return !isActive(task) && isAssigned(task) && !isTerminal(task.Status.State);
+}
+
 /** Whether the task exists, should run, and has not ended. */
 export function isLive(
   task: (SlotTask & { readonly Status: { readonly State: TaskState } }) | undefined,

@@ -85,25 +85,25 @@ export function metricKey({ metric, port, path }: AutoscaleOptions): string | un
 /** Validates the combination of labels, and that it suits the service. Throws 'invalid-argument'. */
 export function checkAutoscale(spec: ServiceSpec): void {
   const fault = faultOf(spec);
-  if (fault === undefined) return;
-  throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${fault}`);
+  if (fault !== undefined) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${fault}`);
 }
 
 function faultOf(spec: ServiceSpec): string | undefined {
   const { Labels: labels } = spec;
   const about = Object.keys(labels).find((label) => label.startsWith(`${optionPrefix}autoscale.`));
   if (about === undefined) return undefined;
-  const label = (option: keyof ServiceOptions) => optionLabel(option);
+
   if (!spec.Mode.Replicated && !spec.Mode.ReplicatedJob)
     return `${about} is for services of mode replicated and replicated-job: global services have one task on each node`;
   const max = serviceOption(labels, 'autoscale.max');
-  if (max === undefined) return `${about} has no effect without ${label('autoscale.max')}`;
+  if (max === undefined) return `${about} has no effect without ${optionLabel('autoscale.max')}`;
   const metric = serviceOption(labels, 'autoscale.metric');
   const source = serviceOption(labels, 'autoscale.source');
   const min = serviceOption(labels, 'autoscale.min');
-  if (min > max) return `${label('autoscale.min')} (${min}) is above ${label('autoscale.max')} (${max})`;
+  if (min > max)
+    return `${optionLabel('autoscale.min')} (${min}) is above ${optionLabel('autoscale.max')} (${max})`;
   if (min === 0 && source === undefined)
-    return `${label('autoscale.min')}=0 needs ${label('autoscale.source')}, another service whose tasks are measured: with no tasks to measure, the service could never scale up again`;
+    return `${optionLabel('autoscale.min')}=0 needs ${optionLabel('autoscale.source')}, another service whose tasks are measured: with no tasks to measure, the service could never scale up again`;
   return metric.kind === 'prometheus' ? metricFault(labels) : usageFault(spec, metric.kind);
 }
 
@@ -148,7 +148,6 @@ export interface TaskUsage {
 /** Returns a task's newest sample, regardless of its age, or undefined if there is none. */
 export type UsageOf = (taskId: TaskId) => TaskUsage | undefined;
 
-/** Whether a service is scaled by its tasks' usage. */
 export function isAutoscaled(service: Service): boolean {
   return autoscaleOptions(service.Spec.Labels) !== undefined;
 }

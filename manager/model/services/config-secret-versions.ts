@@ -6,6 +6,7 @@
  * kept while a service, or a revision that it can return to, uses them. (Users' names contain no @.) The result is one log entry
  * that changes the objects and every service that uses them, according to the service's label (proto/options/rotation.ts).
  */
+
 import type { ConfigId, NewId, RevisionId, SecretId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Config, Secret, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
@@ -16,7 +17,8 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
 import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
-import { type Author, updateServiceChanges } from './service-changes.ts';
+import { referencesOf } from './object-references.ts';
+import { type Author, type ServiceChanges, updateServiceChanges } from './service-changes.ts';
 
 export type DataKind = 'config' | 'secret';
 type DataObject = Config | Secret;
@@ -63,12 +65,8 @@ export function newVersion(
   requireNewest(kind, current);
   if (current.Spec.Data === Data) return { id: current.ID, services: [], changes: [] };
   const { id, changes } = replaceObject(view, kind, current, { ...current.Spec, Data }, newId);
-  const services = rotateServices(view, kind, current.ID, id, now, newId);
-  return {
-    id,
-    services: services.map(({ service, rotation }) => ({ service, rotation })),
-    changes: [...changes, ...services.flatMap((one) => one.changes)],
-  };
+  const rotated = rotateServices(view, kind, current.ID, id, now, newId);
+  return { ...rotated, changes: [...changes, ...rotated.changes] };
 }
 
 /** Returns the changes that replace `current` with a new object and keep it as an earlier version. Services don't change. */
@@ -109,17 +107,10 @@ export function previousVersion(
   if (previous === undefined) {
     throw new ShoalError('failed-precondition', `${kind} ${Name} has no earlier version to go back to`);
   }
-  const services = rotateServices(view, kind, current.ID, previous.ID, now, newId);
+  const rotated = rotateServices(view, kind, current.ID, previous.ID, now, newId);
   const restored = { ...previous, Spec: { ...previous.Spec, Name } };
-  return {
-    id: previous.ID,
-    services: services.map(({ service, rotation }) => ({ service, rotation })),
-    changes: [
-      keepAsEarlier(kind, current, earlier),
-      { op: 'update', kind, object: restored } as Change,
-      ...services.flatMap(({ changes }) => changes),
-    ],
-  };
+  const renames = [keepAsEarlier(kind, current, earlier), { op: 'update', kind, object: restored } as Change];
+  return { ...rotated, changes: [...renames, ...rotated.changes] };
 }
 
 /** Returns the changes that remove the unused earlier versions of a config or secret. */
@@ -157,21 +148,19 @@ function isUsed(view: View, kind: DataKind, id: string): boolean {
   return view.list('service').some(({ PreviousSpec }) => PreviousSpec && refersTo(PreviousSpec, kind, id));
 }
 
-function refersTo({ TaskTemplate }: ServiceSpec, kind: DataKind, id: string): boolean {
-  const { Secrets = [], Configs = [] } = TaskTemplate.ContainerSpec;
-  return kind === 'secret'
-    ? Secrets.some(({ SecretID }) => SecretID === id)
-    : Configs.some(({ ConfigID }) => ConfigID === id);
+function refersTo(spec: ServiceSpec, kind: DataKind, id: string): boolean {
+  return referencesOf(spec).some((one) => one.kind === kind && one.target === id);
 }
 
 // ---------------------------------------------------------------- services
 
 function rotateServices(view: View, kind: DataKind, from: string, to: DataId, now: number, newId: NewId) {
-  return view.find('service', kind, from).map((service) => {
+  const updates = view.find('service', kind, from).map((service) => {
     const spec = withVersions(service.Spec, new Map([[from, to]]));
-    const { changes, rotation } = rotateService(view, service, spec, now, newId);
-    return { service, rotation, changes };
+    return { service, ...rotateService(view, service, spec, now, newId) };
   });
+  const services = updates.map(({ service, rotation }) => ({ service, rotation }));
+  return { id: to, services, changes: updates.flatMap(({ changes }) => changes) };
 }
 
 /** Replaces versions in a spec by id; their paths in the container stay the same. */
@@ -222,11 +211,7 @@ export function rotateService(
  * signal. Docker Engines can't do that, so their tasks keep the old revision and are replaced by the rolling update. An update in
  * progress continues and keeps its rollback target.
  */
-function moveRunningTasks(
-  view: View,
-  service: Service,
-  update: { readonly service: Service; readonly changes: readonly Change[] },
-): Change[] {
+function moveRunningTasks(view: View, service: Service, update: ServiceChanges): Change[] {
   const { PreviousSpec, UpdateStatus } = service;
   const { PreviousRevisionID } = service.Private;
   const RevisionID = update.service.Private.RevisionID;

@@ -33,7 +33,6 @@ import { dirtyTest } from './dirty-task.ts';
  */
 type Occasion = 'start' | 'first-start' | 'update' | 'move';
 
-/** The services that depend on `service`. */
 export function dependentsOf(view: View, service: Pick<Service, 'Spec'>): Service[] {
   return view.find('service', 'dependency', service.Spec.Name);
 }
@@ -238,7 +237,6 @@ export function dependencyCycle(view: View, specs: readonly ServiceSpec[]): stri
   return undefined;
 }
 
-/** The error message for a cycle. */
 export function describeCycle(cycle: readonly string[]): string {
   return `services have a dependency cycle, so none of them would ever start: ${cycle.join(' → ')}`;
 }

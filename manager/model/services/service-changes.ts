@@ -12,17 +12,17 @@ import type {
   CronRun,
   Service,
   ServiceChangeRecord,
-  ServiceMode,
   ServiceRevision,
   ServiceSpec,
   UpdateStatus,
 } from '../../../proto/objects/objects.ts';
-import type { FieldChange } from '../../../proto/objects/service.ts';
+import { type FieldChange, isPaused } from '../../../proto/objects/service.ts';
 import { fieldChanges, shortened, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
+import { timestamp } from '../stored-time.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 import { addedDigest, differenceTest } from './dirty-task.ts';
@@ -55,18 +55,14 @@ export function createServiceChanges(
 ): ServiceChanges {
   const accepted = storedSpec(spec);
   const serviceId = newId<ServiceId>();
-  const revision = revisionOf(newId<RevisionId>(), serviceId, 1, accepted);
+  const revision = { ...newMeta(newId<RevisionId>()), ServiceID: serviceId, Number: 1, Spec: accepted };
+  const isJob = ['ReplicatedJob', 'GlobalJob'].includes(modeName(accepted.Mode));
   const service: Service = {
     ...newMeta(serviceId),
     Spec: accepted,
     Endpoint: endpointOf({ Spec: accepted, Endpoint: { Spec: {} } }),
-    ...(isJob(accepted.Mode)
-      ? { JobStatus: { JobIteration: { Index: 0 }, LastExecution: timestamp(now) } }
-      : {}),
-    Private: {
-      RevisionID: revision.ID,
-      History: [buildChangeRecord(revision, now, author, 'created')],
-    },
+    ...(isJob && { JobStatus: { JobIteration: { Index: 0 }, LastExecution: timestamp(now) } }),
+    Private: { RevisionID: revision.ID, History: [buildChangeRecord(revision, now, author, 'created')] },
   };
   return {
     service,
@@ -118,23 +114,22 @@ export function updateServiceChanges(
   }
   const changes = fieldChanges(service.Spec, Spec);
   const summary = changes.length > 0 ? '' : `${isRollback ? 'rollback, ' : ''}nothing differs`;
+  const { Autoscale: _autoscale, ...keptPrivate } = service.Private;
   const next: Service = {
     ...kept,
     Spec,
     Endpoint: endpointOf({ Spec, Endpoint: service.Endpoint }),
     PreviousSpec: service.Spec,
-    ...(isRollback
-      ? {
-          UpdateStatus: {
-            State: 'rollback_started',
-            StartedAt: timestamp(now),
-            Message: 'manually requested rollback',
-          },
-        }
-      : {}),
+    ...(isRollback && {
+      UpdateStatus: {
+        State: 'rollback_started',
+        StartedAt: timestamp(now),
+        Message: 'manually requested rollback',
+      },
+    }),
     ...(job && { JobStatus: job.JobStatus }),
     Private: {
-      ...withoutAutoscale(service.Private),
+      ...keptPrivate,
       ...(Autoscale && { Autoscale }),
       ...job?.cron,
       RevisionID: target.revision.ID,
@@ -143,10 +138,6 @@ export function updateServiceChanges(
     },
   };
   return { service: next, changes: [...target.changes, { op: 'update', kind: 'service', object: next }] };
-}
-
-function withoutAutoscale({ Autoscale: _, ...rest }: Service['Private']): Service['Private'] {
-  return rest;
 }
 
 /**
@@ -163,10 +154,7 @@ function withCredentialsOf(
     Spec: revision.Spec,
     Private: { ...service.Private, RevisionID: revision.ID, History: withRecord(service, record) },
   };
-  return {
-    service: refreshed,
-    changes: [...changes, { op: 'update', kind: 'service', object: refreshed }],
-  };
+  return { service: refreshed, changes: [...changes, { op: 'update', kind: 'service', object: refreshed }] };
 }
 
 /**
@@ -174,13 +162,11 @@ function withCredentialsOf(
  * case. Otherwise each routine renewal of the credentials would resume a broken update and stop one more task.
  */
 function isPausedByRejection(view: View, service: Service): boolean {
-  const state = service.UpdateStatus?.State;
-  if (state !== 'paused' && state !== 'rollback_paused') return false;
+  if (!isPaused(service)) return false;
   const tasks = view.find('task', 'service', service.ID);
   return tasks.some((task) => isAttempt(service, task) && task.Status.State === 'rejected');
 }
 
-/** Returns the service with its paused update or rollback resumed. */
 function resumed(service: Service, now: number): Service {
   const isRollback = service.UpdateStatus?.State === 'rollback_paused';
   const UpdateStatus: UpdateStatus = {
@@ -224,7 +210,6 @@ export function buildChangeRecord(
   };
 }
 
-/** Returns the service's history with `record` added. */
 export function withRecord(service: Service, record: ServiceChangeRecord): ServiceChangeRecord[] {
   return [...(service.Private.History ?? []), record].slice(-keptRecords);
 }
@@ -260,17 +245,8 @@ function targetOf(view: View, service: Service, update: ServiceUpdate, newId: Ne
 function newRevision(view: View, service: Service, spec: ServiceSpec, newId: NewId): Target {
   const numbers = view.find('revision', 'service', service.ID).map((revision) => revision.Number);
   const number = numbers.reduce((highest, one) => Math.max(highest, one), 0) + 1;
-  const revision = revisionOf(newId<RevisionId>(), service.ID, number, spec);
+  const revision = { ...newMeta(newId<RevisionId>()), ServiceID: service.ID, Number: number, Spec: spec };
   return { revision, changes: [{ op: 'create', kind: 'revision', object: revision }] };
-}
-
-function revisionOf(
-  id: RevisionId,
-  serviceId: ServiceId,
-  number: number,
-  spec: ServiceSpec,
-): ServiceRevision {
-  return { ...newMeta(id), ServiceID: serviceId, Number: number, Spec: spec };
 }
 
 function checkSameService(service: Service, spec: ServiceSpec): void {
@@ -280,10 +256,6 @@ function checkSameService(service: Service, spec: ServiceSpec): void {
   if (modeName(spec.Mode) !== modeName(service.Spec.Mode)) {
     throw new ShoalError('not-supported', 'service mode change is not allowed');
   }
-}
-
-function isJob(mode: ServiceMode): boolean {
-  return modeName(mode) === 'ReplicatedJob' || modeName(mode) === 'GlobalJob';
 }
 
 /** Whether a job's update only pins the image to the digest that the job's last run used. */
@@ -310,24 +282,13 @@ function nextRun(
   now: number,
 ): { JobStatus: NonNullable<Service['JobStatus']>; cron: Pick<Service['Private'], 'Cron'> } | undefined {
   if (!service.JobStatus) return undefined;
-  const JobStatus = nextJobStatus(service.JobStatus, now);
+  const Iteration = service.JobStatus.JobIteration.Index + 1;
+  const JobStatus = { JobIteration: { Index: Iteration }, LastExecution: timestamp(now) };
   const { Cron } = service.Private;
   if (cronOptions(spec.Labels) === undefined) return { JobStatus, cron: {} };
   const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) !== (service.Spec.TaskTemplate.ForceUpdate ?? 0);
   // A rollback must not start a run, even though it changes ForceUpdate when it undoes a forced run.
   if (!isForced || isRollback) return undefined;
-  const Iteration = JobStatus.JobIteration.Index;
   const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running' };
   return { JobStatus, cron: { Cron: { Schedule: '', ...Cron, Runs: [...(Cron?.Runs ?? []), run] } } };
-}
-
-function nextJobStatus(
-  status: NonNullable<Service['JobStatus']>,
-  now: number,
-): NonNullable<Service['JobStatus']> {
-  return { JobIteration: { Index: status.JobIteration.Index + 1 }, LastExecution: timestamp(now) };
-}
-
-function timestamp(now: number): string {
-  return new Date(now).toISOString();
 }

@@ -2,7 +2,7 @@
 import type { Service } from '../../../proto/objects/objects.ts';
 import { currentTask, isLive } from '../../../proto/objects/task-state.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
-import type { Change } from '../change.ts';
+import { type Change, markTask } from '../change.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 
@@ -18,13 +18,7 @@ export function startChanges(view: View, { IsStopped, ...service }: Service): Ch
   const restarts = [...slots].flatMap((tasks): Change[] => {
     const task = currentTask(tasks);
     if (!task || isLive(task) || task.Private.IsRestartRequested) return [];
-    return [
-      {
-        op: 'update',
-        kind: 'task',
-        object: { ...task, Private: { ...task.Private, IsRestartRequested: true } },
-      },
-    ];
+    return [markTask(task, { IsRestartRequested: true })];
   });
   return IsStopped ? [{ op: 'update', kind: 'service', object: service }, ...restarts] : restarts;
 }

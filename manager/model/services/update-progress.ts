@@ -2,9 +2,11 @@
  * The progress of a service's update, derived from stored objects: its tasks, its times, and what it waits for. The
  * rollout uses the same times.
  */
+
 import type { Service, Task, UpdateConfig } from '../../../proto/objects/objects.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
 import { isLive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { timestamp } from '../stored-time.ts';
 import { slotKey } from '../tables.ts';
 import { cause, explainTask, type Reason } from '../task-reason.ts';
 import type { View } from '../view.ts';
@@ -14,11 +16,7 @@ import { dirtyTest } from './dirty-task.ts';
 const defaultMonitorMs = 5_000;
 
 /** Returns the settings of the current update or rollback, and its durations in ms. */
-export function updateTimes(service: Service): {
-  readonly config: UpdateConfig;
-  readonly delayMs: number;
-  readonly monitorMs: number;
-} {
+export function updateTimes(service: Service): { config: UpdateConfig; delayMs: number; monitorMs: number } {
   const isRollback = service.UpdateStatus?.State === 'rollback_started';
   const config = (isRollback ? service.Spec.RollbackConfig : service.Spec.UpdateConfig) ?? { Parallelism: 1 };
   return {
@@ -58,10 +56,10 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   const lastMs = settled.reduce((last, at) => Math.max(last, at), 0);
   if (outdated.length > 0 && lastMs + delayMs > now)
     return cause(
-      `${far}; the next task will be updated after the update delay, at ${time(lastMs + delayMs)}`,
+      `${far}; the next task will be updated after the update delay, at ${timestamp(lastMs + delayMs)}`,
     );
   if (outdated.length === 0 && lastMs + monitorMs > now)
-    return cause(`${far}; monitoring for failures until ${time(lastMs + monitorMs)}`);
+    return cause(`${far}; monitoring for failures until ${timestamp(lastMs + monitorMs)}`);
   if (outdated.length > 0 && unmetDependencies(view, service, 'update').length > 0)
     return cause(`${far}; the next task will be updated when the service's dependencies are met`);
   // A task that ended before its restart delay was over is replaced only after that delay.
@@ -71,8 +69,4 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   if (failed)
     return cause(`${far}; task ${failed.ID} is ${failed.Status.State}: ${explainTask(view, failed, now)}`);
   return { kind: 'step', by: 'managers', text: `${far}; waiting for the managers to continue` };
-}
-
-function time(atMs: number): string {
-  return new Date(atMs).toISOString();
 }

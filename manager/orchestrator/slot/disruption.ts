@@ -5,12 +5,14 @@
 
 import { nodeDrainLabel, nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
+import { isAssigned } from '../../../proto/objects/task-state.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
+import type { View } from '../../model/view.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
 import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
-import { isAssigned, isServing } from './slot.ts';
+import { isServing } from './slot.ts';
 
 /**
  * Returns whether tasks leave a drained node start-first or stop-first. The service's label decides, or else its update order.
@@ -68,6 +70,11 @@ export function lossReason(context: ServiceContext, task: Task): string | undefi
   if (problem !== undefined || node === undefined) return problem;
   if (!constraintProblem(node, context.service.Spec)) return undefined;
   return constraintProblem(node, placedSpec(context.view, task.ServiceID, specOf(context, task)));
+}
+
+/** Whether a task is marked for a move, or is on a drained node. */
+export function isToMove(view: View, task: Task): boolean {
+  return task.Private.Move !== undefined || view.get('node', task.NodeID)?.Spec.Availability === 'drain';
 }
 
 /** Whether a task is lost: its node is down, or its engine counts as lost. */

@@ -6,13 +6,13 @@
 
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
-import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isStopping, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isolationHoldMs } from '../../../proto/options/isolation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
-import type { ChangeOf } from '../../model/change.ts';
+import type { Change } from '../../model/change.ts';
 import { endedByItself } from '../../model/services/failures.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { beganAt } from '../../model/stored-time.ts';
@@ -20,12 +20,9 @@ import { slotKey } from '../../model/tables.ts';
 import { volumeOnNodeOf } from '../../model/volumes/location.ts';
 import { ownerDown } from '../../model/volumes/wait-reasons.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
-import { isAssigned } from './slot.ts';
 
 const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;
-
-type TaskMerge = Extract<ChangeOf<'task'>, { op: 'merge' }>;
 
 /** Whether the agents guarantee that no slot of the service ever runs two tasks, even when nodes fail or are disconnected. */
 export function isFenced(service: Service): boolean {
@@ -109,7 +106,7 @@ export function explainToleration(
   task: Task,
   node: ClusterNode,
   until: number,
-): TaskMerge[] {
+): Change[] {
   const volume = keepingVolume(context, task, node);
   const Err = volume
     ? ownerDown(context.view, volume, node)
@@ -141,7 +138,7 @@ export function stopDeadline(
   context: ServiceContext,
   task: Task,
 ): { at: number; isGuarded: boolean } | undefined {
-  if (isActive(task) || isTerminal(task.Status.State) || !isAssigned(task)) return undefined;
+  if (!isStopping(task)) return undefined;
   const node = context.view.get('node', task.NodeID);
   if (node === undefined) return undefined;
   const stoppedAt = stoppedByAgentAt(context, task, node);

@@ -4,7 +4,7 @@ import type { NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../../model/change.ts';
@@ -17,7 +17,7 @@ import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
 import { hasStarted, lastUseInSlot } from '../../model/volumes/last-use.ts';
-import { goalState, isAssigned, type Slot } from './slot.ts';
+import { goalState, type Slot } from './slot.ts';
 import { revisionChoice, type TaskRevision } from './task-revision.ts';
 
 export interface ServiceContext {
@@ -106,6 +106,12 @@ export function constraintProblem(node: ClusterNode, spec: ServiceSpec): string 
   return explanation && `node ${nodeName(node)} does not satisfy the constraint ${explanation}`;
 }
 
+/** Returns why a node must have no task of a global service or job, or undefined when the node is eligible. */
+export function ineligibility({ view, service }: ServiceContext, id: NodeId): string | undefined {
+  const node = view.get('node', id);
+  return nodeProblem(node, id) ?? (node && constraintProblem(node, service.Spec));
+}
+
 interface TaskOrigin {
   readonly replaces?: TaskId;
   readonly cause?: NonNullable<Task['Private']['Cause']>;
@@ -121,7 +127,6 @@ interface TaskOrigin {
   readonly reason?: string | undefined;
 }
 
-/** Creates a task in a slot. */
 export function createTask(context: ServiceContext, place: Slot['place'], origin: TaskOrigin): Change {
   const { view, service, now } = context;
   const { ID: RevisionID, Spec } = context.revisionFor(place);

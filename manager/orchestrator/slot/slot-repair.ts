@@ -5,9 +5,9 @@
 
 import type { Task } from '../../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
-import { currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { currentTask, isActive, isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
-import type { Change, ChangeOf } from '../../model/change.ts';
+import type { Change } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
 import { endedByItself, failuresWith } from '../../model/services/failures.ts';
@@ -18,7 +18,7 @@ import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, stopDeadline, toleratedUntil } from './partition-policy.ts';
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
-import { createdAtMs, goalState, isAssigned, isServing, type Slot } from './slot.ts';
+import { createdAtMs, goalState, isServing, type Slot } from './slot.ts';
 
 export interface SlotRepair {
   readonly slot: Slot;
@@ -33,8 +33,6 @@ export interface SlotRepair {
    */
   readonly state: 'live' | 'finished' | 'dead';
 }
-
-type TaskMerge = Extract<ChangeOf<'task'>, { op: 'merge' }>;
 
 /** An active task that ended or can't stay on its node. */
 interface FailedTask {
@@ -57,7 +55,12 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
     if (loss !== undefined || isTerminal(task.Status.State)) failed.push({ task, loss });
     else healthy.push(task);
   }
-  const tolerated = explainTolerations(context, healthy);
+  // Tasks on nodes that are down say why they are not replaced yet, and until when.
+  const tolerated = healthy.flatMap((task) => {
+    const node = context.view.get('node', task.NodeID);
+    const until = node && toleratedUntil(context, task, node);
+    return node && until !== undefined ? [{ task, node, until }] : [];
+  });
   const candidates = chooseKept(context, healthy);
   const kept = candidates.filter((task) => !canBeReplaced(context, task, candidates));
   const dropped = healthy.filter((task) => !kept.includes(task));
@@ -80,16 +83,16 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   const successor = replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot) : undefined);
   if (successor) changes.push(successor);
   const starts = startWaiting(context, slot, kept, stopped);
-  changes.push(
-    ...starts.changes,
-    ...tolerated.changes.filter(({ id }) => kept.some((task) => task.ID === id)),
-  );
+  changes.push(...starts.changes);
+  for (const { task, node, until } of tolerated)
+    if (kept.includes(task)) changes.push(...explainToleration(context, task, node, until));
+  const tolerationEnds = tolerated.map(({ until }) => until).filter(Number.isFinite);
   const isLive = kept.length > 0 || successor !== undefined || delayedUntil !== undefined;
   return {
     slot,
     mayReplace,
     changes,
-    wakeAt: earlier(earlier(delayedUntil, starts.wakeAt), tolerated.wakeAt),
+    wakeAt: tolerationEnds.reduce(earlier, earlier(delayedUntil, starts.wakeAt)),
     state: isLive ? 'live' : restState(context, slot),
   };
 }
@@ -103,23 +106,6 @@ function needsNothing(context: ServiceContext, slot: Slot): boolean {
   if (!task || others.length > 0 || task.DesiredState !== goalState(context.service)) return false;
   if (isTerminal(task.Status.State) || lossReason(context, task) !== undefined) return false;
   return context.view.get('node', task.NodeID)?.Status.State !== 'down';
-}
-
-/** Explains, for tasks on nodes that are down, why they are not replaced yet and until when. */
-function explainTolerations(
-  context: ServiceContext,
-  healthy: readonly Task[],
-): { changes: TaskMerge[]; wakeAt: number | undefined } {
-  const changes: TaskMerge[] = [];
-  let wakeAt: number | undefined;
-  for (const task of healthy) {
-    const node = context.view.get('node', task.NodeID);
-    const until = node && toleratedUntil(context, task, node);
-    if (until === undefined) continue;
-    changes.push(...explainToleration(context, task, node!, until));
-    if (Number.isFinite(until)) wakeAt = earlier(wakeAt, until);
-  }
-  return { changes, wakeAt };
 }
 
 /** Chooses the healthy tasks to keep. It prefers an up-to-date task, and keeps two tasks while one replaces the other. */
@@ -182,7 +168,6 @@ function stopReason(task: Task, kept: readonly Task[]): string {
   return belongsToUpdate ? 'the update is paused' : 'its slot has another task';
 }
 
-/** Whether a task has to be replaced: it is dirty, or has to leave its node. */
 function mustBeReplaced(context: ServiceContext, task: Task): boolean {
   return context.isDirty(task) || isLeaving(context, task);
 }
@@ -249,7 +234,7 @@ function requestedRestart(context: ServiceContext, slot: Slot): Change | undefin
   if (!last?.Private.IsRestartRequested || context.isDirty(last)) return undefined;
   return createTask(context, slot.place, {
     replaces: last.ID,
-    waits: awaitsStop(context, slot, []),
+    waits: awaitsStop(context, slot),
     reason: `a user has restarted task ${last.ID}`,
   });
 }
@@ -262,21 +247,23 @@ function awaitsAttempt({ service, isDirty }: ServiceContext, slot: Slot, kept: r
   return isRollingOut(service) && kept.some(isDirty) && !slot.tasks.some((task) => isAttempt(service, task));
 }
 
+/** Creates a slot's first task. The task waits for earlier tasks that are still stopping. */
+export function fillSlot(context: ServiceContext, slot: Slot): Change {
+  return createTask(context, slot.place, { waits: awaitsStop(context, slot) });
+}
+
 /** Whether an earlier task of a slot still has to stop. `stopped` lists the tasks that the current changes stop. */
-export function awaitsStop(context: ServiceContext, slot: Slot, stopped: readonly Task[]): boolean {
+export function awaitsStop(context: ServiceContext, slot: Slot, stopped: readonly Task[] = []): boolean {
   return waitsOf(context, slot, stopped).length > 0;
 }
 
 /** Returns, for each earlier task of a slot that may still run, when it began to stop and when it will have stopped. */
 function waitsOf(context: ServiceContext, slot: Slot, stopped: readonly Task[]) {
-  return [...slot.tasks, ...stopped.map((task) => ({ ...task, DesiredState: 'shutdown' as const }))].flatMap(
-    (task) => {
-      const wait = stopDeadline(context, task);
-      return wait
-        ? [{ ...wait, stoppingSince: beganAt(task.Private.RetiredAt ?? context.now, context) }]
-        : [];
-    },
-  );
+  const stopping = stopped.map((task): Task => ({ ...task, DesiredState: 'shutdown' }));
+  return [...slot.tasks, ...stopping].flatMap((task) => {
+    const wait = stopDeadline(context, task);
+    return wait ? [{ ...wait, stoppingSince: beganAt(task.Private.RetiredAt ?? context.now, context) }] : [];
+  });
 }
 
 /** Starts tasks whose delay is over and whose predecessors have stopped, or had enough time to stop. */
@@ -302,14 +289,9 @@ function startWaiting(
     );
     const dueAt = Math.max(startAt, ...waits);
     if (dueAt === Number.POSITIVE_INFINITY) continue;
+    const fields = { DesiredState: goalState(context.service) };
     if (dueAt > context.now) wakeAt = earlier(wakeAt, dueAt);
-    else if (!isHeld(context, kept, task))
-      changes.push({
-        op: 'merge',
-        kind: 'task',
-        id: task.ID,
-        fields: { DesiredState: goalState(context.service) },
-      });
+    else if (!isHeld(context, kept, task)) changes.push({ op: 'merge', kind: 'task', id: task.ID, fields });
   }
   return { changes, wakeAt };
 }

@@ -3,7 +3,7 @@
  * of earlier tasks and at most one active task, or two during a replacement.
  */
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { slotKey } from '../../model/tables.ts';
 
 export interface Slot {
@@ -26,11 +26,6 @@ export function isOfIteration(service: Service, task: Task): boolean {
 
 export function isServing(task: Task): boolean {
   return isActive(task) && task.Status.State === 'running';
-}
-
-/** Whether the task was, or may have been, sent to a node's agent. */
-export function isAssigned(task: Task): boolean {
-  return compareTaskStates(task.Status.State, 'assigned') >= 0;
 }
 
 /** When a task was created, in ms since the epoch. */
@@ -65,10 +60,8 @@ function mainTask(slot: Slot): Task | undefined {
  */
 export function scaleDownOrder(slots: readonly Slot[]): Slot[] {
   const rows = slots.map((slot) => ({ slot, task: mainTask(slot) }));
-  rows.sort((left, right) => {
-    const byServing = Number(serves(right.task)) - Number(serves(left.task));
-    return byServing || (left.slot.place.Slot ?? 0) - (right.slot.place.Slot ?? 0);
-  });
+  const serves = (task: Task | undefined) => Number(task !== undefined && isServing(task));
+  rows.sort((a, b) => serves(b.task) - serves(a.task) || (a.slot.place.Slot ?? 0) - (b.slot.place.Slot ?? 0));
   const seen = new Map<string, number>();
   const ranked = rows.map(({ slot, task }) => {
     if (!task?.NodeID || isTerminal(task.Status.State)) return { slot, rank: Number.POSITIVE_INFINITY };
@@ -78,8 +71,4 @@ export function scaleDownOrder(slots: readonly Slot[]): Slot[] {
   });
   ranked.sort((left, right) => (left.rank === right.rank ? 0 : left.rank - right.rank));
   return ranked.map(({ slot }) => slot);
-}
-
-function serves(task: Task | undefined): boolean {
-  return task !== undefined && isServing(task);
 }

@@ -6,10 +6,9 @@ import type { Change } from '../../../manager/model/change.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import { reconcilers } from '../../../manager/orchestrator/orchestrator.ts';
-import { isAssigned } from '../../../manager/orchestrator/slot/slot.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, Task, UpdateConfig } from '../../../proto/objects/objects.ts';
-import { isActive, isTerminal, type TaskState } from '../../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isTerminal, type TaskState } from '../../../proto/objects/task-state.ts';
 import {
   makeCluster,
   makeNode,
