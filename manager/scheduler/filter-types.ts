@@ -1,5 +1,7 @@
-/** Types for the scheduler's filters and their input. */
+/** The scheduler's filters and their input. */
+
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { View } from '../model/view.ts';
 import type { NodeEntry, NodeTable } from './node-table.ts';
 
@@ -18,4 +20,18 @@ export interface NodeFilter {
   passes(entry: NodeEntry): boolean;
   /** Explains to users why the nodes in `failed` don't pass. `total` is the number of nodes in the cluster. */
   explain(failed: readonly NodeEntry[], total: number): string[];
+}
+
+/** Creates a filter that passes the nodes without an obstacle. `describe` explains one obstacle, given the nodes that have it. */
+export function obstacleFilter<Obstacle>(
+  kind: 'static' | 'dynamic',
+  obstacleOf: (entry: NodeEntry) => Obstacle | undefined,
+  describe: (obstacle: Obstacle, entries: readonly NodeEntry[], total: number) => string,
+): NodeFilter {
+  return {
+    isStatic: kind === 'static',
+    passes: (entry) => obstacleOf(entry) === undefined,
+    explain: (failed, total) =>
+      [...groupBy(failed, obstacleOf)].map(([obstacle, entries]) => describe(obstacle!, entries, total)),
+  };
 }

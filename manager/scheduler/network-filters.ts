@@ -21,9 +21,9 @@ import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
-import type { NodeFilter, PlacementRequest } from './filter-types.ts';
+import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
+import { nodes, nodesHave, whyUnable } from './unschedulable-reason.ts';
 
 /** Older engines accept packets that another host on the LAN sends to 127.0.0.1. The version is checked because a node can't test itself for this flaw. */
 const firstGuardingEngine = 28;
@@ -61,18 +61,16 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
       [
         ...groupBy(failed, (entry) => (lacksCapability(entry) ? whyUnable(entry.node) : entry.plane.kind)),
       ].map(([kind, entries]) => {
-        const nodeCount = nodes(entries.length);
-        const have = hasOrHave(entries.length);
+        const have = nodesHave(entries);
         const why = firstReason(entries);
         if (entries.some(lacksCapability)) {
-          return `${what} with a PROXY protocol header (label shoal.ingress=proxy-protocol), and ${nodeCount} ${have} ${kind}`;
+          return `${what} with a PROXY protocol header (label shoal.ingress=proxy-protocol), and ${have} ${kind}`;
         }
-        if (kind !== 'proxy')
-          return `${what}, and ${nodeCount} ${have} no routing mesh${why}: publish it in mode=host`;
+        if (kind !== 'proxy') return `${what}, and ${have} no routing mesh${why}: publish it in mode=host`;
         const proxy = `a TCP proxy in place of a routing mesh${why}`;
         return udp === undefined
-          ? `${what}, and ${nodeCount} ${have} ${proxy}, whose tasks the nodes with a mesh can't reach: publish it in mode=host, or label the service shoal.ingress=local`
-          : `port ${nameOf(udp)}/udp is published in ingress mode, and ${nodeCount} ${have} ${proxy}: publish it in mode=host`;
+          ? `${what}, and ${have} ${proxy}, whose tasks the nodes with a mesh can't reach: publish it in mode=host, or label the service shoal.ingress=local`
+          : `port ${nameOf(udp)}/udp is published in ingress mode, and ${have} ${proxy}: publish it in mode=host`;
       }),
   };
 }
@@ -88,7 +86,7 @@ export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined
     explain: (failed) =>
       [...groupBy(failed, ({ plane }) => plane.kind === 'docker')].map(([isStock, entries]) => {
         const lacks = isStock ? 'no shoald' : `no overlay networks${firstReason(entries)}`;
-        return `${what}, and ${nodes(entries.length)} ${hasOrHave(entries.length)} ${lacks}`;
+        return `${what}, and ${nodesHave(entries)} ${lacks}`;
       }),
   };
 }
@@ -113,7 +111,7 @@ export function meshProtocols({ spec }: PlacementRequest): NodeFilter | undefine
     isStatic: false,
     passes: ({ plane }) => plane.kind === 'docker',
     explain: (failed) => [
-      `${what}, and ${nodes(failed.length)} ${hasOrHave(failed.length)} a routing mesh for TCP and UDP only: publish it in mode=host`,
+      `${what}, and ${nodesHave(failed)} a routing mesh for TCP and UDP only: publish it in mode=host`,
     ],
   };
 }
@@ -258,13 +256,10 @@ export function portAddresses({ spec, table }: PlacementRequest): NodeFilter | u
       ? `no overlay networks and a Docker Engine older than ${firstGuardingEngine}, which lets other hosts reach ports on 127.0.0.1: upgrade the engine`
       : undefined;
   };
-  return {
-    isStatic: false,
-    passes: (entry) => obstacleOf(entry) === undefined,
-    explain: (failed) =>
-      [...groupBy(failed, obstacleOf)].map(
-        ([obstacle, { length }]) =>
-          `ports are published only on ${all.join(' and ')}, and ${nodes(length)} ${hasOrHave(length)} ${obstacle}`,
-      ),
-  };
+  const what = `ports are published only on ${all.join(' and ')}`;
+  return obstacleFilter(
+    'dynamic',
+    obstacleOf,
+    (lack, entries) => `${what}, and ${nodesHave(entries)} ${lack}`,
+  );
 }

@@ -7,7 +7,7 @@ import { type DataPlane, dataPlaneOf, engineOf } from '../../proto/networks/data
 import { hasAddress } from '../../proto/networks/node-addresses.ts';
 import type { NetworkId, NodeId, RevisionId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, GenericResource, ServiceSpec, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isTerminal } from '../../proto/objects/task-state.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -180,17 +180,15 @@ export class NodeTable {
     const entry = this.nodes.get(node.ID);
     if (!entry) {
       this.nodes.set(node.ID, emptyEntry(node, engine));
-    } else if (entry.engine === engine) {
-      entry.node = node;
-      entry.plane = dataPlaneOf(node);
-    } else {
-      const claims = this.#claimsOn(entry);
-      for (const [id] of claims) this.release(id);
-      entry.node = node;
-      entry.engine = engine;
-      entry.plane = dataPlaneOf(node);
-      for (const [id, claim] of claims) this.place(id, claim);
+      return;
     }
+    // Host ports are counted by engine, so the claims are counted again when the engine has changed.
+    const claims = entry.engine === engine ? [] : this.#claimsOn(entry);
+    for (const [id] of claims) this.release(id);
+    entry.node = node;
+    entry.engine = engine;
+    entry.plane = dataPlaneOf(node);
+    for (const [id, claim] of claims) this.place(id, claim);
   }
 
   #dropNode(id: NodeId): void {
@@ -207,7 +205,8 @@ export class NodeTable {
 
   #putTask(task: Task, view: View): void {
     const claim = this.#claims.get(task.ID);
-    const entry = isOnNode(task) ? this.nodes.get(task.NodeID!) : undefined;
+    const isOnNode = task.NodeID !== undefined && isAssigned(task) && !isTerminal(task.Status.State);
+    const entry = isOnNode ? this.nodes.get(task.NodeID!) : undefined;
     if (!entry) {
       if (claim) this.release(task.ID);
       return;
@@ -319,12 +318,6 @@ function demandOfSpec(spec: ServiceSpec | undefined): Demand {
     memoryBytes: reserved?.MemoryBytes ?? 0,
     ports: spec ? hostPortsOf(spec) : [],
   };
-}
-
-/** Whether a stored task uses resources of its node. */
-function isOnNode(task: Task): boolean {
-  if (task.NodeID === undefined || isTerminal(task.Status.State)) return false;
-  return compareTaskStates(task.Status.State, 'assigned') >= 0;
 }
 
 function emptyEntry(node: ClusterNode, engine: string): NodeEntry {

@@ -8,17 +8,16 @@ import { isolationLabel } from '../../proto/options/isolation.ts';
 import {
   describeConstraint,
   explainConstraints,
-  matchesConstraints,
+  firstViolated,
   parseConstraints,
 } from '../../proto/options/placement-constraint.ts';
 import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { hasDeviceRequests, missingDevice } from '../../proto/options/privileges.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
 import { plural } from '../../proto/syntax/wording.ts';
-import type { NodeFilter, PlacementRequest } from './filter-types.ts';
+import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import {
   locality,
   meshProtocols,
@@ -29,7 +28,7 @@ import {
   workingNetworks,
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
-import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
+import { nodes, nodesHave, whyUnable } from './unschedulable-reason.ts';
 import { removedData } from './volume-placement.ts';
 
 /** The filter factories, in the order in which their filters are applied. */
@@ -78,9 +77,7 @@ export function staticFilterKey(spec: ServiceSpec): string {
 // ---------------------------------------------------------------- node properties
 
 /** Why a node accepts no new tasks; undefined when it does. */
-function unavailability(
-  entry: NodeEntry,
-): 'drained' | 'paused' | 'down' | 'disconnected' | 'not ready' | 'without its engine' | undefined {
+function unavailability(entry: NodeEntry): string | undefined {
   const { Status, Spec, Description } = entry.node;
   if (Spec.Availability === 'drain') return 'drained';
   if (Status.State === 'down' || Status.State === 'disconnected') return Status.State;
@@ -95,15 +92,9 @@ export function isAvailable(entry: NodeEntry): boolean {
 }
 
 function readiness(): NodeFilter {
-  return {
-    isStatic: true,
-    passes: isAvailable,
-    explain: (failed, total) =>
-      [...groupBy(failed, (entry) => unavailability(entry) ?? '')].map(
-        ([state, entries]) =>
-          `${entries.length} of ${nodes(total)} ${plural(entries.length, 'is', 'are')} ${state}`,
-      ),
-  };
+  const describe = (state: string, { length }: readonly NodeEntry[], total: number) =>
+    `${length} of ${nodes(total)} ${plural(length, 'is', 'are')} ${state}`;
+  return obstacleFilter('static', unavailability, describe);
 }
 
 /** Agents without this capability would silently run the tasks without their privileges. */
@@ -117,14 +108,8 @@ function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
 function devices({ spec }: PlacementRequest): NodeFilter | undefined {
   const asked = privilegesOf(spec.Labels);
   if (!asked || !hasDeviceRequests(asked)) return undefined;
-  return {
-    isStatic: true,
-    passes: (entry) => missingDevice(entry.node.Description, asked) === undefined,
-    explain: (failed) =>
-      [...groupBy(failed, (entry) => missingDevice(entry.node.Description, asked))].map(
-        ([missing, entries]) => `${nodes(entries.length)} without ${missing}`,
-      ),
-  };
+  const missingOn = ({ node }: NodeEntry) => missingDevice(node.Description, asked);
+  return obstacleFilter('static', missingOn, (missing, { length }) => `${nodes(length)} without ${missing}`);
 }
 
 function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -155,18 +140,12 @@ function describePlatform(one: Platform): string {
 function constraints({ spec }: PlacementRequest): NodeFilter | undefined {
   const parsed = parseConstraints(spec.TaskTemplate.Placement?.Constraints);
   if (parsed.length === 0) return undefined;
-  const firstFailed = (entry: NodeEntry) =>
-    describeConstraint(parsed.find((one) => !matchesConstraints([one], entry.node)) ?? parsed[0]!);
-  return {
-    isStatic: true,
-    passes: (entry) => matchesConstraints(parsed, entry.node),
-    explain: (failed) =>
-      [...groupBy(failed, firstFailed)].map(([constraint, entries]) =>
-        entries.length === 1
-          ? `placement constraint not satisfied on 1 node: ${explainConstraints(parsed, entries[0]!.node)}`
-          : `placement constraint ${constraint} not satisfied on ${nodes(entries.length)}`,
-      ),
-  };
+  const violatedBy = ({ node }: NodeEntry) => firstViolated(parsed, node);
+  return obstacleFilter('static', violatedBy, (constraint, entries) =>
+    entries.length === 1
+      ? `placement constraint not satisfied on 1 node: ${explainConstraints(parsed, entries[0]!.node)}`
+      : `placement constraint ${describeConstraint(constraint)} not satisfied on ${nodes(entries.length)}`,
+  );
 }
 
 function isolation({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -176,14 +155,9 @@ function isolation({ spec }: PlacementRequest): NodeFilter | undefined {
 
 /** Creates a filter for a capability that not every agent has. `rule` is the explanation for users. */
 function withCapability(capability: AgentCapability, rule: string): NodeFilter {
-  return {
-    isStatic: true,
-    passes: ({ node }) => hasCapability(node.Description.Engine.Labels, capability),
-    explain: (failed) =>
-      [...groupBy(failed, ({ node }) => whyUnable(node))].map(
-        ([why, entries]) => `${rule}, and ${nodes(entries.length)} ${hasOrHave(entries.length)} ${why}`,
-      ),
-  };
+  const lackOf = ({ node }: NodeEntry) =>
+    hasCapability(node.Description.Engine.Labels, capability) ? undefined : whyUnable(node);
+  return obstacleFilter('static', lackOf, (why, entries) => `${rule}, and ${nodesHave(entries)} ${why}`);
 }
 
 /** Requires a node's engine to have the task's volume and log drivers. A node that lists no drivers of a kind passes. */
@@ -198,14 +172,11 @@ function plugins({ spec }: PlacementRequest): NodeFilter | undefined {
   ];
   if (requested.length === 0) return undefined;
   const missing = (entry: NodeEntry) => requested.find(({ type, name }) => !hasPlugin(entry, type, name));
-  return {
-    isStatic: true,
-    passes: (entry) => missing(entry) === undefined,
-    explain: (failed) =>
-      [...groupBy(failed, (entry) => describePlugin(missing(entry) ?? requested[0]!))].map(
-        ([plugin, entries]) => `missing ${plugin} on ${nodes(entries.length)}`,
-      ),
-  };
+  return obstacleFilter(
+    'static',
+    missing,
+    ({ type, name }, { length }) => `missing ${type.toLowerCase()} driver "${name}" on ${nodes(length)}`,
+  );
 }
 
 function volumeDriver(mount: Mount): string | undefined {
@@ -220,17 +191,13 @@ function hasPlugin(entry: NodeEntry, type: string, name: string): boolean {
   );
 }
 
-function describePlugin({ type, name }: { type: string; name: string }): string {
-  return `${type.toLowerCase()} driver "${name}"`;
-}
-
 // ---------------------------------------------------------------- free resources
 
 function processors({ spec }: PlacementRequest): NodeFilter | undefined {
   const requested = spec.TaskTemplate.Resources?.Reservations?.NanoCPUs ?? 0;
   if (requested <= 0) return undefined;
   const free = (entry: NodeEntry) => entry.node.Description.Resources.NanoCPUs - entry.nanoCpus;
-  return shortage('CPU', requested, free, describeCpus);
+  return shortage('CPU', requested, free, (nanoCpus) => `${Number((nanoCpus / 1e9).toFixed(3))} CPUs`);
 }
 
 function memory({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -265,18 +232,12 @@ function genericResources({ spec }: PlacementRequest): NodeFilter | undefined {
   if (requested.length === 0) return undefined;
   const missingKind = (entry: NodeEntry) =>
     requested.find(({ kind, amount }) => freeGeneric(entry, kind) < amount);
-  return {
-    isStatic: false,
-    passes: (entry) => missingKind(entry) === undefined,
-    explain: (failed) =>
-      [...groupBy(failed, (entry) => (missingKind(entry) ?? requested[0]!).kind)].map(([kind, entries]) => {
-        const amount = requested.find((one) => one.kind === kind)!.amount;
-        const most = Math.max(...entries.map((entry) => freeGeneric(entry, kind)));
-        const isGpu = kind === serviceOption(spec.Labels, 'gpu');
-        const advice = `. Declare GPUs with \`shoald --node-generic-resource ${kind}=ID\`, or share them with \`count: all\``;
-        return `insufficient resource ${kind} on ${nodes(entries.length)}: ${amount} asked, at most ${most} free${isGpu ? advice : ''}`;
-      }),
-  };
+  return obstacleFilter('dynamic', missingKind, ({ kind, amount }, entries) => {
+    const most = Math.max(...entries.map((entry) => freeGeneric(entry, kind)));
+    const isGpu = kind === serviceOption(spec.Labels, 'gpu');
+    const advice = `. Declare GPUs with \`shoald --node-generic-resource ${kind}=ID\`, or share them with \`count: all\``;
+    return `insufficient resource ${kind} on ${nodes(entries.length)}: ${amount} asked, at most ${most} free${isGpu ? advice : ''}`;
+  });
 }
 
 /** Returns the generic resources that a spec reserves, as amounts by kind. A spec can't request specific named instances. */
@@ -309,7 +270,6 @@ function freeDiscrete(entry: NodeEntry, kind: string): number {
   return Math.max(0, total - (entry.discrete.get(kind) ?? 0));
 }
 
-/** Whether tasks of `spec` reserve generic resources. */
 export function asksGeneric(spec: ServiceSpec): boolean {
   return discreteAmounts(spec).length > 0;
 }
@@ -330,15 +290,10 @@ function hostPorts({ spec, table }: PlacementRequest): NodeFilter | undefined {
   const requested = hostPortsOf(spec);
   if (requested.length === 0) return undefined;
   const usedPort = (entry: NodeEntry) => requested.find((port) => table.isPortTaken(entry, port));
-  return {
-    isStatic: false,
-    passes: (entry) => usedPort(entry) === undefined,
-    explain: (failed) =>
-      [...groupBy(failed, (entry) => usedPort(entry) ?? requested[0]!)].map(([port, entries]) => {
-        const [protocol, number] = port.split('/');
-        return `host port ${number}/${protocol} already in use on ${nodes(entries.length)}`;
-      }),
-  };
+  return obstacleFilter('dynamic', usedPort, (port, entries) => {
+    const [protocol, number] = port.split('/');
+    return `host port ${number}/${protocol} already in use on ${nodes(entries.length)}`;
+  });
 }
 
 function replicasPerNode({ spec, task }: PlacementRequest): NodeFilter | undefined {
@@ -351,10 +306,4 @@ function replicasPerNode({ spec, task }: PlacementRequest): NodeFilter | undefin
       `max replicas per node limit reached on ${nodes(failed.length)}: at most ${limit} of this service on each`,
     ],
   };
-}
-
-// ---------------------------------------------------------------- messages
-
-function describeCpus(nanoCpus: number): string {
-  return `${Number((nanoCpus / 1e9).toFixed(3))} CPUs`;
 }

@@ -5,6 +5,7 @@
 
 import { networkKey } from '../../proto/networks/data-plane.ts';
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
@@ -19,9 +20,9 @@ import { LeastLoadedNodes } from './least-loaded.ts';
 import { freeAddresses } from './network-filters.ts';
 import { type Claim, claimOf, type NodeEntry, type NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placement-filters.ts';
-import { failuresToAvoid, Spread } from './spread.ts';
+import { failuresToAvoid, spreadOver } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
-import { refusalOf, rejectionReason, unschedulableReason } from './unschedulable-reason.ts';
+import { refusalOf, unschedulableReason } from './unschedulable-reason.ts';
 import { VolumePlacement } from './volume-placement.ts';
 
 const assignedMessage = 'scheduler assigned task to node';
@@ -85,20 +86,13 @@ export class PlacementAttempt {
       const task = free[0]!;
       if (group.volumes.length === 0 && !task.Private.PreferredNode)
         return this.#assignFree(group, free, plane);
-      const location = this.#volumes.locate(group, task);
+      const location = this.#volumes.locate(group.volumes, task);
       if (location.kind === 'blocked') return 0;
       const entries = this.#entriesOf(plane);
-      if (location.kind === 'node')
-        return this.#assignFree(
-          group,
-          free,
-          plane,
-          entries.filter(({ id }) => id === location.nodeId),
-        );
-      const preferred = this.#volumes.preferred(group, task, entries);
-      return (
-        (preferred && this.#assignFree(group, free, plane, preferred)) || this.#assignFree(group, free, plane)
-      );
+      const assignTo = (among?: readonly NodeEntry[]) => this.#assignFree(group, free, plane, among);
+      if (location.kind === 'node') return assignTo(entries.filter(({ id }) => id === location.nodeId));
+      const preferred = this.#volumes.preferred(group.volumes, task, entries);
+      return (preferred && assignTo(preferred)) || assignTo();
     });
   }
 
@@ -133,7 +127,7 @@ export class PlacementAttempt {
     const placedEvenly =
       plane === undefined && !among ? this.#assignEvenly(group, free, eligible, dynamicFilters) : 0;
     if (placedEvenly === free.length) return placedEvenly;
-    const spread = new Spread({
+    const spread = spreadOver({
       entries: among ?? this.#entriesOf(plane),
       preferences: group.spec.TaskTemplate.Placement?.Preferences ?? [],
       isEligible: (entry) => eligible.has(entry),
@@ -142,7 +136,9 @@ export class PlacementAttempt {
       failuresOn: (entry) => this.#nodes.recentFailures(entry, group.revisionId, this.#now),
     });
     for (let at = placedEvenly; at < free.length; at += 1) {
-      if (!spread.next((entry) => this.#place(free[at]!, group, entry))) return at;
+      const entry = spread.next();
+      if (!entry) return at;
+      this.#place(free[at]!, group, entry);
     }
     return free.length;
   }
@@ -153,7 +149,7 @@ export class PlacementAttempt {
     if (typeof filters === 'string') return filters;
     return this.#withReplacedFreed(task, () => {
       if (task.NodeID === undefined) {
-        const location = this.#volumes.locate(group, task);
+        const location = this.#volumes.locate(group.volumes, task);
         if (location.kind === 'blocked') return location.reason;
         if (location.kind === 'node')
           return this.#ownerReason(location.name, location.nodeId, filters, plane);
@@ -161,9 +157,9 @@ export class PlacementAttempt {
         return unschedulableReason(this.#entries, filters) ?? (among && unschedulableReason(among, filters));
       }
       const entry = this.#nodes.nodes.get(task.NodeID);
-      return entry
-        ? rejectionReason(entry, filters)
-        : `its node ${task.NodeID} is not in the cluster any more`;
+      if (!entry) return `its node ${task.NodeID} is not in the cluster any more`;
+      const refusal = refusalOf(entry, filters);
+      return refusal && `node ${nodeName(entry.node)} cannot take it (${refusal})`;
     });
   }
 
@@ -206,7 +202,7 @@ export class PlacementAttempt {
   }
 
   /**
-   * Places the first tasks of the group on nodes without a task of the service, with the same result as Spread. The
+   * Places the first tasks of the group on nodes without a task of the service, with the same result as spread.ts. The
    * cost depends on the number of tasks, not of nodes. Returns the number of placed tasks.
    */
   #assignEvenly(
@@ -332,7 +328,7 @@ export class PlacementAttempt {
     this.#nodes.take(claim);
     this.#addresses.take(group.attachments, entry.node);
     this.#placed.push({ task, group, claim });
-    if (group.volumes.length > 0) this.#volumes.reserve(group, entry.node);
+    if (group.volumes.length > 0) this.#volumes.reserve(group.volumes, entry.node);
   }
 }
 

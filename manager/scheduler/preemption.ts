@@ -6,7 +6,7 @@
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
-import type { Change } from '../model/change.ts';
+import { type Change, markTask } from '../model/change.ts';
 import { dependentsOf, unmetDependencies } from '../model/services/dependencies.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
@@ -87,6 +87,5 @@ function shortestStart(tasks: readonly Task[], suffices: (tasks: readonly Task[]
 
 function evict(victim: Task, task: Task): Change {
   const Reason = `task ${task.ID} needs the resources of this task, which is still waiting for its dependencies`;
-  const Private = { ...victim.Private, Eviction: { Reason, isPreemption: true as const } };
-  return { op: 'update', kind: 'task', object: { ...victim, Private } };
+  return markTask(victim, { Eviction: { Reason, isPreemption: true } });
 }

@@ -12,7 +12,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
-import type { Change } from '../model/change.ts';
+import { type Change, markTask } from '../model/change.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
@@ -29,10 +29,10 @@ export interface Move {
   readonly reason: string;
 }
 
-/** A node, and the group that it belongs to for each placement preference, outermost first. */
+/** A node with its keys: that of its group for each placement preference, outermost first, and then `=` followed by its id. */
 interface NodePlace {
   readonly entry: NodeEntry;
-  readonly path: readonly string[];
+  readonly keys: readonly string[];
 }
 
 /**
@@ -85,7 +85,7 @@ function* bestMoves(
   const places: NodePlace[] = [...table.nodes.values()].map((entry) => {
     const path: string[] = [];
     for (const read of readers) path.push(`${path.at(-1) ?? ''}/${read(entry)}`);
-    return { entry, path };
+    return { entry, keys: [...path, `=${entry.id}`] };
   });
   const filters = filtersFor({ view, table, task: wanted[0]!, spec });
   const staying = new Set(wanted.filter((task) => task.Private.Move !== undefined).map((task) => task.ID));
@@ -96,8 +96,9 @@ function* bestMoves(
         filters.every((filter) => filter.passes(entry)) &&
         table.recentFailures(entry, service.Private.RevisionID, now) < failuresToAvoid,
     );
-    const target = leastLoaded(targets, counts);
-    const found = target && mostLoadedFor(target, places, counts, wanted, staying);
+    if (targets.length === 0) return;
+    const target = targets.reduce((least, place) => (compare(least, place, counts) <= 0 ? least : place));
+    const found = mostLoadedFor(target, places, counts, wanted, staying);
     if (!found) return;
     const { task, from } = found;
     staying.add(task.ID);
@@ -106,47 +107,28 @@ function* bestMoves(
   }
 }
 
-/** Changes that mark the tasks to move. */
 export function changesOfMoves(moves: readonly Move[]): Change[] {
-  return moves.map(({ task, reason }) => ({
-    op: 'update',
-    kind: 'task',
-    object: { ...task, Private: { ...task.Private, Move: { Reason: reason } } },
-  }));
+  return moves.map(({ task, reason }) => markTask(task, { Move: { Reason: reason } }));
 }
 
-/** Counts the service's tasks by group, and by node. A node's key is `=` followed by its id. */
+/** Counts the service's tasks by group, and by node. */
 function taskCounts(places: readonly NodePlace[], service: ServiceId): Map<string, number> {
   const counts = new Map<string, number>();
-  for (const { entry, path } of places) {
+  for (const { entry, keys } of places) {
     const count = entry.activeByService.get(service) ?? 0;
-    for (const key of [...path, `=${entry.id}`]) counts.set(key, (counts.get(key) ?? 0) + count);
+    for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + count);
   }
   return counts;
 }
 
-function keysOf({ entry, path }: NodePlace): string[] {
-  return [...path, `=${entry.id}`];
-}
-
 /** Negative when `a` has less load than `b`: first by groups, then by the service's tasks, then by all tasks. */
 function compare(a: NodePlace, b: NodePlace, counts: ReadonlyMap<string, number>): number {
-  const [left, right] = [keysOf(a), keysOf(b)];
+  const [left, right] = [a.keys, b.keys];
   for (let level = 0; level < left.length; level += 1) {
     const difference = counts.get(left[level]!)! - counts.get(right[level]!)!;
     if (difference !== 0) return difference;
   }
   return a.entry.activeTasks - b.entry.activeTasks;
-}
-
-function leastLoaded(
-  places: readonly NodePlace[],
-  counts: ReadonlyMap<string, number>,
-): NodePlace | undefined {
-  return places.reduce<NodePlace | undefined>(
-    (least, place) => (least && compare(least, place, counts) <= 0 ? least : place),
-    undefined,
-  );
 }
 
 /** Returns the task whose move to `target` improves the distribution most, with its node; undefined if no move helps. */
@@ -159,20 +141,17 @@ function mostLoadedFor(
 ): { task: Task; from: NodePlace } | undefined {
   const byNode = new Map<NodeId | undefined, Task>();
   for (const task of tasks) if (!staying.has(task.ID)) byNode.set(task.NodeID, task);
-  const from = places
-    .filter(
-      (place) => byNode.has(place.entry.id) && isAvailable(place.entry) && improves(place, target, counts),
-    )
-    .reduce<NodePlace | undefined>(
-      (most, place) => (most && compare(most, place, counts) >= 0 ? most : place),
-      undefined,
-    );
-  return from && { task: byNode.get(from.entry.id)!, from };
+  const sources = places.filter(
+    (place) => byNode.has(place.entry.id) && isAvailable(place.entry) && improves(place, target, counts),
+  );
+  if (sources.length === 0) return undefined;
+  const from = sources.reduce((most, place) => (compare(most, place, counts) >= 0 ? most : place));
+  return { task: byNode.get(from.entry.id)!, from };
 }
 
 /** Whether a move improves the balance by a whole task, at the first level (group or node) where the two nodes differ. */
 function improves(from: NodePlace, to: NodePlace, counts: ReadonlyMap<string, number>): boolean {
-  const [left, right] = [keysOf(from), keysOf(to)];
+  const [left, right] = [from.keys, to.keys];
   const level = left.findIndex((key, at) => key !== right[at]);
   if (level < 0) return false;
   const difference = counts.get(left[level]!)! - counts.get(right[level]!)!;

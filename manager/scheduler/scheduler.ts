@@ -34,8 +34,7 @@ export function schedule(
   return new SchedulingPass(view, pending, nodes, newId).next(now, Number.POSITIVE_INFINITY);
 }
 
-const pendingKey = 'pending';
-const pendingKeys: readonly string[] = [pendingKey];
+const pendingKeys: readonly string[] = ['pending'];
 const noKeys: readonly string[] = [];
 /** The number of tasks in a batch. Scheduling and storing a batch takes some tens of milliseconds. */
 export const tasksAtATime = 2_000;
@@ -54,7 +53,7 @@ export function schedulerReconciler(): Reconciler {
     },
     allKeys(view) {
       table = NodeTable.build(view);
-      return [pendingKey];
+      return pendingKeys;
     },
     reconcile(view, _key, now, newId) {
       const pending = view.find('task', 'state', 'pending');

@@ -44,7 +44,6 @@ function isAddressable(task: Task, { attachments }: TaskGroup): boolean {
   return hasAddresses(task, attachments) || haveSubnets(attachments);
 }
 
-/** Whether the task waits for the scheduler. */
 function isWaiting(task: Task): boolean {
   return task.Status.State === 'pending' && isActive(task);
 }

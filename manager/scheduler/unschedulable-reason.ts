@@ -1,6 +1,5 @@
 /** Explains for users why tasks wait. Each node is counted under the first filter that it fails. */
 
-import { nodeName } from '../../proto/objects/node.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
@@ -19,39 +18,25 @@ export function unschedulableReason(
     if (!failed) return undefined;
     failures.get(failed)!.push(entry);
   }
-  return `no suitable node (${explain([...failures], entries.length)})`;
-}
-
-/** Returns why a task's preassigned node can't run it, or undefined when the node can. */
-export function rejectionReason(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
-  const refusal = refusalOf(entry, filters);
-  return refusal && `${nameOf(entry)} cannot take it (${refusal})`;
+  const reasons = [...failures]
+    .filter(([, failed]) => failed.length > 0)
+    .flatMap(([filter, failed]) => filter.explain(failed, entries.length));
+  return `no suitable node (${reasons.join('; ')})`;
 }
 
 /** Returns the explanation of the first filter that a node fails, or undefined if the node passes all filters. */
 export function refusalOf(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
   const failed = filters.find((filter) => !filter.passes(entry));
-  return failed && explain([[failed, [entry]]], 1);
-}
-
-function explain(failures: readonly (readonly [NodeFilter, readonly NodeEntry[]])[], total: number): string {
-  return failures
-    .filter(([, entries]) => entries.length > 0)
-    .flatMap(([filter, entries]) => filter.explain(entries, total))
-    .join('; ');
-}
-
-function nameOf(entry: NodeEntry): string {
-  return `node ${nodeName(entry.node)}`;
+  return failed?.explain([entry], 1).join('; ');
 }
 
 export function nodes(count: number): string {
   return counted(count, 'node');
 }
 
-/** Returns "has" or "have" for this number of nodes. */
-export function hasOrHave(count: number): string {
-  return plural(count, 'has', 'have');
+/** Returns "1 node has" or "3 nodes have". */
+export function nodesHave({ length }: readonly NodeEntry[]): string {
+  return `${nodes(length)} ${plural(length, 'has', 'have')}`;
 }
 
 /** Describes why a node's agent lacks a capability, as a phrase that follows "has" or "have". */

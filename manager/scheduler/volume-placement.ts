@@ -22,11 +22,6 @@ import { placedWith } from '../model/volumes/users.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
-/** The fields of a task group that volume placement needs. */
-interface TaskGroup {
-  readonly volumes: readonly string[];
-}
-
 export class VolumePlacement {
   /** The changes that create the records of new volumes. */
   readonly changes: Change[] = [];
@@ -39,7 +34,7 @@ export class VolumePlacement {
     this.#newId = newId;
   }
 
-  locate({ volumes }: TaskGroup, task: Task): VolumeLocation {
+  locate(volumes: readonly string[], task: Task): VolumeLocation {
     return locate(this.#view, task, volumes, this.#reservations);
   }
 
@@ -47,7 +42,7 @@ export class VolumePlacement {
    * Returns the nodes to try first for a task that could run anywhere: nodes that can also run the other services that use its
    * volumes. Undefined when the task has no preference.
    */
-  preferred({ volumes }: TaskGroup, task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
+  preferred(volumes: readonly string[], task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
     const view = this.#view;
     const { names = [], services = [] } = volumes.length > 0 ? placedWith(view, volumes[0]!) : {};
     const [owner] = names.flatMap((name) => this.#reservations.get(name) ?? candidatesFor(view, name));
@@ -65,7 +60,7 @@ export class VolumePlacement {
   }
 
   /** Must be called after a task of the group was placed. */
-  reserve({ volumes }: TaskGroup, node: ClusterNode): void {
+  reserve(volumes: readonly string[], node: ClusterNode): void {
     const view = this.#view;
     for (const name of volumes) {
       if (this.#reservations.has(name) || volumeNamed(view, name)) continue;

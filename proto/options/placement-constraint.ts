@@ -44,9 +44,12 @@ function invalid(expression: string, reason: string): ShoalError {
   return new ShoalError('invalid-argument', `invalid placement constraint "${expression}": ${reason}`);
 }
 
-/** Whether `node` satisfies all of `constraints`. */
 export function matchesConstraints(constraints: readonly Constraint[], node: ClusterNode): boolean {
   return constraints.every((constraint) => matches(constraint, node));
+}
+
+export function firstViolated(constraints: readonly Constraint[], node: ClusterNode): Constraint | undefined {
+  return constraints.find((constraint) => !matches(constraint, node));
 }
 
 /** The first constraint that `node` does not satisfy, with the reason; undefined when it satisfies all. */
@@ -54,7 +57,7 @@ export function explainConstraints(
   constraints: readonly Constraint[],
   node: ClusterNode,
 ): string | undefined {
-  const failed = constraints.find((constraint) => !matches(constraint, node));
+  const failed = firstViolated(constraints, node);
   if (!failed) return undefined;
   const wanted = describeConstraint(failed);
   if (isAddress(failed.key)) {
