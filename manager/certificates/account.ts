@@ -2,25 +2,16 @@
 import pLimit from 'p-limit';
 import { type AcmeAccountId, newId } from '../../proto/objects/ids.ts';
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
-import type { Random } from '../../proto/runtime/runtime.ts';
-import { newMeta, type Propose } from '../model/change.ts';
+import { newMeta } from '../model/change.ts';
 import type { AcmeAccount } from '../model/kinds/certificates.ts';
-import type { View } from '../model/view.ts';
-import { type Acme, isProblem, type Session } from './authority.ts';
-
-export interface AccountOptions {
-  readonly store: View;
-  readonly propose: Propose;
-  readonly random: Random;
-  readonly acme: Acme;
-}
+import { type CertificateOrdersOptions, isProblem, type Session } from './authority.ts';
 
 export class Account {
-  readonly #options: AccountOptions;
+  readonly #options: CertificateOrdersOptions;
   /** Serializes account changes, so that concurrent orders don't each register an account. */
   readonly #changing = pLimit(1);
 
-  constructor(options: AccountOptions) {
+  constructor(options: CertificateOrdersOptions) {
     this.#options = options;
   }
 

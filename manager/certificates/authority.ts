@@ -1,6 +1,19 @@
 /** Interfaces of the external services that certificate orders need: an ACME authority (RFC 8555) and the leader's DNS resolver. */
+import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
+import type { Random } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 import type { Method } from '../model/kinds/certificates.ts';
+
+export interface CertificateOrdersOptions extends ComponentOptions {
+  readonly random: Random;
+  readonly acme: Acme;
+  readonly resolver: NameResolver;
+  /** Splits the running route servers into nodes that already answer the challenge token and nodes that don't yet. */
+  readonly progress: (token: string) => Record<'ready' | 'waiting', readonly ClusterNode[]>;
+  /** Yields the last lines that a task has written. */
+  readonly outputOf: (taskId: string, signal: AbortSignal) => AsyncIterable<{ readonly data: Uint8Array }>;
+}
 
 export interface Problem {
   /** An ACME error type without its prefix, such as `rateLimited`, or `unreachable`, `untrusted`, `late`, `accountRevoked` or `unexpected`. */

@@ -3,17 +3,19 @@
  * nodes' progress with challenges. Out: calls to the authority and the DNS hook, and orders, certificates and failures in the records.
  * It runs on the leader. Without records it has no timer.
  */
+
 import { createHash } from 'node:crypto';
 import type { CertificateId } from '../../proto/objects/ids.ts';
 import { type AcmeSettings, agreedAcmeSettings } from '../../proto/routes/settings.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
+import { delay, type Timer } from '../../proto/runtime/runtime.ts';
 import type { Change } from '../model/change.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
 import { changesRoutes } from '../model/routes/route-events.ts';
 import type { Commit } from '../model/store-event.ts';
-import { Account, type AccountOptions } from './account.ts';
+import { Account } from './account.ts';
+import type { CertificateOrdersOptions } from './authority.ts';
 import { EarlyRenewals } from './early-renewals.ts';
 import type { Fault } from './faults.ts';
 import {
@@ -24,8 +26,8 @@ import {
   nextStep,
   withoutOrder,
 } from './next-step.ts';
-import { OrderAttempt, type OrderOptions } from './order.ts';
-import { TxtRecords, type TxtRecordsOptions } from './txt-records.ts';
+import { OrderAttempt } from './order.ts';
+import { TxtRecords } from './txt-records.ts';
 
 /** Limit of concurrent attempts. Slow attempts don't count towards it, so that names that fail slowly don't delay other names. */
 const mostQuickAttempts = 4;
@@ -41,9 +43,7 @@ const mostRemovals = 4;
 const firstRemovalWaitMs = 5_000;
 const longestRemovalWaitMs = 30 * 60_000;
 
-export interface CertificateOrdersOptions extends OrderOptions, AccountOptions, TxtRecordsOptions {
-  readonly log: Log;
-}
+export type { CertificateOrdersOptions };
 
 type Settings = AcmeSettings & Agreement;
 

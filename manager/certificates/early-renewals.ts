@@ -5,10 +5,8 @@
 import { createHash } from 'node:crypto';
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Log } from '../../proto/runtime/runtime.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
-import type { RenewalWindow, Session } from './authority.ts';
-import type { OrderOptions } from './order.ts';
+import type { CertificateOrdersOptions, RenewalWindow, Session } from './authority.ts';
 
 const hourMs = 3_600_000;
 /** The wait without a Retry-After. It is also the least age of a certificate, so that no answer can cause a loop of orders. */
@@ -24,15 +22,13 @@ export function waitAfter(window: RenewalWindow | undefined, chain: string): num
   return renewsInMs <= 0 ? 0 : Math.max(Math.min(renewsInMs, retryAfterMs, 24 * hourMs), 60_000);
 }
 
-type Options = OrderOptions & { readonly log: Log };
-
 export class EarlyRenewals {
-  readonly #options: Options;
+  readonly #options: CertificateOrdersOptions;
   /** When to ask about each host name again, on the monotonic clock. */
   readonly #waits = new Map<string, number>();
   #asking: AbortController | undefined;
 
-  constructor(options: Options) {
+  constructor(options: CertificateOrdersOptions) {
     this.#options = options;
   }
 

@@ -260,12 +260,9 @@ function failedNodeAt(address: string, servers: readonly ClusterNode[]): Finding
 }
 
 function nodeAt(address: string, servers: readonly ClusterNode[]): ClusterNode | undefined {
-  return servers.find((node) => addressesOf(node).includes(address));
-}
-
-function addressesOf({ Status, HostNetworks = [] }: ClusterNode): string[] {
-  return [
-    Status.Addr,
-    ...HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : [])),
-  ];
+  return servers.find(
+    ({ Status, HostNetworks = [] }) =>
+      Status.Addr === address ||
+      HostNetworks.some(({ Kind, Address }) => Kind === 'address' && hostOf(Address) === address),
+  );
 }

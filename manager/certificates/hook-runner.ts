@@ -1,16 +1,16 @@
 /** Runs the DNS hook. In: a call. Out: a job in the store, which is removed when it has ended, and the reason if it has failed. */
+
 import { newId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { DnsHook } from '../../proto/routes/settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { type Clock, type Random, withTimeout } from '../../proto/runtime/runtime.ts';
+import { withTimeout } from '../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../proto/runtime/turns.ts';
-import type { Propose } from '../model/change.ts';
 import { dnsHookStack } from '../model/dns-hook.ts';
 import type { HookFailure } from '../model/kinds/certificates.ts';
 import { createServiceChanges, managersAsAuthor } from '../model/services/service-changes.ts';
-import type { View } from '../model/view.ts';
+import type { CertificateOrdersOptions } from './authority.ts';
 import { type HookCall, hookJobSpec, shownOutput } from './hook-job.ts';
 import { waitFor } from './waiting.ts';
 
@@ -19,21 +19,12 @@ const limitMinutes = 3;
 /** How long a node may take to stop a task, or to send its output. */
 const nodeWaitMs = 15_000;
 
-export interface HookRunnerOptions {
-  readonly store: View;
-  readonly propose: Propose;
-  readonly clock: Clock;
-  readonly random: Random;
-  /** Yields the last lines that a task has written. */
-  readonly outputOf: (taskId: string, signal: AbortSignal) => AsyncIterable<{ readonly data: Uint8Array }>;
-}
-
 export class HookRunner {
-  readonly #options: HookRunnerOptions;
+  readonly #options: CertificateOrdersOptions;
   /** Calls for one name take turns, because some providers' scripts read all values of a name and write them back. */
   readonly #inTurn = takingTurns();
 
-  constructor(options: HookRunnerOptions) {
+  constructor(options: CertificateOrdersOptions) {
     this.#options = options;
   }
 

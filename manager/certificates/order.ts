@@ -4,24 +4,19 @@
  */
 
 import type { CertificateId } from '../../proto/objects/ids.ts';
-import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { fitsKey, readCertificates } from '../../proto/pki/certificate.ts';
 import { isWildcard } from '../../proto/routes/route.ts';
 import { type AcmeSettings, entryAddressesOf, isPrivateName } from '../../proto/routes/settings.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
 import { certificateFactsOf, type HostCertificate, type Method } from '../model/kinds/certificates.ts';
 import { chosenRouteServers } from '../model/routes/route-servers.ts';
-import type { View } from '../model/view.ts';
 import type { Account } from './account.ts';
 import {
-  type Acme,
   AuthorityError,
+  type CertificateOrdersOptions,
   type Challenge,
   isProblem,
-  type NameResolver,
   type Problem,
   type RemoteOrder,
   type Session,
@@ -50,18 +45,8 @@ const authorityWaitMs = 90_000;
 const firstPollMs = 100;
 const longestPollMs = 3_000;
 
-export interface OrderOptions {
-  readonly store: View;
-  readonly propose: Propose;
-  readonly clock: Clock;
-  readonly acme: Acme;
-  readonly resolver: NameResolver;
-  /** Splits the running route servers into nodes that already answer the challenge token and nodes that don't yet. */
-  readonly progress: (token: string) => Record<'ready' | 'waiting', readonly ClusterNode[]>;
-}
-
 export class OrderAttempt {
-  readonly #options: OrderOptions;
+  readonly #options: CertificateOrdersOptions;
   readonly #host: CertificateId;
   readonly #settings: AcmeSettings;
   readonly #signal: AbortSignal;
@@ -70,7 +55,7 @@ export class OrderAttempt {
   #method: Method = 'http-01';
 
   constructor(
-    options: OrderOptions,
+    options: CertificateOrdersOptions,
     txtRecords: TxtRecords,
     host: CertificateId,
     settings: AcmeSettings,
@@ -218,20 +203,19 @@ export class OrderAttempt {
   }
 
   /** Makes the nodes or the name servers answer the challenge. */
-  async #publish({
-    token: Token,
-    keyAuthorization: KeyAuthorization,
-  }: Challenge): Promise<Fault | undefined> {
+  async #publish({ token, keyAuthorization }: Challenge): Promise<Fault | undefined> {
     const { progress, clock } = this.#options;
     const Order = this.#record().Order!;
     if (this.#method === 'dns-01') {
-      const wanted = { Value: KeyAuthorization, OrderURL: Order.URL!, Hook: this.#settings.dnsHook! };
+      const wanted = { Value: keyAuthorization, OrderURL: Order.URL!, Hook: this.#settings.dnsHook! };
       return this.#txtRecords.publish(this.#host, wanted, this.#signal);
     }
-    if (Order.Challenge?.Token !== Token)
-      await this.#save({ Order: { ...Order, Challenge: { Token, KeyAuthorization } } });
-    await waitFor(clock, this.#signal, nodesWaitMs, () => progress(Token).waiting.length === 0);
-    return progress(Token).ready.length === 0 ? noServingNode : undefined;
+    if (Order.Challenge?.Token !== token)
+      await this.#save({
+        Order: { ...Order, Challenge: { Token: token, KeyAuthorization: keyAuthorization } },
+      });
+    await waitFor(clock, this.#signal, nodesWaitMs, () => progress(token).waiting.length === 0);
+    return progress(token).ready.length === 0 ? noServingNode : undefined;
   }
 
   async #validate(session: Session, challenge: Challenge): Promise<Fault | undefined> {

@@ -8,9 +8,9 @@ import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { parseDurationMs } from '../../proto/syntax/duration.ts';
 import { currentDnsHook } from '../model/dns-hook.ts';
 import type { HookFailure, TxtRecord } from '../model/kinds/certificates.ts';
-import type { NameResolver } from './authority.ts';
+import type { CertificateOrdersOptions } from './authority.ts';
 import { type Fault, hookFault, missingValue } from './faults.ts';
-import { HookRunner, type HookRunnerOptions } from './hook-runner.ts';
+import { HookRunner } from './hook-runner.ts';
 import { challengeName, mayForget } from './next-step.ts';
 import { pause } from './waiting.ts';
 
@@ -21,15 +21,11 @@ const silenceMs = 30_000;
 const firstPollMs = 200;
 const longestPollMs = 5_000;
 
-export interface TxtRecordsOptions extends HookRunnerOptions {
-  readonly resolver: NameResolver;
-}
-
 export class TxtRecords {
-  readonly #options: TxtRecordsOptions;
+  readonly #options: CertificateOrdersOptions;
   readonly #runner: HookRunner;
 
-  constructor(options: TxtRecordsOptions) {
+  constructor(options: CertificateOrdersOptions) {
     this.#options = options;
     this.#runner = new HookRunner(options);
   }

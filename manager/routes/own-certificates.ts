@@ -48,10 +48,8 @@ export function certificatesIn(secrets: readonly Secret[]): FoundCertificates {
   known.set(first, byIds);
   const ids = secrets.map(({ ID }) => ID).join();
   if (!byIds.has(ids)) {
-    byIds.set(
-      ids,
-      parseCertificates(secrets.map(({ Spec }) => Buffer.from(Spec.Data ?? '', 'base64')).join('\n')),
-    );
+    const text = secrets.map(({ Spec }) => Buffer.from(Spec.Data ?? '', 'base64')).join('\n');
+    byIds.set(ids, parseCertificates(text));
   }
   return byIds.get(ids)!;
 }

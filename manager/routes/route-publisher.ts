@@ -30,11 +30,11 @@ const statusGapMs = 1_000;
 /** The nodes that are up and chosen to serve routes, grouped by their progress with a challenge. */
 export interface RouteProgress {
   /** Nodes that respond to the challenge. */
-  readonly ready: readonly ClusterNode[];
+  readonly ready: ClusterNode[];
   /** Nodes that have not confirmed the challenge yet. */
-  readonly waiting: readonly ClusterNode[];
+  readonly waiting: ClusterNode[];
   /** Nodes that have reported that they can't serve routes. */
-  readonly failed: readonly ClusterNode[];
+  readonly failed: ClusterNode[];
 }
 
 interface Watcher extends NodeStream<RoutesUpdate> {
@@ -104,11 +104,7 @@ export class RoutePublisher {
   /** Returns which nodes already answer the challenge with this token. */
   progress(token: string): RouteProgress {
     const { store } = this.#options;
-    const progress = {
-      ready: [] as ClusterNode[],
-      waiting: [] as ClusterNode[],
-      failed: [] as ClusterNode[],
-    };
+    const progress: RouteProgress = { ready: [], waiting: [], failed: [] };
     for (const node of chosenRouteServers(store)) {
       if (node.Status.State === 'down' || !isRouteServer(store, node)) continue;
       const { report, tokens } = this.#watchers.byNode.get(node.ID) ?? {};
