@@ -54,24 +54,23 @@ export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): Cl
 /** Throws 'invalid-argument' for invalid values of these settings. */
 export function checkClusterSettings(labels: Labels): void {
   checkRouteSettings(labels);
-  const replicas = labels[maxReplicasLabel];
-  if (replicas !== undefined && parseMaxReplicas(replicas) === undefined) {
-    throw invalid(maxReplicasLabel, `a whole number from 1 to ${highestMaxReplicas}`, replicas);
-  }
-  const encrypts = labels[encryptLabel] ?? 'false';
-  if (encrypts !== 'true' && encrypts !== 'false') throw invalid(encryptLabel, 'true or false', encrypts);
-  const grace = labels[restartGraceLabel];
-  if (grace !== undefined && parseRestartGraceMs(grace) === undefined) {
-    throw invalid(restartGraceLabel, 'a duration of at most 24h, such as 90s (0s: no grace period)', grace);
-  }
-  const after = labels[cleanupAfterLabel];
-  if (after !== undefined && parseDurationMs(after) === undefined) {
-    throw invalid(cleanupAfterLabel, 'a duration such as 168h (0s: off)', after);
-  }
-  const free = labels[cleanupMinFreeLabel];
-  if (free !== undefined && parsePercent(free) === undefined) {
-    throw invalid(cleanupMinFreeLabel, 'a percentage below 100, such as 20% (0%: off)', free);
-  }
+  const check = (label: string, parse: (text: string) => unknown, wanted: string): void => {
+    const value = labels[label];
+    if (value === undefined || parse(value) !== undefined) return;
+    throw new ShoalError(
+      'invalid-argument',
+      `Spec.Labels: ${label} must be ${wanted}, not ${JSON.stringify(value)}`,
+    );
+  };
+  check(maxReplicasLabel, parseMaxReplicas, `a whole number from 1 to ${highestMaxReplicas}`);
+  check(encryptLabel, (text) => ['true', 'false'].find((one) => one === text), 'true or false');
+  check(
+    restartGraceLabel,
+    parseRestartGraceMs,
+    'a duration of at most 24h, such as 90s (0s: no grace period)',
+  );
+  check(cleanupAfterLabel, parseDurationMs, 'a duration such as 168h (0s: off)');
+  check(cleanupMinFreeLabel, parsePercent, 'a percentage below 100, such as 20% (0%: off)');
 }
 
 function parsePercent(text: string): number | undefined {
@@ -87,13 +86,6 @@ function parseMaxReplicas(text: string | undefined): number | undefined {
 function parseRestartGraceMs(text: string | undefined): number | undefined {
   const durationMs = text === undefined ? undefined : parseDurationMs(text);
   return durationMs !== undefined && durationMs <= longestRestartGraceMs ? durationMs : undefined;
-}
-
-function invalid(label: string, wanted: string, value: string): ShoalError {
-  return new ShoalError(
-    'invalid-argument',
-    `Spec.Labels: ${label} must be ${wanted}, not ${JSON.stringify(value)}`,
-  );
 }
 
 /** The cluster label for how long a node may still re-enrol after its certificate has expired, e.g. 720h. 0s forbids re-enrolment. */

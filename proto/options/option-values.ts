@@ -83,6 +83,11 @@ function requiring<T>(read: (value: string) => T | undefined, form: string): Par
   };
 }
 
+/** Makes a parser that returns valid values unchanged. */
+function accepting(isValid: (value: string) => boolean, form: string): Parser<string> {
+  return requiring((value) => (isValid(value) ? value : undefined), form);
+}
+
 function listOf<T>(parse: Parser<T>): Parser<T[]> {
   return (value) => value.split(',').map((part) => parse(part.trim()));
 }
@@ -104,10 +109,7 @@ export const parseSecurityOptions = listOf(
   ),
 );
 export const parseMountTargets = listOf(
-  requiring(
-    (path) => (path.startsWith('/') ? path : undefined),
-    'must be absolute paths, separated by commas',
-  ),
+  accepting((path) => path.startsWith('/'), 'must be absolute paths, separated by commas'),
 );
 export const parseKeep = requiring(parseRetention, `must be ${retentionForm}`);
 export const parseRotate = requiring(
@@ -152,18 +154,21 @@ export function parseTarget(value: string): {
   throw new BadOption('must be a percentage (70%), a size (200m), or an amount of a metric (25), above 0');
 }
 
-export function parseWindow(value: string): number {
-  const durationMs = value === '0' ? 0 : parseDurationMs(value);
-  if (durationMs !== undefined && durationMs <= 24 * 3_600_000) return durationMs;
-  throw new BadOption('must be a duration of at most a day, such as 90s or 5m');
+function durationFrom(shortestMs: number, longestMs: number, limit: string): Parser<number> {
+  return (value) => {
+    const durationMs = value === '0' ? 0 : parseDurationMs(value);
+    if (durationMs !== undefined && durationMs >= shortestMs && durationMs <= longestMs) return durationMs;
+    throw new BadOption(`must be a duration of at most ${limit}`);
+  };
 }
+
+export const parseWindow = durationFrom(0, 24 * 3_600_000, 'a day, such as 90s or 5m');
+export const parseRouteWait = durationFrom(0, 600_000, '10m, such as 60s, or 0');
+export const parseMaxPause = durationFrom(1, 3_600_000, 'an hour, such as 10s or 2m');
 
 export const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 
-export function parseServiceName(value: string): string {
-  if (serviceName.test(value)) return value;
-  throw new BadOption('must be the name of a service');
-}
+export const parseServiceName = accepting((name) => serviceName.test(name), 'must be the name of a service');
 
 export function parsePath(value: string): string {
   if (/^\/[\w./~%?&=+-]{0,200}$/.test(value)) return value;
@@ -176,28 +181,10 @@ export function parseSchedule(value: string): string {
   return value;
 }
 
-export function parseTimezone(value: string): string {
-  if (isTimezone(value)) return value;
-  throw new BadOption('must be a time zone name such as Europe/Berlin');
-}
-
-export function parseRouteWait(value: string): number {
-  const durationMs = value === '0' ? 0 : parseDurationMs(value);
-  if (durationMs !== undefined && durationMs <= 600_000) return Math.round(durationMs);
-  throw new BadOption('must be a duration of at most 10m, such as 60s, or 0');
-}
-
-export function parseMaxPause(value: string): number {
-  const durationMs = parseDurationMs(value) ?? 0;
-  if (durationMs >= 1 && durationMs <= 3_600_000) return Math.round(durationMs);
-  throw new BadOption('must be a duration of at most an hour, such as 10s or 2m');
-}
+export const parseTimezone = accepting(isTimezone, 'must be a time zone name such as Europe/Berlin');
 
 export function shellCommand(purpose: string): Parser<string> {
-  return (value) => {
-    if (value.trim() !== '') return value;
-    throw new BadOption(`must be a shell command that ${purpose}`);
-  };
+  return accepting((value) => value.trim() !== '', `must be a shell command that ${purpose}`);
 }
 
 /** Waits are limited to 100 years, because much later dates can't be represented. */

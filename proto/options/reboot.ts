@@ -5,6 +5,7 @@
 
 import {
   type ClusterNode,
+  hasVote,
   type NodeAvailability,
   type NodeSpec,
   nodeDrainLabel,
@@ -84,10 +85,7 @@ function quorumReason(node: Node, nodes: readonly Node[]): string | undefined {
 
 /** Returns undefined if the cluster keeps its quorum without `node`. Otherwise, returns the other voters that can't be relied on. */
 export function absentManagers(node: Node, nodes: readonly Node[]): Node[] | undefined {
-  // Managers without a vote have the reachability `unknown`.
-  const voters = nodes.filter(
-    ({ ManagerStatus }) => ManagerStatus && ManagerStatus.Reachability !== 'unknown',
-  );
+  const voters = nodes.filter(hasVote);
   const others = voters.filter(({ ID }) => ID !== node.ID);
   const absent = others.filter(
     (one) => one.ManagerStatus?.Reachability !== 'reachable' || pendingReboot(one.Spec),

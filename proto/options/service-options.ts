@@ -314,7 +314,6 @@ export type DrainOrder = NonNullable<ServiceOptions['drain']>;
 
 const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = table;
 
-/** The label of an option. */
 export function optionLabel(option: keyof ServiceOptions): string {
   return labelOf[option];
 }
@@ -374,7 +373,6 @@ export function serviceOption<K extends keyof ServiceOptions>(labels: Labels, op
   }
 }
 
-/** The schedule of a job. */
 export interface CronOptions {
   readonly schedule: string;
   readonly timezone: string;
@@ -425,16 +423,11 @@ function readOption(option: keyof ServiceOptions, value: string): unknown {
   try {
     return options[option].parse(value);
   } catch (error) {
+    const subject = `ServiceSpec.Labels: ${optionLabel(option)}`;
     if (error instanceof values.BadEntry)
-      throw new ShoalError(
-        'invalid-argument',
-        `ServiceSpec.Labels: ${optionLabel(option)}: ${error.message}`,
-      );
+      throw new ShoalError('invalid-argument', `${subject}: ${error.message}`);
     if (!(error instanceof values.BadOption)) throw error;
-    throw new ShoalError(
-      'invalid-argument',
-      `ServiceSpec.Labels: ${optionLabel(option)} ${error.message}, not ${JSON.stringify(value)}`,
-    );
+    throw new ShoalError('invalid-argument', `${subject} ${error.message}, not ${JSON.stringify(value)}`);
   }
 }
 
@@ -467,7 +460,6 @@ function parseDependencies(value: string): Dependency[] {
   return dependencies;
 }
 
-/** Formats `dependencies` as the label's value. */
 export function formatDependencies(dependencies: readonly Dependency[]): string {
   return dependencies
     .map(({ service, condition }) => (condition === 'service_started' ? service : `${service}:${condition}`))

@@ -6,7 +6,6 @@ import { assertNever } from '../runtime/errors.ts';
 import type { Node, Operand, Pipe } from './template-syntax.ts';
 
 export interface Dialect<Value> {
-  /** The value of `nil`. */
   nil(pipe: Pipe): Value;
   isTrue(value: Value): boolean;
   show(value: Value, pipe: Pipe): string;

@@ -55,7 +55,6 @@ export function parseTemplate(source: string): readonly Node[] {
   return nodes;
 }
 
-/** Creates the error for an invalid template action. */
 export function actionError(action: string, reason: string): ShoalError {
   return new ShoalError('invalid-argument', `expanding template {{${action}}} failed: ${reason}`);
 }
@@ -162,52 +161,40 @@ function readAssignment(text: string, whole = text): { names: string[]; pipe: Pi
 const wordForm = /"(?:\\.|[^"\\])*"|`[^`]*`|\(|\)|\||,|[^\s()|,"`]+/g;
 
 function readPipe(text: string, whole: string): Pipe {
-  const words = text.match(wordForm) ?? [];
-  const { pipe, end } = pipeFrom(words, 0, whole);
-  if (end < words.length) throw actionError(whole, `"${words[end]}" is not valid here`);
+  const words: string[] = text.match(wordForm) ?? [];
+  let at = 0;
+  const nextPipe = (): Pipe => {
+    const commands: Command[] = [];
+    for (; ; at += 1) {
+      const command = nextCommand();
+      if (command.kind === 'value' && commands.length > 0)
+        throw actionError(whole, 'a value can only be piped into a function');
+      commands.push(command);
+      if (words[at] !== '|') return { text: whole, commands };
+    }
+  };
+  const nextCommand = (): Command => {
+    const first = words[at];
+    if (first === undefined || first === '|' || first === ')') throw actionError(whole, 'it is empty');
+    const isCall = /^[a-zA-Z]\w*$/.test(first) && !['true', 'false', 'nil'].includes(first);
+    if (isCall) at += 1;
+    const args: Operand[] = [];
+    while (at < words.length && words[at] !== '|' && words[at] !== ')') args.push(nextOperand());
+    if (isCall) return { kind: 'call', name: first, args };
+    if (args.length > 1) throw actionError(whole, `"${first}" is not a function, so it takes no arguments`);
+    return { kind: 'value', operand: args[0]! };
+  };
+  const nextOperand = (): Operand => {
+    const word = words[at++]!;
+    if (word !== '(') return operandOf(word, whole);
+    const pipe = nextPipe();
+    if (words[at++] !== ')') throw actionError(whole, 'a ( has no )');
+    const path = /^\.\w/.test(words[at] ?? '') ? words[at++]!.split('.').slice(1) : [];
+    return { kind: 'pipe', pipe, path };
+  };
+  const pipe = nextPipe();
+  if (at < words.length) throw actionError(whole, `"${words[at]}" is not valid here`);
   return pipe;
-}
-
-function pipeFrom(words: readonly string[], start: number, whole: string): { pipe: Pipe; end: number } {
-  const commands: Command[] = [];
-  for (let at = start; ; at += 1) {
-    const { command, end } = commandFrom(words, at, whole);
-    if (command.kind === 'value' && commands.length > 0)
-      throw actionError(whole, 'a value can only be piped into a function');
-    commands.push(command);
-    at = end;
-    if (words[at] !== '|') return { pipe: { text: whole, commands }, end: at };
-  }
-}
-
-function commandFrom(
-  words: readonly string[],
-  start: number,
-  whole: string,
-): { command: Command; end: number } {
-  const first = words[start];
-  if (first === undefined || first === '|' || first === ')') throw actionError(whole, 'it is empty');
-  const isCall = /^[a-zA-Z]\w*$/.test(first) && !['true', 'false', 'nil'].includes(first);
-  const args: Operand[] = [];
-  let at = isCall ? start + 1 : start;
-  while (at < words.length && words[at] !== '|' && words[at] !== ')') {
-    const { operand, end } = operandFrom(words, at, whole);
-    args.push(operand);
-    at = end;
-  }
-  if (isCall) return { command: { kind: 'call', name: first, args }, end: at };
-  if (args.length > 1) throw actionError(whole, `"${first}" is not a function, so it takes no arguments`);
-  return { command: { kind: 'value', operand: args[0]! }, end: at };
-}
-
-function operandFrom(words: readonly string[], at: number, whole: string): { operand: Operand; end: number } {
-  const word = words[at]!;
-  if (word !== '(') return { operand: operandOf(word, whole), end: at + 1 };
-  const { pipe, end } = pipeFrom(words, at + 1, whole);
-  if (words[end] !== ')') throw actionError(whole, 'a ( has no )');
-  const follows = /^\.\w/.test(words[end + 1] ?? '');
-  const path = follows ? words[end + 1]!.split('.').slice(1) : [];
-  return { operand: { kind: 'pipe', pipe, path }, end: follows ? end + 2 : end + 1 };
 }
 
 /** Go allows no hyphens in names, but labels have them, and `--format` has always accepted them. */

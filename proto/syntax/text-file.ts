@@ -20,12 +20,16 @@ export function decodeTextFile(name: string, content: Uint8Array): string {
     line += 1;
     start = end + 1;
   }
-  throw invalid(`${name}:${line}: this line is not UTF-8 text: save the file as UTF-8`);
+  throw new ShoalError(
+    'invalid-argument',
+    `${name}:${line}: this line is not UTF-8 text: save the file as UTF-8`,
+  );
 }
 
 function decodeUtf16(name: string, content: Uint8Array, encoding: string): string {
   const text = decode(content, encoding);
-  if (text === undefined) throw invalid(`${name}: the file is damaged UTF-16 text: save it as UTF-8`);
+  if (text === undefined)
+    throw new ShoalError('invalid-argument', `${name}: the file is damaged UTF-16 text: save it as UTF-8`);
   return text;
 }
 
@@ -36,8 +40,4 @@ function decode(content: Uint8Array, encoding: string): string | undefined {
   } catch {
     return undefined;
   }
-}
-
-function invalid(message: string): ShoalError {
-  return new ShoalError('invalid-argument', message);
 }
