@@ -1,7 +1,7 @@
 /** Tests the pool with real worker processes and generated test files. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { waitFor } from '../lab/lab.ts';
 import { Pool, type PoolOptions } from './pool.ts';
@@ -148,6 +148,17 @@ describe('a pool of workers', function () {
     const [first, second] = [job(file('first', body)), job(file('second', body))];
     await poolOf(1).run([first, { ...first, environment: { SEEN: 'yes' } }, second]);
     assert.equal(readFileSync(join(root, 'seen'), 'utf8'), '[][yes][]');
+  });
+
+  it('lowers the priority of a background file, but not of the file that its worker runs next', async () => {
+    const body = `it('notes', () => fs.appendFileSync('seen', '[' + require('node:os').getPriority() + ']'));`;
+    const job = (path: string) => ({ path, name: path, timeoutMs: 100_000 });
+    const jobs = [
+      { ...job(file('back', body)), isBackground: true },
+      { ...job(file('next', body)), needsQuiet: true },
+    ];
+    await poolOf(1, { workers: undefined }).run(jobs);
+    assert.equal(readFileSync(join(root, 'seen'), 'utf8'), `[19][${getPriority()}]`);
   });
 
   it('kills a file that exceeds its time limit', async () => {

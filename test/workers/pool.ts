@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { endListedLabs } from '../lab/lab.ts';
-import { idleCoreMeter } from './processors.ts';
+import { atLowestPriority, idleCoreMeter, lowerSessionPriority } from './processors.ts';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
 import { type Report, reportOf } from './report.ts';
 import type { Answer, Order } from './worker.ts';
@@ -21,7 +21,7 @@ export interface PoolOptions {
   readonly folder: string;
   /** How many files run at once. By default, as many as keep the processors busy. */
   readonly workers: number | undefined;
-  /** The time limit of each file. */
+  /** The time limit of each file, except for background jobs, whose `timeoutMs` is also that of the file. */
   readonly limitMs: number;
   readonly hasColor: boolean;
   readonly say: (text: string) => void;
@@ -52,13 +52,16 @@ class Worker {
     timeoutMs,
     environment,
     isQuick = false,
+    isBackground = false,
     leftOut = [],
   }: Job): Promise<Answer & { printed: string }> {
-    const { limitMs, hasColor } = this.#options;
+    const { hasColor } = this.#options;
+    const limitMs = isBackground ? timeoutMs : this.#options.limitMs;
+    const hasOwnProcess = environment !== undefined || isBackground;
     // A client from an earlier file may still reconnect. The guard would then fail the quick file for opening a socket.
-    if (environment || (isQuick && !this.#wasQuick)) await this.end();
+    if (hasOwnProcess || (isQuick && !this.#wasQuick)) await this.end();
     this.#wasQuick = isQuick;
-    const running = this.#process ?? this.#start(environment);
+    const running = this.#process ?? this.#start(environment, isBackground);
     const order: Order = { path, timeoutMs, hasColor, isQuick, leftOut };
     let death = '';
     const answer = await new Promise<Answer>((resolve) => {
@@ -84,13 +87,14 @@ class Worker {
         onExit(running.exitCode, running.signalCode);
       else running.send(order, () => {});
     });
-    if (environment) await this.end();
+    if (hasOwnProcess) await this.end();
     return { ...answer, printed: `${this.#read()}${death}` };
   }
 
-  #start(environment?: NodeJS.ProcessEnv): ChildProcess {
+  #start(environment: NodeJS.ProcessEnv | undefined, isBackground: boolean): ChildProcess {
     const output = openSync(this.#outputPath, 'a');
-    const started = spawn(process.execPath, [program], {
+    const [command, ...args] = [...(isBackground ? atLowestPriority : []), process.execPath, program];
+    const started = spawn(command, args, {
       cwd: this.#options.root,
       env: {
         ...process.env,
@@ -105,6 +109,7 @@ class Worker {
       detached: true,
     });
     closeSync(output);
+    if (isBackground && started.pid) lowerSessionPriority(started.pid);
     this.#process = started;
     return started;
   }
@@ -170,7 +175,10 @@ export class Pool {
 
   /** Runs the jobs, and returns each job's report. It may be called again afterwards. */
   async run(jobs: readonly Job[]): Promise<Map<Job, Report>> {
-    const queue = new JobQueue(jobs);
+    // A fixed number of workers counts all files.
+    const queue = new JobQueue(
+      this.#options.workers ? jobs.map((job) => ({ ...job, isBackground: false })) : jobs,
+    );
     const reports = new Map<Job, Report>();
     const free = [...this.#workers];
     const running = new Set<Promise<void>>();
@@ -191,7 +199,7 @@ export class Pool {
         });
         running.add(turn);
       } else if (await Promise.race([interval, ...running])) {
-        limit = nextLimit(limit, { cores, idleCores: idleCores(), running: running.size });
+        limit = nextLimit(limit, { cores, idleCores: idleCores(), running: queue.foreground });
         interval = nextInterval();
       }
     }

@@ -1,12 +1,12 @@
-/** Measures the use of the machine's processors. */
-import { existsSync, readFileSync } from 'node:fs';
+/** Measures and shares the use of the machine's processors. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 
-/** Returns a function that reports how many cores were idle, on average, since its previous call. */
+/** Returns a function that reports how many cores were idle, on average, since its previous call. Time at a low priority counts as idle. */
 export function idleCoreMeter(): () => number {
   const read = () => ({
     atMs: performance.now(),
-    idleMs: cpus().reduce((sum, { times }) => sum + times.idle, 0),
+    idleMs: cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0),
   });
   let before = read();
   return () => {
@@ -15,6 +15,19 @@ export function idleCoreMeter(): () => number {
     before = now;
     return idle;
   };
+}
+
+/** The start of a command line whose program runs only while a core has nothing else to do. */
+export const atLowestPriority: readonly string[] =
+  process.platform === 'linux' ? ['nice', '-n', '19', 'chrt', '--idle', '0'] : ['nice', '-n', '19'];
+
+/** Linux may share the processors equally among sessions first. A priority then counts only within its session. */
+export function lowerSessionPriority(pid: number): void {
+  try {
+    writeFileSync(`/proc/${pid}/autogroup`, '19');
+  } catch {
+    // This system has no such groups.
+  }
 }
 
 /** The CPU time of this process and of its children that have exited; 0 on systems other than Linux. */

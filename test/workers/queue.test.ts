@@ -32,6 +32,32 @@ describe('the queue of test files', () => {
       }),
     );
   });
+
+  it('runs one background job beyond the limit, more when the other jobs leave room, and a quiet job after them all', () => {
+    const job = (name: string): Job => {
+      return {
+        path: '',
+        name,
+        timeoutMs: 1,
+        isBackground: name.startsWith('back'),
+        needsQuiet: name === 'quiet',
+      };
+    };
+    const jobs = ['quiet', 'back1', 'back2', 'back3', 'a', 'b', 'c'].map(job);
+    const queue = new JobQueue(jobs);
+    const startedAfter = (...ended: string[]): string[] => {
+      for (const one of jobs) if (ended.includes(one.name)) queue.end(one);
+      const started: string[] = [];
+      for (let next = queue.take(2); next; next = queue.take(2)) started.push(next.name);
+      return started;
+    };
+    assert.deepEqual(startedAfter(), ['a', 'b', 'back1']);
+    assert.deepEqual(startedAfter('a'), ['c']);
+    assert.deepEqual(startedAfter('back1'), ['back2']);
+    assert.deepEqual(startedAfter('b', 'c'), ['back3']);
+    assert.deepEqual(startedAfter('back2'), []);
+    assert.deepEqual(startedAfter('back3'), ['quiet']);
+  });
 });
 
 describe('the number of files that run at once', () => {

@@ -10,6 +10,8 @@ export interface Job {
   readonly timeoutMs: number;
   /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
+  /** Whether the file gets only the processor time that other files leave unused. */
+  readonly isBackground?: boolean;
   /** Whether the file must fail if it starts a process or opens a socket. */
   readonly isQuick?: boolean;
   /** Parts of the titles of the tests that don't run. */
@@ -18,23 +20,37 @@ export interface Job {
   readonly environment?: NodeJS.ProcessEnv;
 }
 
-/** Hands out jobs in order. Jobs that need an idle machine come last, and run one at a time. */
+/** Hands out jobs in order. Background jobs run beside the others. Jobs that need an idle machine come last, and run one at a time. */
 export class JobQueue {
   readonly #shared: Job[];
+  readonly #background: Job[];
   readonly #alone: Job[];
   readonly #running = new Set<Job>();
 
   constructor(jobs: readonly Job[]) {
-    this.#shared = jobs.filter((job) => !job.needsQuiet);
+    this.#shared = jobs.filter((job) => !job.needsQuiet && !job.isBackground);
+    this.#background = jobs.filter((job) => job.isBackground);
     this.#alone = jobs.filter((job) => job.needsQuiet);
   }
 
-  /** Returns the next job and counts it as running. Returns undefined if no job may start now. At most `limit` jobs run at once. */
+  /** Returns the next job and counts it as running. Returns undefined if no job may start now. One background job may exceed `limit`. */
   take(limit: number): Job | undefined {
-    if (this.#running.size >= limit) return undefined;
-    const job = this.#shared.shift() ?? (this.#running.size === 0 ? this.#alone.shift() : undefined);
+    const job = this.#next(limit);
     if (job) this.#running.add(job);
     return job;
+  }
+
+  #next(limit: number): Job | undefined {
+    const { size } = this.#running;
+    if (this.foreground < limit && this.#shared.length > 0) return this.#shared.shift();
+    if (this.#background.length > 0 && (size === this.foreground || size < limit))
+      return this.#background.shift();
+    return size === 0 ? this.#alone.shift() : undefined;
+  }
+
+  /** The number of running jobs that are not in the background. */
+  get foreground(): number {
+    return [...this.#running].filter((job) => !job.isBackground).length;
   }
 
   end(job: Job): void {
@@ -42,7 +58,7 @@ export class JobQueue {
   }
 
   get isDone(): boolean {
-    return this.#shared.length + this.#alone.length + this.#running.size === 0;
+    return this.#shared.length + this.#background.length + this.#alone.length + this.#running.size === 0;
   }
 }
 

@@ -55,6 +55,9 @@ const stages: Readonly<Record<string, Stage>> = {
   },
 };
 
+/** A background file may have to wait for nearly all other files of a run. */
+const inBackground = { isBackground: true, timeoutMs: 4_800_000 };
+
 export const fileStages: readonly string[] = Object.keys(stages);
 
 /**
@@ -77,7 +80,8 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
           const name = settings.environment ? `${sourcePath(path)} (${stage})` : sourcePath(path);
           const needsQuiet = listed(path)?.needsQuiet ?? false;
           const leftOut = (!isWhole && listed(path)?.campaignTests) || [];
-          return { path, name, needsQuiet, leftOut, isQuick: isQuick(shortName(path)), ...settings };
+          const job = { path, name, needsQuiet, leftOut, isQuick: isQuick(shortName(path)), ...settings };
+          return listed(path)?.isBackground ? { ...job, ...inBackground } : job;
         }),
     )
     .sort(

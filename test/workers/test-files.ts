@@ -13,6 +13,8 @@ export interface TestFile {
   readonly campaignTests?: readonly string[];
   /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
+  /** The file computes in virtual time, so it can run on the processor time that other files leave unused. */
+  readonly isBackground?: true;
   /** The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run. */
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
@@ -75,11 +77,11 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'proto/backup/restic': { seconds: 19 },
   'proto/backup/targets': { seconds: 20 },
   'proto/backup/upkeep': { seconds: 22 },
-  'simulation/planted-bugs': { seconds: 52, isLong: true },
+  'simulation/planted-bugs': { seconds: 52, isLong: true, isBackground: true },
   'simulation/replication/stories': { seconds: 8 },
   'simulation/rollout/rollout': { seconds: 14, isLong: true },
-  'simulation/simulation': { seconds: 170, isLong: true },
-  'simulation/what-if/what-if': { seconds: 30, isLong: true },
+  'simulation/simulation': { seconds: 170, isLong: true, isBackground: true },
+  'simulation/what-if/what-if': { seconds: 30, isLong: true, isBackground: true },
 
   'conformance/clients/clients': { seconds: 121, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 6 },

@@ -26,7 +26,7 @@ const firstSeeds: Readonly<Record<string, number>> = {
 };
 
 describe('simulation: node what-if', function () {
-  this.timeout(600_000);
+  this.timeout(Math.max(this.timeout(), 600_000));
 
   it(`agrees with the real loss in ${seeds} clusters`, async () => {
     for (let seed = 1; seed <= seeds; seed += 1)
