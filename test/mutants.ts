@@ -117,8 +117,11 @@ class ProjectCopy {
 
 function firstFailure(output: string): string {
   try {
-    const report = JSON.parse(output.slice(output.indexOf('{'))) as { failures: { fullTitle: string }[] };
-    return report.failures[0]?.fullTitle ?? 'the tests ended with an error';
+    const report = JSON.parse(output.slice(output.indexOf('{'))) as {
+      failures: { fullTitle: string; err: { message?: string } }[];
+    };
+    const { fullTitle, err } = report.failures[0]!;
+    return `${fullTitle}: ${err.message?.split('\n')[0]}`;
   } catch {
     return 'the tests ended with an error';
   }
