@@ -11,11 +11,14 @@ export interface TestFile {
   readonly isCampaign?: true;
   /** Parts of the titles of the tests that CI leaves out. The whole file is a campaign. */
   readonly campaignTests?: readonly string[];
-  /** The file generates heavy load and checks every request, so no other file may run at the same time. */
+  /** No other file may run at the same time, for example because this one generates heavy load and checks every request. */
   readonly needsQuiet?: true;
   /** The file computes in virtual time, so it can run on the processor time that other files leave unused. */
   readonly isBackground?: true;
-  /** The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run. */
+  /**
+   * The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run.
+   * All labs pin these kernels to the same cores, so only one such file may lack `needsQuiet`.
+   */
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
@@ -180,11 +183,11 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     repeatedBecause: 'it downloads packages from npm and Debian',
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
-  'lab/power/power-cuts': { seconds: 200, isCampaign: true, needsKernel: true },
-  'lab/power/replicated-operations': { seconds: 850, isCampaign: true, needsKernel: true },
-  'lab/power/replicated-restore': { seconds: 200, isCampaign: true, needsKernel: true },
+  'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
+  'lab/power/replicated-operations': { seconds: 850, needsQuiet: true, isCampaign: true, needsKernel: true },
+  'lab/power/replicated-restore': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replication': { seconds: 260, needsKernel: true, campaignTests: ['isolated', 'failed disk'] },
-  'lab/power/tutorial': { seconds: 250, isCampaign: true, needsKernel: true },
+  'lab/power/tutorial': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': {
