@@ -20,7 +20,7 @@ import { buildRelease } from './previous-release.ts';
 
 const boundMs = 60_000;
 
-describe('lab: the feature version, with daemons of the previous release', function () {
+describe('lab: the feature version, with daemons of release 0.4.0', function () {
   this.timeout(600_000);
   const daemons: TestDaemon[] = [];
   const apiPorts = new Map<TestDaemon, number>();
@@ -101,7 +101,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     };
   }
 
-  /** Checks that certificates from the previous release keep their rights. */
+  /** Checks that certificates from release 0.4.0 keep their rights. */
   async function checkRights(manager: TestDaemon): Promise<void> {
     assert.equal(
       (await shoalAs('ci', manager, 'service', 'ls', '--format', '{{.Name}}')).stdout,
@@ -143,7 +143,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     if (folder) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('stays at 3 while a manager runs the previous release, and both releases can change users', async () => {
+  it('stays at 3 while a manager runs release 0.4.0, and both releases can change users', async () => {
     await upgrade(m1);
     await upgrade(m2);
     await createUser(m1, 'by-new', '--role', 'view');
@@ -174,7 +174,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     await m2.out('backup', 'create', join(folder, 'after.backup'));
   });
 
-  it('after the version has risen, a node of the previous release can join as a worker but not as a manager', async () => {
+  it('after the version has risen, a node of release 0.4.0 can join as a worker but not as a manager', async () => {
     const refusal = /runs Shoal 0\.4\.0, but the managers of this cluster need Shoal 0\.5\.0 or newer/;
     assert.match((await m1.shoal('node', 'promote', 'worker')).stderr, refusal);
     assert.match((await m1.shoal('node', 'promote', 'worker', '--demote', 'm3')).stderr, refusal);
@@ -185,7 +185,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     await late.end();
   });
 
-  it('the previous release refuses an upgraded manager’s data directory, and does not damage it', async () => {
+  it('release 0.4.0 refuses an upgraded manager’s data directory, and does not damage it', async () => {
     const said = await restart(m3, previous).then(
       async () => (await m3.shoalWith(unlockKey, 'swarm', 'unlock')).stderr + m3.log,
       (error: Error) => error.message,
@@ -195,7 +195,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.deepEqual(await contentsOf(m3), contentsBefore);
   });
 
-  it('a manager that was reset to the previous release is rejected, and all managers report the reason', async () => {
+  it('a manager that was reset to release 0.4.0 is rejected, and all managers report the reason', async () => {
     await m3.end();
     rmSync(m3.dataDir, { recursive: true });
     cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });
@@ -234,7 +234,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.deepEqual(await contentsOf(m1), contentsBefore);
   });
 
-  it('the previous release refuses a newer backup, and says that a newer release is needed', async () => {
+  it('release 0.4.0 refuses a newer backup, and says that a newer release is needed', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
     assert.match(stderr, /the snapshot has format 5, .* run the version that wrote it, or a newer one/);
   });
