@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { daemonPids } from '../../deploy/demo/local-daemon.ts';
 import { runWarm } from '../warm-client/warm-client.ts';
+import { isSafetyViolation } from './safety.ts';
 
 const run = promisify(execFile);
 const clientLimitMs = 120_000;
@@ -76,6 +77,7 @@ async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness:
       const answer = await probe();
       if (answer !== undefined && answer !== false) return answer;
     } catch (error) {
+      if (isSafetyViolation(error)) throw error;
       last = error instanceof Error ? error.message : error;
     }
     const nowMs = performance.now();

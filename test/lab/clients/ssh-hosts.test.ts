@@ -11,6 +11,7 @@ import { clientFor } from '../../../cli/client/cluster-client.ts';
 import { freePort, runShoal, TestDaemon } from '../../cli/clusters/daemon.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { labMissing } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { SshServer, socketGroup } from './ssh-server.ts';
 
 describe('the client over a real ssh', function () {
@@ -139,7 +140,7 @@ describe('the client over a real ssh', function () {
     await shoal(`context create prod ssh://host unix://${daemon.socket}`);
     server.newKey('host-key');
     const { status, stderr } = await shoal('--context prod node ls');
-    assert.equal(status, 1);
+    safety.equal(status, 1);
     assert.match(stderr, /IDENTIFICATION HAS CHANGED.*shoal context create prod/s);
     assert.doesNotMatch(stderr, /\r|u000d/);
   });

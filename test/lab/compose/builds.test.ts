@@ -12,6 +12,7 @@ import { clientOf, containerFingerprint, containersOn, formCluster, leaderHost }
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, waitFor } from '../lab.ts';
 import { runInContainer, serviceOf } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const project = {
   'compose.yaml': {
@@ -167,7 +168,7 @@ describe('lab: builds without a registry', () => {
     write('local');
     const { stdout, stderr } = await asAdmin!('run -T job');
     assert.match(stderr, /jobs_job doesn't use the project's last jobs-app, because user builder built it/);
-    assert.deepEqual([stdout, (await asUser!('run -T job')).stdout], ['deployed', 'built']);
+    safety.deepEqual([stdout, (await asUser!('run -T job')).stdout], ['deployed', 'built']);
     assert.match((await asAdmin!('run -T tunnel')).stdout, /local$/);
     await asAdmin!('down');
   });

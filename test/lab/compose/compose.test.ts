@@ -9,6 +9,7 @@ import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { formCluster } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { idle, type LabProject, projects } from './projects.ts';
 
 type Compose = (...words: string[]) => Promise<string>;
@@ -236,7 +237,7 @@ describe('lab: shoal compose compared with docker compose', () => {
           await run('up', '--wait');
           await run('exec', '-d', 'db', 'touch', '/tmp/crash');
           await started(run, 2);
-          assert.equal(await data(run), complete);
+          safety.equal(await data(run), complete);
           await run('exec', '-T', 'client', 'ping', '-c', '1', (await inDb(run, 'hostname')).trim());
         }),
       );
@@ -252,7 +253,7 @@ describe('lab: shoal compose compared with docker compose', () => {
       await target.powerOn();
       await target.startShoald();
       await started(compose, 4);
-      assert.equal(await data(compose), complete);
+      safety.equal(await data(compose), complete);
     });
   });
 });

@@ -7,6 +7,7 @@ import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { formCluster, tasksOf } from '../cluster.ts';
 import { serverImage } from '../images/real-images.ts';
 import { Lab, labMissing, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 
 /** The health check allows 25 s, and the import takes 45 s. The constraint keeps the database away from the power cut. */
 const shopFiles = {
@@ -143,7 +144,7 @@ describe('lab: MariaDB and RabbitMQ in Compose projects', () => {
 
   it('MariaDB completes the import in its first container, and has all tables', async () => {
     const { tables, firstTasks, lastTasks } = await mariadb;
-    assert.equal(tables, 'customers\norders\n');
+    safety.equal(tables, 'customers\norders\n');
     assert.deepEqual(
       lastTasks.map((task) => [task.ID, task.Status.State]),
       [[firstTasks[0]?.ID, 'running']],
@@ -160,7 +161,7 @@ describe('lab: MariaDB and RabbitMQ in Compose projects', () => {
 
   it('RabbitMQ keeps its host name and its durable messages through a volume move and a power cut', async () => {
     const { target, starts, messages } = await rabbitmq;
-    assert.deepEqual(messages.trim().split('\n'), [
+    safety.deepEqual(messages.trim().split('\n'), [
       ...[1, 2, 3].map((number) => `before-move-${number}`),
       ...[1, 2, 3].map((number) => `before-cut-${number}`),
     ]);

@@ -2,7 +2,6 @@
  * Follows steps 3 and 4 of docs/getting-started.md on two nodes, as the page describes them without a public name and without a bucket.
  * ../setup/setup.test.ts has the first two steps, and ../debian/debian-13.test.ts and ../power/tutorial.test.ts have the rest.
  */
-import assert from 'node:assert/strict';
 import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { Workstation, workstationMissing } from '../clients/workstation.ts';
@@ -10,6 +9,7 @@ import { formCluster } from '../cluster.ts';
 import { blocksIn } from '../debian/documented-commands.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, repositoryRoot, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { documentedTarget } from '../volumes/documented-commands.ts';
 
 describe('lab: the tutorial’s application', function () {
@@ -29,7 +29,7 @@ describe('lab: the tutorial’s application', function () {
       for (const part of inLab.split(/^(curl .*)\n/m).filter(Boolean)) {
         const [, request, expected] = /^(curl .*?) +# (.*)/.exec(part.replace('https:', 'http:')) ?? [];
         if (!request) await shell(part);
-        else assert.equal(await waitFor('a visit', 60_000, () => shell(`${request} -f`)), `${expected}\n`);
+        else safety.equal(await waitFor('a visit', 60_000, () => shell(`${request} -f`)), `${expected}\n`);
       }
     }
   }

@@ -9,6 +9,7 @@ import { realImage } from '../images/real-images.ts';
 import { type Registry, registryAddress, startRegistry } from '../images/registry.ts';
 import { repositoryRoot, waitFor } from '../lab.ts';
 import { type Pebble, startPebble } from '../routes/pebble.ts';
+import { safety } from '../safety.ts';
 import { SetupLab } from '../setup/setup-lab.ts';
 import { type DebianHost, debianLabMissing } from './debian-lab.ts';
 import { buildDebianPackage } from './debian-package.ts';
@@ -104,7 +105,7 @@ async function withoutFailedRequest(hosts: readonly DebianHost[], action: () => 
     `${failures.length} requests failed: ${JSON.stringify(failures.slice(0, 5))}`,
   );
   const succeeded = results.reduce((sum, result) => sum + result.succeeded, 0);
-  assert.equal((await countRows()) - rowsBefore, succeeded, 'each request has added one row');
+  safety.equal((await countRows()) - rowsBefore, succeeded, 'each request has added one row');
   return [...new Set(results.flatMap(({ servers }) => Object.keys(servers)))].sort();
 }
 
@@ -400,7 +401,7 @@ describe('lab: Debian 13 with systemd', function () {
       );
       const as = (group: string) =>
         h1.shell(`setpriv --reuid nobody --regid ${group} --clear-groups shoal info`);
-      await assert.rejects(as('nogroup'), /permission denied/);
+      await safety.rejects(as('nogroup'), /permission denied/);
       assert.match(await as('docker'), /Swarm: active/);
     });
   });

@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path';
 import { containerFingerprint, containersOn, formCluster, isReady, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const image = 'tools:lab';
 const socket = '/var/run/docker.sock';
@@ -128,7 +129,7 @@ describe('lab: tasks that mount the Docker socket', () => {
   });
 
   it('can list the engine’s containers on a worker, but can’t list services there', async () => {
-    await assert.rejects(docker(worker, 'service', 'ls'), /This node is not a swarm manager/);
+    await safety.rejects(docker(worker, 'service', 'ls'), /This node is not a swarm manager/);
     assert.match(await docker(worker, 'ps', '--format', '{{.Image}}'), /tools:lab/);
   });
 

@@ -6,6 +6,7 @@ import type { Network, Service } from '../../../proto/objects/objects.ts';
 import { clientOf, containerFingerprint, containersOn } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { nodeNamed, runInContainer, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const compose = `
 version: "3.8"
@@ -191,8 +192,8 @@ describe('lab: import of a Docker Swarm', () => {
     const [container] = (
       await swarm.engine('ps', '-q', '--filter', `label=com.docker.swarm.task.id=${task!.ID}`)
     ).stdout.split('\n');
-    assert.equal(await runInContainer(swarm, container!, 'cat', '/run/secrets/password'), 'hush\n');
-    assert.equal(await runInContainer(swarm, container!, 'cat', '/data/rows'), 'kept\n');
+    safety.equal(await runInContainer(swarm, container!, 'cat', '/run/secrets/password'), 'hush\n');
+    safety.equal(await runInContainer(swarm, container!, 'cat', '/data/rows'), 'kept\n');
     await swarm.engine('swarm', 'leave', '--force');
     await waitFor('only ours to run there', 60_000, async () => {
       const [here, all] = [await containersOn(swarm), await waitForRunning(ours, 'app_web', 2)];

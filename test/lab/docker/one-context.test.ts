@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { isReady, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, send, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const image = 'busybox:lab';
 const megabyte = 2 ** 20;
@@ -141,10 +142,10 @@ describe('lab: one docker context for the cluster and the engine', () => {
       '-c',
       'md5sum; echo said >&2',
     );
-    assert.equal(ran.stdout.split(' ')[0], sum);
+    safety.equal(ran.stdout.split(' ')[0], sum);
     assert.equal(ran.stderr, 'said\n');
     const executed = await host.dockerWithInput(input, 'exec', '-i', 'plain', 'md5sum');
-    assert.equal(executed.stdout.split(' ')[0], sum);
+    safety.equal(executed.stdout.split(' ')[0], sum);
     await assert.rejects(
       host.docker('exec', 'plain', 'sh', '-c', 'exit 7'),
       (error: { code?: number }) => error.code === 7,
@@ -205,13 +206,13 @@ describe('lab: one docker context for the cluster and the engine', () => {
         `built:${builder}`,
         context,
       );
-      assert.match(await docker('run', '--rm', `built:${builder}`, 'cat', '/sum'), new RegExp(`^${sum}`));
+      safety.match(await docker('run', '--rm', `built:${builder}`, 'cat', '/sum'), new RegExp(`^${sum}`));
     }
     await docker('create', '--name', 'holder', 'built:0');
     const file = join(folder, 'copied');
     await docker('cp', 'holder:/big', file);
     await docker('cp', file, 'plain:/tmp/big');
-    assert.match(await docker('exec', 'plain', 'md5sum', '/tmp/big'), new RegExp(`^${sum}`));
+    safety.match(await docker('exec', 'plain', 'md5sum', '/tmp/big'), new RegExp(`^${sum}`));
     await docker('save', '-o', join(folder, 'saved.tar'), 'built:0');
     await docker('rm', 'holder');
     await docker('rmi', 'built:0', 'built:1');

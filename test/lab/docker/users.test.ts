@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { registry, startRegistry } from '../maintenance/registry.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: users on another host', function () {
   this.timeout(300_000);
@@ -38,7 +39,7 @@ describe('lab: users on another host', function () {
     const task = await waitFor('its task', 90_000, async () => (await runningTasks(manager, 'shop_web'))[0]);
     assert.equal(await docker(`--context ci exec -i shop_web.1.${task.ID} cat`, 'typed'), 'typed');
     assert.match(await docker('--context ci service logs shop_web'), /started/);
-    await assert.rejects(docker('--context ci run busybox:lab true'), /user ci has no grant/);
+    await safety.rejects(docker('--context ci run busybox:lab true'), /user ci has no grant/);
     assert.match(
       (await manager.shoal('audit', '--user', 'ci')).stdout,
       /create exec shop_web\.1\n +program: cat/,
@@ -48,18 +49,18 @@ describe('lab: users on another host', function () {
   it('can inspect their services and log in to a registry, but can’t get a join token', async () => {
     assert.equal(await docker("--context ci inspect -f '{{.Spec.Name}}' shop_web"), 'shop_web');
     await assert.rejects(docker('--context ci inspect shop_none'), /no such object: shop_none/i);
-    await assert.rejects(docker('--context ci image inspect busybox:lab'), /No such image.*grant engine/);
+    await safety.rejects(docker('--context ci image inspect busybox:lab'), /No such image.*grant engine/);
     await startRegistry(manager);
     // Only the manager's engine reaches this registry.
     const login = () => docker(`--context ci login -u ci --password-stdin ${registry}`, 'password');
     assert.match(await waitFor('the login', 30_000, login), /Login Succeeded/);
-    assert.match(await docker('--context ci swarm join-token manager'), /only admins can read join tokens/);
+    safety.match(await docker('--context ci swarm join-token manager'), /only admins can read join tokens/);
   });
 
   it("can't publish a port that a daemon listens on", async () => {
     const create =
       'service create -d --no-resolve-image --label com.docker.stack.namespace=shop --name shop_port';
-    await assert.rejects(
+    await safety.rejects(
       docker(`--context ci ${create} -p 8443:80 busybox:lab`),
       /port 8443, which is reserved/,
     );

@@ -4,6 +4,7 @@ import { formCluster } from '../cluster.ts';
 import { pushImage, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, labMissing, newestEngineFolders, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, waitForRunning, webServer } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 async function containerOf(manager: LabHost, service: string): Promise<string> {
   const [task] = await waitForRunning(manager, service, 1);
@@ -100,7 +101,7 @@ describe('lab: an engine with userns-remap', () => {
       await inside('stat', '-c', '%u:%g %a', '/run/secrets/word', '/settings'),
       '0:0 400\n70:80 440\n',
     );
-    assert.equal(await inside('cat', '/run/secrets/word'), 'hush');
+    safety.equal(await inside('cat', '/run/secrets/word'), 'hush');
   });
 
   it('a service answers by its name and on its published port', async () => {

@@ -12,6 +12,7 @@ import { FakeManagers } from '../../agent/fake-dispatcher.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { Lab, labMissing } from '../lab.ts';
+import { safety } from '../safety.ts';
 
 const patienceMs = 30_000;
 const nodeId = `node-${process.pid}`;
@@ -123,7 +124,7 @@ describe('lab: the agent on a Docker Engine', function () {
     assert.deepEqual(lines, ['hush\n', 'conf\n']);
     await agent.stop();
     for (const file of readdirSync(join(folder!, 'data/agent/tasks'))) {
-      assert.doesNotMatch(readFileSync(join(folder!, 'data/agent/tasks', file), 'utf8'), /hush/);
+      safety.doesNotMatch(readFileSync(join(folder!, 'data/agent/tasks', file), 'utf8'), /hush/);
     }
     agent = await start();
   });

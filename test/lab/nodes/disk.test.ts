@@ -12,6 +12,7 @@ import {
 } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, serviceOf, swarmOf, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const diskFull = /no space is left on its file system; free some space/;
 
@@ -106,7 +107,7 @@ describe('lab: full disks and damaged logs', () => {
         return true;
       });
       await waitForRunning(alone, 'again', 1);
-      await assert.rejects(serviceOf(alone, 'lost'), /not found/);
+      await safety.rejects(serviceOf(alone, 'lost'), /not found/);
       assert.deepEqual(
         (await containerFingerprint(alone)).filter((line) => before.includes(line)),
         before,
@@ -164,7 +165,7 @@ describe('lab: full disks and damaged logs', () => {
       });
       await create(first, 'through', '--replicas', '0', ...idle);
       await serviceOf(second, 'through');
-      await assert.rejects(serviceOf(second, 'never'), /not found/);
+      await safety.rejects(serviceOf(second, 'never'), /not found/);
       await first.shoal('service', 'rm', 'others', 'through');
     });
   });

@@ -12,6 +12,7 @@ import {
   tasksOf,
 } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { HeldConnections, lostConnections, waitingConnection } from './held-connections.ts';
 
 const replicas = 10;
@@ -144,14 +145,14 @@ describe('lab: a cluster of five hosts', () => {
     const slots = (await tasksOf(observer, 'web'))
       .filter((task) => task.DesiredState === 'running')
       .map((task) => task.Slot);
-    assert.equal(new Set(slots).size, slots.length, 'two tasks in a slot');
+    safety.equal(new Set(slots).size, slots.length, 'two tasks in a slot');
   });
 
   it('acknowledges no write without a majority, and continues when the majority is back', async () => {
     const [first, second, third] = [lab.host(1), lab.host(2), lab.host(3)];
     await second.killShoald('SIGKILL');
     await third.killShoald('SIGKILL');
-    await assert.rejects(first.shoal('service', 'scale', '--detach', 'web=3'), /no leader|quorum|managers/i);
+    await safety.rejects(first.shoal('service', 'scale', '--detach', 'web=3'), /no leader|quorum|managers/i);
     await Promise.all([second.startShoald(), third.startShoald()]);
     await waitFor('a write to go through again', 30_000, async () => {
       await first.shoal('service', 'update', '--detach', '--label-add', 'after=quorum', 'web');

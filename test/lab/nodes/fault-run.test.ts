@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { runFaults } from '../fault-run/fault-run.ts';
 import { labMissing } from '../lab.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: faults under load', () => {
   it('every client history is linearizable, no acknowledged change is lost, and the cluster reaches its desired state', async function () {
@@ -16,7 +17,7 @@ describe('lab: faults under load', () => {
       log: (words) => told.push(words),
     });
     const steps = `${told.join('\n')}\n${JSON.stringify(report, null, 2)}`;
-    assert.deepEqual(report.violations, [], steps);
+    safety.deepEqual(report.violations, [], steps);
     assert.deepEqual(report.troubles, [], steps);
     assert.ok(Object.keys(report.faults).length >= 5, steps);
     assert.ok(report.operations > 100 && report.acknowledged > 5, steps);

@@ -12,6 +12,7 @@ import {
 } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: engines, hosts and networks that fail', () => {
   let lab: Lab;
@@ -207,7 +208,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await lab.script('partition', leader.name, worker.name);
       try {
         const lost = create(leader, 'lost', '--replicas', '1', ...idle);
-        await assert.rejects(lost, /no leader|quorum|majority|managers/i);
+        await safety.rejects(lost, /no leader|quorum|majority|managers/i);
         await assert.rejects(
           leader.shoal('service', 'ls'),
           /no leader|quorum|majority|managers/i,
@@ -229,8 +230,8 @@ describe('lab: engines, hosts and networks that fail', () => {
         await lab.script('heal');
       }
       await waitForRunning(leader, 'kept', 1);
-      await assert.rejects(serviceOf(observer, 'lost'), /not found/);
-      await assert.rejects(serviceOf(leader, 'lost'), /not found/);
+      await safety.rejects(serviceOf(observer, 'lost'), /not found/);
+      await safety.rejects(serviceOf(leader, 'lost'), /not found/);
       await observer.shoal('service', 'rm', 'kept');
       await waitFor(
         'the containers of kept to be gone',

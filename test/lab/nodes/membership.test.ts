@@ -15,6 +15,7 @@ import {
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { networkEvidence } from '../networks/network-evidence.ts';
 import { create, idle, nodeNamed, serviceOf, swarmOf, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 /** Time limit for collecting all diagnostics once. The commands may wait for managers that don't respond. */
 const evidenceMs = 600_000;
@@ -90,16 +91,16 @@ describe('lab: nodes that join, leave and change their roles', () => {
   describe('joining', () => {
     it('is refused with a reason when the token is invalid, outdated or from another cluster', async () => {
       const old = await tokenOf('worker');
-      await assert.rejects(join_(h4, 'SWMTKN-nonsense'), /invalid join token/);
+      await safety.rejects(join_(h4, 'SWMTKN-nonsense'), /invalid join token/);
       const parts = old.split('-');
       const digest = parts[2]!.replace(/.$/, (last) => (last === '0' ? '1' : '0'));
       const foreign = [parts[0], parts[1], digest, parts[3]].join('-');
-      await assert.rejects(join_(h4, foreign), /does not match the join token/);
+      await safety.rejects(join_(h4, foreign), /does not match the join token/);
       const { stdout } = await h1.shoal('swarm', 'join-token', '--rotate', 'worker');
       assert.match(stdout, /Successfully rotated worker join token/);
       assert.notEqual(await tokenOf('worker'), old);
-      await assert.rejects(join_(h4, old), /not valid for the cluster.*rotated/);
-      await assert.rejects(h4.docker('swarm', 'join', '--token', old, `${h1.address}:2377`), /rotated/);
+      await safety.rejects(join_(h4, old), /not valid for the cluster.*rotated/);
+      await safety.rejects(h4.docker('swarm', 'join', '--token', old, `${h1.address}:2377`), /rotated/);
       await assert.rejects(
         h4.shoal('swarm', 'join', '--token', old, '10.77.0.99:2377'),
         /no manager could be reached/,
@@ -291,7 +292,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await h2.startShoald();
       assert.equal((await swarmOf(h2)).LocalNodeState, 'locked');
       for (const command of lockedOut) {
-        await assert.rejects(
+        await safety.rejects(
           h2.shoal(...command),
           /Swarm is encrypted and needs to be unlocked/,
           String(command),

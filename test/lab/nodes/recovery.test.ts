@@ -9,6 +9,7 @@ import type { Config } from '../../../proto/objects/objects.ts';
 import { clientOf, containerFingerprint, formCluster, isReady, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const patienceMs = 40_000;
 
@@ -72,15 +73,15 @@ class WriteHistory {
     const lost = [...this.#made].filter(
       ([name, moment]) => moment === 'before' && !this.#touchedSince.has(name) && !restored.has(name),
     );
-    assert.deepEqual(lost, [], 'acknowledged before the backup');
-    assert.deepEqual(
+    safety.deepEqual(lost, [], 'acknowledged before the backup');
+    safety.deepEqual(
       names.filter((name) => this.#removedBefore.has(name) || this.#begunAfter.has(name)),
       [],
       'removed before the backup, or made after it',
     );
     const upTo = [...versions].filter(([name, at]) => name.startsWith('load-') && at <= index);
     const kept = names.filter((name) => versions.has(name));
-    assert.deepEqual(kept.sort(), upTo.map(([name]) => name).sort(), `up to index ${index}`);
+    safety.deepEqual(kept.sort(), upTo.map(([name]) => name).sort(), `up to index ${index}`);
   }
 }
 
@@ -228,7 +229,7 @@ describe('lab: permanently lost managers', () => {
       assert.match(stdout, /Services: +1 \(web\), 4 desired tasks/);
       assert.match(stdout, /It can be restored/);
       assert.match((await fresh[0]!.shoal('backup', 'inspect', file)).stdout, /^Cluster: +\w{25}$/m);
-      await assert.rejects(
+      await safety.rejects(
         fresh[0]!.shoalWithInput('nonsense', 'backup', 'verify', file),
         /does not open the backup/,
       );

@@ -1,6 +1,7 @@
 /** Compares the stored data, the running containers and the CLI's reports with the model. */
 import assert from 'node:assert/strict';
 import { waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { nowMs } from './client.ts';
 import {
   hostNames,
@@ -136,15 +137,15 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
       return answer;
     });
     const { missing, unexpected } = wrongRows(contents, client.writesTo(name), rows, atMs);
-    assert.ok(
+    safety.ok(
       missing.length === 0,
       `${name} has lost ${rowsText(missing)} that it had acknowledged, and has ${rowsText(rows)}`,
     );
-    assert.ok(
+    safety.ok(
       unexpected.length === 0,
       `${name} has ${rowsText(unexpected)} of data that was replaced or removed`,
     );
-    assert.ok(
+    safety.ok(
       !isDamaged,
       `${name} has started on a damaged file: it had written zeros to the last 8 kB, which has other bytes now`,
     );
@@ -179,7 +180,7 @@ export function checkAnswersSince({ model, client }: Operator, before: Model, si
       client.writesTo(name),
       sinceMs,
     );
-    assert.ok(
+    safety.ok(
       writes.length === 0,
       `${name} has acknowledged writes while it lacked its data: ${JSON.stringify(writes)}`,
     );

@@ -7,6 +7,7 @@ import { browserMissing } from '../../cli/dashboard/browser.ts';
 import { knotd, updateKey, writeKnotConfig } from '../../manager/certificates/knot.ts';
 import { type Lab, type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { create, webServer } from '../requests.ts';
+import { safety } from '../safety.ts';
 import type { Pebble } from './pebble.ts';
 import { boundMs, curl, labFile, onEachHost, startLabPebble } from './routes-lab.ts';
 
@@ -78,7 +79,7 @@ export function dnsHookTests(labOf: () => Lab): void {
     await waitFor("the hook's output", boundMs, async () => {
       const { stdout, stderr } = await h1.shoal('route', 'ls');
       assert.match(stdout + stderr, /exited with code 1; the hook's last output: .*Error updating domain/);
-      assert.doesNotMatch(stdout + stderr, /d3Jvbmcga2V5/);
+      safety.doesNotMatch(stdout + stderr, /d3Jvbmcga2V5/);
       return true;
     });
   });

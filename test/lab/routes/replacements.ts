@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { type Lab, repositoryRoot, waitFor } from '../lab.ts';
 import { create, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 import type { GrpcReport } from './grpc-echo.ts';
 import { type HttpsLoad, type HttpsReport, startHttpsLoad, startOnSwitch } from './https-load.ts';
 import { selfSigned } from './pebble.ts';
@@ -135,7 +136,7 @@ export function projectTests(labOf: () => Lab, steps: readonly Step[], readyMs: 
     const report = await load.finish();
     assert.deepEqual(report.failures, []);
     const sent = posts(report).reduce((sum, count) => sum + count);
-    assert.equal((await project.lines('/data/posts')).length, sent);
+    safety.equal((await project.lines('/data/posts')).length, sent);
     console.log(`      ${sent} POSTs`);
   });
 

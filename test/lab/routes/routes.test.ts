@@ -10,6 +10,7 @@ import { readmeHttpsCommands } from '../debian/documented-commands.ts';
 import { realImage } from '../images/real-images.ts';
 import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitFor } from '../lab.ts';
 import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
+import { safety } from '../safety.ts';
 import { runAsRoot } from '../volumes/documented-commands.ts';
 import { dnsHookTests } from './dns-hook.ts';
 import { testLongRequests } from './long-requests.ts';
@@ -147,7 +148,7 @@ function readmeTests(): void {
       assert.ok(pids.size > 0);
       for (const pid of pids) {
         const status = (await host.exec('cat', `/proc/${pid}/status`)).stdout;
-        assert.match(status, /^Name:\thaproxy\n.*^Uid:(\t[1-9]\d*){4}\n.*^CapEff:\t0+\n/ms);
+        safety.match(status, /^Name:\thaproxy\n.*^Uid:(\t[1-9]\d*){4}\n.*^CapEff:\t0+\n/ms);
       }
     }
   });
@@ -313,7 +314,7 @@ function faultTests(): void {
     const readable = [...files, h3.logPath].filter((path) =>
       [secret, pem.split('\n')[1]!].some((form) => readFileSync(path).includes(form)),
     );
-    assert.deepEqual(readable, []);
+    safety.deepEqual(readable, []);
 
     await h3.powerOn();
     await h3.startShoald();

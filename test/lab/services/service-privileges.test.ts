@@ -13,6 +13,7 @@ import { shoalCompose } from '../../cli/compose/project-folder.ts';
 import { formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { idle, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: devices and privileges', () => {
   let lab: Lab;
@@ -40,7 +41,7 @@ describe('lab: devices and privileges', () => {
   const withDocker = (...flags: string[]) => host.docker('service', 'create', '--detach', ...flags, ...idle);
 
   it('are refused with a reason until the cluster allows them', async () => {
-    await assert.rejects(
+    await safety.rejects(
       withDocker('--name', 'root', '--label', 'shoal.privileged=true'),
       /does not let services have privileged.*shoal swarm update --allow-privileges privileged/,
     );

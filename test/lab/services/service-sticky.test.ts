@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { containersOn, formCluster } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: slots with volumes on their node', () => {
   let lab: Lab;
@@ -59,7 +60,7 @@ describe('lab: slots with volumes on their node', () => {
     assert.notEqual(second?.ID, first?.ID);
     assert.equal(second?.NodeID, (await nodeNamed(host, home.name)).ID);
     const next = second?.Status.ContainerStatus?.ContainerID ?? '';
-    assert.match(await runInContainer(home, next, 'ls', '/data'), /marker/);
+    safety.match(await runInContainer(home, next, 'ls', '/data'), /marker/);
     await reaches(home, peerId, next);
 
     await host.shoal('node', 'update', '--availability', 'pause', home.name);

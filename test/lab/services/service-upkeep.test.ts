@@ -9,6 +9,7 @@ import type { TaskWhy } from '../../../proto/api/services.ts';
 import { clientOf, containersOn, formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 import { Lifetimes } from './lifetimes.ts';
 
 const soon = ['--stop-grace-period', '2s'];
@@ -234,7 +235,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
     async function neverTwo(...services: string[]): Promise<void> {
       for (const service of services) {
         const { most } = await lifetimes.concurrency(service);
-        assert.equal(most, 1, `${service} ran ${most} times at once`);
+        safety.equal(most, 1, `${service} ran ${most} times at once`);
       }
     }
 

@@ -7,6 +7,7 @@ import type { Service } from '../../../proto/objects/objects.ts';
 import { containersOn, formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 describe('lab: services that fail, and their settings', () => {
   let lab: Lab;
@@ -284,10 +285,10 @@ describe('lab: services that fail, and their settings', () => {
       );
       const { on, id } = await containerOf('full');
       const read = (...command: string[]) => runInContainer(on, id, ...command);
-      assert.equal(await read('cat', '/run/secrets/pass'), secretText);
-      assert.match(await read('ls', '-ln', '/run/secrets/pass'), /^-r-------- +1 +1000 /);
+      safety.equal(await read('cat', '/run/secrets/pass'), secretText);
+      safety.match(await read('ls', '-ln', '/run/secrets/pass'), /^-r-------- +1 +1000 /);
       const mounts = await read('cat', '/proc/mounts');
-      assert.match(mounts, /^\S+ \/run\/secrets\/pass tmpfs /m);
+      safety.match(mounts, /^\S+ \/run\/secrets\/pass tmpfs /m);
       assert.match(mounts, /^\S+ \/scratch tmpfs /m);
       assert.equal(await read('cat', '/etc/settings.ini'), 'a = 1\n');
       assert.match(await read('env'), /^GREETING=good day$[\s\S]*^SLOT=1$/m);
@@ -300,7 +301,7 @@ describe('lab: services that fail, and their settings', () => {
       const found = await on
         .exec('grep', '-rlF', '--', secretText, `/var/lib/${lab.name}/${on.name}`)
         .catch((error: Error & { code?: number; stdout?: string }) => ({ stdout: error.stdout ?? '' }));
-      assert.equal(found.stdout, '', 'the secret lies on no disk');
+      safety.equal(found.stdout, '', 'the secret lies on no disk');
       await assert.rejects(host.shoal('secret', 'rm', 'word'), /secret 'word' is in use by .*: full/);
       await remove('full');
       await waitFor('the secret to be free', 20_000, async () => {

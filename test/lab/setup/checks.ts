@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type { DebianHost } from '../debian/debian-lab.ts';
 import { waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { commandLines } from './command-log.ts';
 import type { SetupLab } from './setup-lab.ts';
 import { sudoPassword } from './trait-table.ts';
@@ -46,7 +47,7 @@ export async function publishedPage(lab: SetupLab, { address }: DebianHost): Pro
 /** Searches `output`, and the command lines, journals and temporary files of the hosts and the workstation, for sudo's password and for join tokens. */
 export async function assertNoSecretIsShown(lab: SetupLab, output: string, hosts = lab.hosts): Promise<void> {
   const secret = new RegExp(`.*(${sudoPassword.split(' ')[0]}|SWMTKN-1-\\w).*`);
-  const assertClean = (text: string, where: string) => assert.equal(secret.exec(text)?.[0], undefined, where);
+  const assertClean = (text: string, where: string) => safety.equal(secret.exec(text)?.[0], undefined, where);
   assertClean(output, 'the output');
   for (const host of [...hosts, lab.workstation.host]) {
     assertClean(commandLines(lab, host), `the command lines of ${host.name}`);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { blocksIn } from '../debian/documented-commands.ts';
 import { waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { assertTraefikAnswers, withoutChange } from './swarm/checks.ts';
 import { addFaults, faultMessages, removeFaults } from './swarm/faults.ts';
 import { boundMs, busybox, SwarmLab, secrets, swarmLabMissing } from './swarm/swarm-lab.ts';
@@ -63,7 +64,7 @@ describe('lab: shoal setup --from-swarm', function () {
       lab.workstation.shell("shoal task exec shop_db.1 psql -Atc 'select id from rows' </dev/null"),
     );
     const stored = new Set(rows.split('\n'));
-    assert.deepEqual(
+    safety.deepEqual(
       lab.record('writer/rows').filter((row) => !stored.has(row)),
       [],
     );

@@ -20,6 +20,7 @@ import { damagePacks, killPrune } from '../../proto/backup/test-repository.ts';
 import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const password = 'restic-hunter2';
 const patienceMs = 90_000;
@@ -125,7 +126,7 @@ describe('lab: backups of volumes', () => {
 
   it('a restore replaces data only with --force, and restores volumes that are mounted together as a group', async () => {
     for (const name of ['data', 'wal']) fs.writeFileSync(pathOf(name, 'state'), 'later');
-    await assert.rejects(
+    await safety.rejects(
       shoal('volume', 'restore', 'data'),
       /volumes data, wal were saved together.* --force/,
     );
@@ -133,11 +134,11 @@ describe('lab: backups of volumes', () => {
       await shoal('volume', 'restore', 'data', '--force'),
       /^Restored data, wal on node h2 from snapshot/,
     );
-    assert.deepEqual([read('data', 'state'), read('wal', 'state')], ['new', 'new']);
+    safety.deepEqual([read('data', 'state'), read('wal', 'state')], ['new', 'new']);
     const { uid, gid } = fs.statSync(pathOf('data'));
-    assert.deepEqual([uid, gid], [999, 998]);
+    safety.deepEqual([uid, gid], [999, 998]);
     const old = fs.readdirSync(dirname(dirname(pathOf('data')))).find((name) => name.startsWith('data.old-'));
-    assert.equal(read(old!, 'state'), 'later');
+    safety.equal(read(old!, 'state'), 'later');
     for (const name of ['db', 'archiver']) await waitForRunning(manager, name, 1);
   });
 
@@ -284,7 +285,7 @@ describe('lab: backups of volumes', () => {
       /output of a dump command.*--as NAME/,
     );
     await shoal('volume', 'restore', 'files', '--as', 'dumped');
-    assert.equal(read('dumped', 'dump'), 'SUNSET');
+    safety.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
   it('a failed restore to a new volume name reports the reason', async () => {
@@ -342,7 +343,7 @@ describe('lab: backups of volumes', () => {
       await checkBothSizes(page, 'restore');
       await confirmAs(page, 'Restore', `shoal volume restore --force notes ${snapshot}`);
       await sees('The restore succeeded');
-      assert.equal(read('notes', 'text'), 'first');
+      safety.equal(read('notes', 'text'), 'first');
       await assert.rejects(
         clientOf(manager).post(`/swarm/volumes/notes/restore?planVersion=${Version}`, { Force: true }),
         /plan is out of date/,
@@ -366,7 +367,7 @@ describe('lab: backups of volumes', () => {
       await pressIn(page, 'Move');
       await confirmAs(page, 'Move', 'shoal volume move notes h1');
       await sees('The move succeeded');
-      assert.equal(read('notes', 'text', manager), 'first');
+      safety.equal(read('notes', 'text', manager), 'first');
 
       await pressIn(page, 'Remove');
       await dialogSays(page, 'volume notes is in use by notes');
@@ -393,7 +394,7 @@ describe('lab: backups of volumes', () => {
 
   it('the backup password appears in none of the worker’s files and in no log', async () => {
     const search = `grep -rl ${password} ${worker.dataDir} ${worker.logPath} ${manager.logPath} ${folder} || true`;
-    assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
+    safety.equal((await worker.exec('sh', '-c', search)).stdout, '');
   });
 
   it('another node can restore and back up a volume after the volume’s node died while it held a repository lock', async () => {
@@ -410,7 +411,7 @@ describe('lab: backups of volumes', () => {
       /node h2 is down: choose another one with --node/,
     );
     await shoal('volume', 'restore', 'files', files!, '--force', '--node', 'h1');
-    assert.equal(read('files', 'photo', manager), 'sunset');
+    safety.equal(read('files', 'photo', manager), 'sunset');
     await waitFor(
       'the task on h1',
       patienceMs,

@@ -10,6 +10,7 @@ import { shoalCompose } from '../../cli/compose/project-folder.ts';
 import { formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { idle, nodeNamed, runInContainer, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const run = promisify(execFile);
 
@@ -137,7 +138,7 @@ describe('lab: mounts of Compose projects', () => {
       /\.\/data is missing or empty .* becomes volume/,
     );
     const [writer = ''] = await inTasks('fresh_logs', 'echo line | tee /logs/today');
-    assert.deepEqual(await inTasks('fresh_app', 'cat /data/logs/today', 2), [writer, writer]);
+    safety.deepEqual(await inTasks('fresh_app', 'cat /data/logs/today', 2), [writer, writer]);
     assert.match(await up(project(`${own}/elsewhere/fresh`, services)), /Nothing to change/);
   });
 
@@ -153,7 +154,7 @@ describe('lab: mounts of Compose projects', () => {
     await up(directory);
     const script =
       'echo more >> /app.db; echo new > /new/file; head -c 6 /app.db; cat /up/photo /up/new/file';
-    assert.equal(await inTask('imported_app', script), 'SQLitephotonew');
+    safety.equal(await inTask('imported_app', script), 'SQLitephotonew');
     assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
   });
 
@@ -170,12 +171,12 @@ describe('lab: mounts of Compose projects', () => {
     const note = await up(write('before', ':ro', 'v2'));
     await follow(note.slice(note.indexOf('To send the files along')));
     await up(`${own}/before`);
-    assert.equal(await inTask('before_app', 'cat /theme/style'), 'v2');
+    safety.equal(await inTask('before_app', 'cat /theme/style'), 'v2');
     await down('before');
     fs.renameSync(`${own}/before`, `${own}/after`);
     await follow(await refusal(`${own}/after`));
     await up(`${own}/after`);
-    assert.equal(await inTask('after_app', 'cat /db/rows /theme/style'), 'rows\nv2');
+    safety.equal(await inTask('after_app', 'cat /db/rows /theme/style'), 'rows\nv2');
   });
 
   it('data that docker compose left on a node is reused, even after `down` and from another directory', async () => {
@@ -215,10 +216,10 @@ describe('lab: mounts of Compose projects', () => {
     await follow(await refusal(directory));
     await up(directory);
     const check = async () => {
-      assert.deepEqual(await inTasks('left_db', 'cat /data/rows /app.db /cache/rows'), [
+      safety.deepEqual(await inTasks('left_db', 'cat /data/rows /app.db /cache/rows'), [
         'h2 rows\nrows\nrows',
       ]);
-      assert.deepEqual(await inTasks('left_queue', 'cat /jobs/1', 2), ['h2 job', 'h2 job']);
+      safety.deepEqual(await inTasks('left_queue', 'cat /jobs/1', 2), ['h2 job', 'h2 job']);
     };
     await check();
     await composeOnH2('down');
@@ -257,8 +258,8 @@ describe('lab: mounts of Compose projects', () => {
       new RegExp(`Add --with ${absolute}`),
     );
     await shoal('volume', 'restore', '--force', relative, '--with', absolute);
-    assert.deepEqual(await read(), ['h2 one\none']);
-    assert.equal(
+    safety.deepEqual(await read(), ['h2 one\none']);
+    safety.equal(
       (await h2.exec('sh', '-c', `cat ${data}.old-*/file ${state}.old-*/file`)).stdout,
       'two\ntwo\n',
     );
@@ -280,10 +281,10 @@ describe('lab: mounts of Compose projects', () => {
     const [snapshot = ''] = (await shoal('volume', 'snapshots', '-q', relative)).split('\n');
     assert.match(await refusal(directory), new RegExp(`is missing there.*volume restore ${relative}`));
     await shoal('volume', 'restore', relative, snapshot, '--force', '--with', absolute);
-    assert.deepEqual(await read(), ['h2 one\none']);
+    safety.deepEqual(await read(), ['h2 one\none']);
 
     await shoal('volume', 'move', relative, 'h1', '--with', absolute);
-    assert.deepEqual(await read(), ['h1 one\none']);
+    safety.deepEqual(await read(), ['h1 one\none']);
     await inTask('kept_app', 'echo three | tee /data/file /state/file');
     assert.match(await up(directory), /app: stays on node h1/);
     assert.match((await shoalIn(directory, 'down', '--volumes', '--yes')).stderr, /The directory .* is kept/);
@@ -292,7 +293,7 @@ describe('lab: mounts of Compose projects', () => {
       [relative, absolute].sort(),
     );
     await up(directory);
-    assert.deepEqual(await read(), ['h1 three\nthree']);
+    safety.deepEqual(await read(), ['h1 three\nthree']);
 
     await h2.exec('sh', '-c', `mount -t tmpfs disk ${state}`);
     await assert.rejects(
@@ -301,7 +302,7 @@ describe('lab: mounts of Compose projects', () => {
     );
     await down('kept');
     await shoal('volume', 'rm', relative, absolute);
-    assert.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
+    safety.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
   });
 
   it('a service that mounts an absolute path runs on the node that has or creates the path, and does not move while that node is down', async () => {
@@ -312,9 +313,9 @@ describe('lab: mounts of Compose projects', () => {
       reader: service([`${own}/new:/new:ro`]),
     });
     await up(directory);
-    assert.deepEqual(await inTasks('paths_player', 'cat /media/film'), ['h2 film']);
+    safety.deepEqual(await inTasks('paths_player', 'cat /media/film'), ['h2 film']);
     const written = await inTasks('paths_writer', 'echo saved | tee /state/file');
-    assert.deepEqual(await inTasks('paths_reader', 'cat /new/state/file'), written);
+    safety.deepEqual(await inTasks('paths_reader', 'cat /new/state/file'), written);
 
     await h2.killShoald();
     await waitFor('h2 to be down', 60_000, async () => (await nodeNamed(h1, 'h2')).Status.State === 'down');

@@ -11,6 +11,7 @@ import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { clientOf, formCluster } from '../cluster.ts';
 import { type Lab, type LabHost, type ShoaldOptions, waitClosely, waitFor } from '../lab.ts';
 import { create } from '../requests.ts';
+import { safety } from '../safety.ts';
 import { oldestRsyncFolder } from './rsync-versions.ts';
 
 /** The writer's script. On SIGTERM it waits until the file `hold` is gone, and writes one last line before it exits. */
@@ -139,7 +140,7 @@ export class MovedVolume {
         .split('\n')
         .filter(Boolean)
         .map((line) => Number.parseInt(line, 10));
-      assert.deepEqual(
+      safety.deepEqual(
         lines,
         lines.map((_, at) => at + 1),
       );

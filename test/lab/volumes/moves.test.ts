@@ -13,6 +13,7 @@ import { type ReplaceStep, replaceSteps } from '../../../proto/volumes/operation
 import { clientOf, leaderHost } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { idle, nodeNamed } from '../requests.ts';
+import { safety } from '../safety.ts';
 import { MovedVolume } from './moved-volume.ts';
 
 const faults = [
@@ -83,7 +84,7 @@ describe('lab: moving volumes', () => {
   /** Returns the volumes' owner, and also checks the files that never change. */
   async function owner(): Promise<LabHost> {
     const { owner: host } = await db.settled();
-    assert.equal(await db.within(host, listing), expected);
+    safety.equal(await db.within(host, listing), expected);
     return host;
   }
 
@@ -104,14 +105,14 @@ describe('lab: moving volumes', () => {
       '{"team":"shop"}\n',
     );
     const [old] = await oldCopiesOn(source);
-    assert.equal(await db.within(source, listing, old), expected);
+    safety.equal(await db.within(source, listing, old), expected);
   });
 
   it('a move is refused while another container writes to the volume, and the error names that container', async () => {
     await lab
       .host(4)
       .engine('run', '-d', '--name', 'intruder', '--network', 'none', '-v', 'data:/data', ...idle);
-    await assert.rejects(
+    await safety.rejects(
       shoal('volume', 'move', 'data', 'h5'),
       /container intruder on node h4 writes to volume data/,
     );
@@ -204,7 +205,7 @@ describe('lab: moving volumes', () => {
       const [old] = isMoved ? await oldCopiesOn(source) : [];
       const last = old ? Number(await db.within(source, 'wc -l < log', old)) : before;
       if (old)
-        assert.equal(await db.within(target, `head -n ${last} log`), await db.within(source, 'cat log', old));
+        safety.equal(await db.within(target, `head -n ${last} log`), await db.within(source, 'cat log', old));
       assert.ok((await db.settled()).lines > last);
     });
   }
@@ -216,13 +217,13 @@ describe('lab: moving volumes', () => {
     );
     assert.equal(existsSync(join(folder, 'no.tar')), false);
     await shell('shoal volume export --stop data data.tar.gz; shoal volume export --live data copy');
-    assert.equal((await shell(`cd copy; ${listing}`)).stdout, expected);
+    safety.equal((await shell(`cd copy; ${listing}`)).stdout, expected);
     await owner();
   });
 
   it('a service can use a directory that was imported as a new volume', async () => {
     await shell('shoal volume import --node h3 seeded copy');
-    assert.equal(await db.within(lab.host(3), listing, 'seeded'), expected);
+    safety.equal(await db.within(lab.host(3), listing, 'seeded'), expected);
     const { Node, State } = await db.inspect('seeded');
     assert.deepEqual([Node, State], ['h3', 'ready']);
   });
@@ -230,15 +231,15 @@ describe('lab: moving volumes', () => {
   it('an import replaces data only with --force and a complete archive, and the replaced data can be recovered', async () => {
     await moveTo(lab.host(3));
     const { Generation } = await db.inspect();
-    await assert.rejects(shell('shoal volume import data data.tar.gz'), /Add --force/);
-    await assert.rejects(
+    await safety.rejects(shell('shoal volume import data data.tar.gz'), /Add --force/);
+    await safety.rejects(
       shell('zcat data.tar.gz | head -c 3000000 | shoal volume import -f data -'),
       /archive is incomplete/,
     );
     assert.equal((await db.inspect()).Generation, Generation);
     await db.within(lab.host(3), 'echo mine > later');
     await shell('shoal volume import --force data data.tar.gz');
-    assert.equal(await db.within(await owner(), 'ls later 2>&1 >/dev/null | wc -l'), '1\n');
+    safety.equal(await db.within(await owner(), 'ls later 2>&1 >/dev/null | wc -l'), '1\n');
 
     const old = (await oldCopiesOn(lab.host(3))).at(-1)!;
     const { stdout } = await lab.host(3).engine('volume', 'inspect', old);
@@ -255,7 +256,7 @@ describe('lab: moving volumes', () => {
         .replace(/shop_db/g, 'data')
         .replace(/h2/g, 'h3'),
     );
-    assert.equal(await db.within(await owner(), 'cat later'), 'mine\n');
+    safety.equal(await db.within(await owner(), 'cat later'), 'mine\n');
   });
 
   it('drain --move-volumes moves each volume to a node that can run the volume’s service', async () => {

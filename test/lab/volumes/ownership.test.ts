@@ -6,6 +6,7 @@ import { containersOn, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const shop = (image: string, order = 'stop-first') => `
 services:
@@ -122,11 +123,11 @@ describe('lab: volumes stay with their tasks', () => {
       });
       const query = ['psql', '-h', 'db', '-Atc', 'select id from acked'];
       const stored = new Set(lines(await runInContainer(client, writerId, ...query)));
-      assert.deepEqual(
+      safety.deepEqual(
         rows.filter((row) => !stored.has(row)),
         [],
       );
-      assert.deepEqual(await hostsWith('shop_data'), [owner.name]);
+      safety.deepEqual(await hostsWith('shop_data'), [owner.name]);
       if (task === 'new task') return;
       const ids = (await tasksOf(client, 'shop_db'))
         .filter(({ CreatedAt }) => CreatedAt >= before.CreatedAt)
@@ -196,7 +197,7 @@ describe('lab: volumes stay with their tasks', () => {
       const old = containerOf(db);
       await owner.engine('kill', old);
       await hasAllRows('new task');
-      await assert.rejects(owner.engine('start', old), /task-has-ended-and-must-not-write-to-its-volumes/);
+      await safety.rejects(owner.engine('start', old), /task-has-ended-and-must-not-write-to-its-volumes/);
       assert.match((await owner.engine('logs', old)).stderr, /ready to accept connections/);
       await owner.engine('cp', `${old}:/etc/passwd`, '-');
     });
@@ -232,7 +233,7 @@ describe('lab: volumes stay with their tasks', () => {
       await owner.powerOn();
       await owner.startShoald();
       await hasAllRows('new task');
-      await assert.rejects(owner.engine('start', old), /task-has-ended/);
+      await safety.rejects(owner.engine('start', old), /task-has-ended/);
     });
 
     it('keeps every acknowledged row through stack rm and a new deploy', async () => {
@@ -247,13 +248,13 @@ describe('lab: volumes stay with their tasks', () => {
       await hasAllRows('new task');
       const time = async (field: string, id: string) =>
         Date.parse((await owner.engine('inspect', '--format', `{{.State.${field}}}`, id)).stdout.trim());
-      assert.ok((await time('FinishedAt', old)) <= (await time('StartedAt', containerOf(db))));
+      safety.ok((await time('FinishedAt', old)) <= (await time('StartedAt', containerOf(db))));
     });
   });
 
   it('services that share a volume run on the same node', async () => {
     await deploy('files', sharing);
-    assert.equal((await running('files_web')).NodeID, (await running('files_worker')).NodeID);
+    safety.equal((await running('files_web')).NodeID, (await running('files_worker')).NodeID);
     await client.shoal('stack', 'rm', 'files');
     // `volume rm` must succeed even though the node is still removing the tasks' containers.
     await client.shoal('volume', 'rm', 'files_uploads');
@@ -268,7 +269,7 @@ describe('lab: volumes stay with their tasks', () => {
     await runInContainer(await hostOf(old), containerOf(old), 'touch', '/may-end');
     const task = await running('slow_db');
     const log = async () => runInContainer(await hostOf(task), containerOf(task), 'cat', '/data/log');
-    assert.equal(
+    safety.equal(
       await waitFor('the second start', 10_000, async () => /start[\s\S]+start/.exec(await log())?.input),
       'start\nend\nstart\n',
     );
@@ -295,7 +296,7 @@ describe('lab: volumes stay with their tasks', () => {
     await waitFor('the volume to be free', 30_000, () => host.engine('volume', 'rm', 'notes'));
     await client.shoal('service', 'scale', '--detach', 'notes=1');
     await waitForReason(client, 'notes', /volume notes is missing on node h\d, which had its data/);
-    assert.deepEqual(await hostsWith('notes'), []);
+    safety.deepEqual(await hostsWith('notes'), []);
     await host.engine('volume', 'create', 'notes');
     await waitForReason(client, 'notes', /is not the one that had the data/);
     await client.shoal('volume', 'assign', 'notes', host.name);

@@ -11,6 +11,7 @@ import { condaPrograms, isInstalled } from '../../conda-programs.ts';
 import { runningTasks } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { documented, documentedTarget, homeOf, runAsRoot } from './documented-commands.ts';
 import { startS3Server } from './s3-server.ts';
 
@@ -46,7 +47,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
   async function checkBalances(host: LabHost, container: string): Promise<number> {
     const row = await waitFor('the database to recover', 90_000, () => query(host, container, totals));
     const [accounts, tellers, branches, history, count] = row.split('|');
-    assert.deepEqual([tellers, branches, history], [accounts, accounts, accounts]);
+    safety.deepEqual([tellers, branches, history], [accounts, accounts, accounts]);
     return Number(count);
   }
 
@@ -127,7 +128,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       transactionsSaved = await checkBalances(manager, 'trial');
       await manager.engine('rm', '--force', 'trial');
       console.log(`      ${stdout.trim()} ${transactionsSaved} transactions`);
-      assert.ok(transactionsSaved >= before, `${transactionsSaved} of ${before} transactions`);
+      safety.ok(transactionsSaved >= before, `${transactionsSaved} of ${before} transactions`);
     }
     // The load must have run throughout, on the same connections and in the same container.
     await owner.engine('exec', container, 'test', '!', '-e', '/tmp/ended');
@@ -153,7 +154,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     assert.deepEqual(await runningTasks(first, 'shop_db'), []);
     await runAsRoot(first, documented('restore shop_db --node', { NODE: 'h4' }));
 
-    assert.equal(await checkBalances(second, await databaseContainer(first)), transactionsSaved);
+    safety.equal(await checkBalances(second, await databaseContainer(first)), transactionsSaved);
   });
 
   it('wrong keys are reported as an error, not as a target without backups', async () => {
@@ -174,7 +175,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     const host = lab.host(3);
     await runAsRoot(host, documented('restic --repo', { [documentedTarget]: target }));
     const { uid, gid, mode } = statSync(join(homeOf(host), 'restored/_data'));
-    assert.deepEqual([uid, gid, mode & 0o777], [999, 999, 0o700]);
+    safety.deepEqual([uid, gid, mode & 0o777], [999, 999, 0o700]);
     assert.ok(statSync(join(homeOf(host), 'restored/_data/PG_VERSION')).isFile());
   });
 
@@ -219,7 +220,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
         runAsRoot(lab.host(3), documented('volume snapshots shop_db', {})),
         /load command exited with status 2: .*database "missing" does not exist\. Nothing was replaced/,
       );
-      assert.equal(await checkBalances(lab.host(4), await databaseContainer(lab.host(3))), transactionsSaved);
+      safety.equal(await checkBalances(lab.host(4), await databaseContainer(lab.host(3))), transactionsSaved);
     });
 
     it('the database accepts no client until the dump is loaded, even when its node and the leader fail during the load', async () => {
@@ -243,7 +244,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       await host.startShoald();
       const second = await held(first);
       const settings = '{{.HostConfig.NetworkMode}} {{len .HostConfig.PortBindings}}';
-      assert.equal((await host.engine('inspect', '--format', settings, second)).stdout.trim(), 'none 0');
+      safety.equal((await host.engine('inspect', '--format', settings, second)).stdout.trim(), 'none 0');
       await assert.rejects(shoal('volume', 'backup', 'shop_db'), /is being restored on node h3/);
       const complete = `${transactionsSaved}|`;
       const before = (await answers()).length;
@@ -256,7 +257,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
         new Set((await answers()).filter((line) => /^\d|ERROR/.test(line))),
         new Set([complete]),
       );
-      assert.equal(await checkBalances(host, await servers()), transactionsSaved);
+      safety.equal(await checkBalances(host, await servers()), transactionsSaved);
       await waitFor(
         'the staging volumes to be removed',
         30_000,

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { waitFor } from '../../lab.ts';
+import { safety } from '../../safety.ts';
 import { publishedPage } from '../checks.ts';
 import { boundMs, busybox, type SwarmLab, type System, secrets } from './swarm-lab.ts';
 
@@ -86,7 +87,7 @@ export async function assertNoRowIsMissing(lab: SwarmLab): Promise<void> {
   const { host, id } = await lab.containerOf('shop_db');
   const stored = new Set((await host.shell(`docker exec ${id} psql -Atc 'select id from rows'`)).split('\n'));
   const missing = acknowledged.filter((row) => !stored.has(row));
-  assert.deepEqual(
+  safety.deepEqual(
     missing,
     [],
     `${missing.length} of ${acknowledged.length} rows are missing on ${host.name}`,
@@ -113,7 +114,7 @@ export async function assertApplicationWorks(lab: SwarmLab, system: System, befo
   const file =
     await host.shell(`file=/proc/$(docker inspect -f '{{.State.Pid}}' ${id})/root/run/secrets/binary
     stat -c '%a %u %g' $file; base64 -w 0 $file`);
-  assert.equal(file, `400 1234 1235\n${secrets.binary!.toString('base64')}`);
+  safety.equal(file, `400 1234 1235\n${secrets.binary!.toString('base64')}`);
 }
 
 /** Reads all secrets through a new service, because no other service has the unused one. */
@@ -127,7 +128,7 @@ export async function assertSecretsAreIdentical(lab: SwarmLab, system: System): 
   const { host, id } = await waitFor('the secrets’ reader', boundMs, () => lab.containerOf('reader'));
   for (const [name, value] of Object.entries(secrets)) {
     const found = await host.shell(`docker exec ${id} cat /run/secrets/${name} | base64 -w 0`);
-    assert.equal(found, value.toString('base64'), name);
+    safety.equal(found, value.toString('base64'), name);
   }
   await lab.cluster(system, 'docker service rm reader');
   await waitFor('the reader’s end', boundMs, async () => !(await host.shell(`docker ps -q -f id=${id}`)));
@@ -138,7 +139,7 @@ export async function assertNoSecretIsWritten(lab: SwarmLab, output: string): Pr
   const starts = Object.values(secrets).map((value) => value.subarray(0, 15));
   const texts = starts.flatMap((start) => [start.toString(), start.toString('base64')]);
   texts.push(lab.unlockKey.replace('SWMKEY-1-', ''));
-  for (const text of texts) assert.ok(!output.includes(text), `the output has ${text}`);
+  for (const text of texts) safety.ok(!output.includes(text), `the output has ${text}`);
 
   writeFileSync(join(lab.sharedDir, 'secret-texts'), texts.join('\n'));
   // -xdev leaves out the tmpfs mounts of tasks. The file in /mnt shows that the search works.
@@ -146,7 +147,7 @@ export async function assertNoSecretIsWritten(lab: SwarmLab, output: string): Pr
     find /mnt/stack/binary /tmp /var/tmp /var/log /var/{lib,cache}/shoal* /root /home -xdev -type f \
       -exec grep -lsFf /mnt/secret-texts {} + || true`;
   for (const host of [...lab.hosts, lab.workstation.host])
-    assert.equal(await host.shell(script), '/mnt/stack/binary', host.name);
+    safety.equal(await host.shell(script), '/mnt/stack/binary', host.name);
 }
 
 /** Everything that must hold after a takeover, which has printed `output`. */
