@@ -4,6 +4,7 @@
  * selected stage runs all of its files: lint types page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains
  * a PART. `--workers=N` runs N files at once; the default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless
  * it was skipped because the corpus is absent (`corpus.ts`). `--list` only prints the names of the selected files.
+ * `--repeat-until=SECONDS` ends the second runs of failed lab files (`workers/phases.ts`) at that Unix time.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -11,22 +12,24 @@ import { constants, tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { countAbove0 } from './command-line.ts';
 import { kernelScript, ownKernelsMissing } from './lab/power/own-kernels.ts';
 import { leftovers, traces } from './traces.ts';
+import { runPhases } from './workers/phases.ts';
 import { Pool } from './workers/pool.ts';
+import type { Job } from './workers/queue.ts';
 import {
   closingLines,
+  emptyReport,
   hasFailed,
   merge,
   type Report,
   reportOf,
   timeLines,
-  withRepeated,
 } from './workers/report.ts';
 import {
   fileStages,
   isShort,
-  mayBeRepeated,
   needsKernel,
   type Selection,
   selectJobs,
@@ -47,7 +50,7 @@ function runCommands(stage: string): Report[] {
   console.log(`\n== ${stage}`);
   return commandStages[stage]!.map(([program, ...args]) => {
     const { status } = spawnSync(join(root, program), args, { cwd: root, stdio: 'inherit' });
-    return reportOf(stage, basename(program), status === 0 ? undefined : 'see above');
+    return reportOf(stage, basename(program), status === 0 ? undefined : 'see above', `npm test -- ${stage}`);
   });
 }
 
@@ -58,23 +61,12 @@ function testFiles(): string[] {
     .sort();
 }
 
-async function runFiles(pool: Pool, selection: Selection): Promise<Report> {
-  const jobs = selectJobs(testFiles(), selection);
+function prepareSlowFiles(jobs: readonly Job[], { all }: Selection): void {
+  if (all) spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
   if (jobs.some(needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });
   }
-  const reports = await pool.run(jobs);
-  for (const job of jobs.filter(mayBeRepeated)) {
-    const first = reports.get(job)!;
-    if (first.failures.length === 0) continue;
-    console.log(`\n== once more: ${job.name}`);
-    reports.set(job, withRepeated(first, (await pool.run([job])).get(job)!));
-  }
-  const report = merge([...reports.values()]);
-  console.log(['', ...timeLines(report.times)].join('\n'));
-  if (isShort(selection)) console.log('\nTo run all tests: npm test -- --all');
-  return report;
 }
 
 /** Reports resources that the tests left behind on this machine. The check counts as a separate test. */
@@ -92,7 +84,7 @@ function useCompileCache(folder: string): void {
   spawnSync(join(root, 'deploy', 'shoald'), ['--version']);
 }
 
-function parseCommandLine(): Selection & { workers: number | undefined; list: boolean } {
+function parseCommandLine(): Selection & { workers: number | undefined; list: boolean; deadlineMs: number } {
   const { values, positionals } = parseArgs({
     options: {
       all: { type: 'boolean' },
@@ -100,6 +92,7 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
       list: { type: 'boolean' },
       workers: { type: 'string' },
       only: { type: 'string' },
+      'repeat-until': { type: 'string' },
     },
     allowPositionals: true,
   });
@@ -110,12 +103,13 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
   const workers = values.workers === undefined ? undefined : Number(values.workers);
   if (workers !== undefined && !(Number.isInteger(workers) && workers > 0))
     throw new Error(`--workers takes a whole number above 0, not ${values.workers}`);
-  const { only, campaigns = false, all = campaigns, list = false } = values;
-  return { stages: positionals, workers, list, only: only?.split(',') ?? [], all, campaigns };
+  const { only, campaigns = false, all = campaigns, list = false, 'repeat-until': until } = values;
+  const deadlineMs = until === undefined ? Infinity : countAbove0('repeat-until', until) * 1_000;
+  return { stages: positionals, workers, list, deadlineMs, only: only?.split(',') ?? [], all, campaigns };
 }
 
 async function main(): Promise<void> {
-  const { workers, list, ...selection } = parseCommandLine();
+  const { workers, list, deadlineMs, ...selection } = parseCommandLine();
   if (list) {
     const names = selectJobs(testFiles(), selection).map(({ path }) => shortName(path));
     return console.log([...new Set(names)].sort().join('\n'));
@@ -134,16 +128,19 @@ async function main(): Promise<void> {
       process.exit(128 + constants.signals[signal]);
     });
   }
-  if (selection.all) {
-    process.env.SHOAL_ALL_TESTS = 'true';
-    spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
-  }
+  if (selection.all) process.env.SHOAL_ALL_TESTS = 'true';
   useCompileCache(folder);
   const before = traces();
   const reports = Object.keys(commandStages)
     .filter((stage) => selection.stages.length === 0 || selection.stages.includes(stage))
     .flatMap(runCommands);
-  reports.push(await runFiles(pool, selection));
+  const jobs = selectJobs(testFiles(), selection);
+  const prepare = () => prepareSlowFiles(jobs, selection);
+  const remainingMs = () => deadlineMs - Date.now();
+  if (merge(reports).failures.length > 0) reports.push({ ...emptyReport, unstarted: jobs.length });
+  else reports.push(await runPhases(jobs, { pool, prepare, remainingMs, say: console.log }));
+  console.log(['', ...timeLines(merge(reports).times)].join('\n'));
+  if (isShort(selection)) console.log('\nTo run all tests: npm test -- --all');
   removeFolder();
   const whole = merge([...reports, checkTraces(before)]);
   console.log(`\nThe run took ${Math.round(performance.now() / 1000)} s.`);

@@ -33,7 +33,7 @@ describe('tests that need the corpus', function () {
   beforeEach(() => {
     parent = mkdtempSync(join(tmpdir(), 'shoal-corpus-'));
     clone = join(parent, 'clone');
-    for (const file of ['corpus.js', 'workers/report.js', 'workers/reporter.js'])
+    for (const file of ['corpus.js', 'lab/safety.js', 'workers/report.js', 'workers/reporter.js'])
       cpSync(join(root, 'dist/test', file), join(clone, 'dist/test', file));
     symlinkSync(join(root, 'node_modules'), join(clone, 'node_modules'));
     writeFileSync(join(clone, 'package.json'), '{"type": "module"}');

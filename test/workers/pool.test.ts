@@ -4,7 +4,9 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { waitFor } from '../lab/lab.ts';
+import { runPhases } from './phases.ts';
 import { Pool, type PoolOptions } from './pool.ts';
+import type { Job } from './queue.ts';
 import { merge, type Report } from './report.ts';
 
 describe('a pool of workers', function () {
@@ -124,23 +126,82 @@ describe('a pool of workers', function () {
     );
   });
 
-  it('reruns a file on request, and then prints only the second run’s output', async () => {
-    const path = file(
-      'second',
-      `describe('s', () => it('has its mark', () => {
-        const isThere = fs.existsSync('second.mark');
-        mark('second.mark');
-        assert.ok(isThere, 'no mark');
-      }));`,
-    );
-    const pool = poolOf(2);
-    const first = await runAll(pool, [path]);
-    assert.match(first.failures[0]!.details!, /no mark(.|\n)*ERR_ASSERTION/);
-    said = [];
-    const second = await runAll(pool, [path]);
-    assert.deepEqual([second.passed, second.failures], [1, []]);
-    assert.doesNotMatch(said.join('\n'), /no mark/);
+  describe('after a failure', () => {
+    /** A lab file whose test runs `firstRun` the first time, and `secondRun` the next time. */
+    const labJob = (name: string, firstRun: string, secondRun = '', more = ''): Job => {
+      const body = `it('works', async () => {
+        const { safety } = await import('${new URL('../lab/safety.js', import.meta.url)}');
+        const { waitFor } = await import('${new URL('../lab/lab.js', import.meta.url)}');
+        if (fs.existsSync('${name}')) { ${secondRun} } else { mark('${name}'); ${firstRun} }
+      }); ${more}`;
+      return { path: file(name, body), name, timeoutMs: 60_000, mayBeRepeated: true };
+    };
+    const counts = async (jobs: Job[], remainingMs = Infinity) => {
+      const options = { pool: poolOf(1), prepare() {}, say() {}, remainingMs: () => remainingMs };
+      const { passed, failures, firstFailures, unstarted } = await runPhases(jobs, options);
+      return `${passed} passed, ${failures.length} failed, ${firstFailures.length} repeated, ${unstarted} unstarted`;
+    };
+    const race = `assert.fail('a race')`;
+    const loss = `safety.deepEqual(['row 7'], [])`;
+
+    it('runs a lab file once more, and prints each run’s output once', async () => {
+      const timeout = `await safety.rejects(Promise.reject(new Error('a race')), /no grant/)`;
+      assert.equal(await counts([labJob('a', timeout)]), '1 passed, 0 failed, 1 repeated, 0 unstarted');
+      assert.equal(said.filter((text) => text.includes('a race')).length, 1);
+    });
+
+    for (const [what, firstRun] of Object.entries({
+      'a lost write': loss,
+      'a lost write that only the first poll sees': `let polls = 0; await waitFor('rows', 60000, () => polls++ > 0 || ${loss})`,
+      'a lost write inside another error': `try { ${loss} } catch (cause) { throw new Error('evidence', { cause }) }`,
+      'a breach of rights': 'await safety.rejects(Promise.resolve(), /no grant/)',
+    })) {
+      it(`does not excuse ${what} by a second run, and starts no further file`, async () => {
+        assert.equal(
+          await counts([labJob('a', firstRun), labJob('b', '')]),
+          '0 passed, 1 failed, 0 repeated, 1 unstarted',
+        );
+      });
+    }
+
+    it('does not excuse a lost write in a file whose process dies later', async () => {
+      const job = labJob('a', loss, '', `after(() => process.kill(process.pid, 'SIGKILL'));`);
+      assert.equal(await counts([job]), '0 passed, 2 failed, 0 repeated, 0 unstarted');
+    });
+
+    it('repeats no further file once a file has failed twice', async () => {
+      assert.equal(
+        await counts([labJob('a', race, race), labJob('b', race)]),
+        '0 passed, 2 failed, 1 repeated, 0 unstarted',
+      );
+    });
+
+    it('ends a second run at the deadline, and starts none after it', async () => {
+      assert.equal(
+        await counts([labJob('a', race, 'for (;;);')], 1_000),
+        '0 passed, 1 failed, 1 repeated, 0 unstarted',
+      );
+      assert.match(said.join(), /had not ended after 1 s/);
+      assert.equal(await counts([labJob('b', race)], 0), '0 passed, 1 failed, 0 repeated, 0 unstarted');
+    });
+
+    it('of a quick file, runs the other quick files and no slow file', async () => {
+      const quick = [labJob('b', race), labJob('c', '')].map((job) => ({ ...job, isQuick: true }));
+      assert.equal(await counts([labJob('a', ''), ...quick]), '1 passed, 1 failed, 0 repeated, 1 unstarted');
+    });
   });
+
+  for (const [body, cpuLimitMs, limitMs, message] of [
+    ['for (;;);', 100, 90_000, 'it had not ended after 0.1 s of CPU time'],
+    ['return new Promise(() => {});', 90_000, 500, 'it used no CPU time for 0.5 s'],
+  ] as const) {
+    it(`kills a hung background file: ${message}`, async () => {
+      const path = file('hung', `it('hangs', () => { ${body} });`);
+      const job = { path, name: path, timeoutMs: 100_000, isBackground: true, cpuLimitMs };
+      const reports = await poolOf(1, { workers: undefined, limitMs }).run([job]);
+      assert.equal(reports.get(job)!.failures[0]!.message, message);
+    });
+  }
 
   it('applies a job’s environment to the second run of a file, but not to the next file', async () => {
     const body = `it('notes', () => fs.appendFileSync('seen', '[' + (process.env.SEEN ?? '') + ']'));`;

@@ -9,9 +9,9 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { endListedLabs } from '../lab/lab.ts';
-import { atLowestPriority, idleCoreMeter, lowerSessionPriority } from './processors.ts';
+import { atLowestPriority, cpuMsOf, idleCoreMeter, lowerSessionPriority } from './processors.ts';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
-import { type Report, reportOf } from './report.ts';
+import { emptyReport, type Failure, type Report } from './report.ts';
 import type { Answer, Order } from './worker.ts';
 
 export interface PoolOptions {
@@ -21,7 +21,7 @@ export interface PoolOptions {
   readonly folder: string;
   /** How many files run at once. By default, as many as keep the processors busy. */
   readonly workers: number | undefined;
-  /** The time limit of each file, except for background jobs, whose `timeoutMs` is also that of the file. */
+  /** The time limit of each file. A background file may go this long without using any CPU time. */
   readonly limitMs: number;
   readonly hasColor: boolean;
   readonly say: (text: string) => void;
@@ -29,6 +29,29 @@ export interface PoolOptions {
 
 const program = join(dirname(fileURLToPath(import.meta.url)), 'worker.js');
 const loadIntervalMs = 3_000;
+const hangIntervalMs = 1_000;
+
+/**
+ * Returns a function that says why a job that starts now counts as hung, or undefined. A background job may wait for a processor during most of a run,
+ * so its CPU time shows a hang much sooner than the clock does.
+ */
+function hangDetector(job: Job, pid: number, poolLimitMs: number): () => string | undefined {
+  const { isBackground, cpuLimitMs = Infinity } = job;
+  const limitMs = isBackground ? job.timeoutMs : Math.min(job.limitMs ?? Infinity, poolLimitMs);
+  const beganMs = performance.now();
+  let progress = { atMs: beganMs, cpuMs: 0 };
+  return () => {
+    const nowMs = performance.now();
+    if (nowMs - beganMs > limitMs) return `it had not ended after ${limitMs / 1000} s`;
+    if (!isBackground) return undefined;
+    const cpuMs = cpuMsOf(pid);
+    if (cpuMs > cpuLimitMs) return `it had not ended after ${cpuLimitMs / 1000} s of CPU time`;
+    if (cpuMs > progress.cpuMs) progress = { atMs: nowMs, cpuMs };
+    return nowMs - progress.atMs > poolLimitMs
+      ? `it used no CPU time for ${poolLimitMs / 1000} s`
+      : undefined;
+  };
+}
 
 class Worker {
   readonly name: string;
@@ -46,17 +69,9 @@ class Worker {
   }
 
   /** Runs a file to completion. Never rejects, because a process that dies is reported as a failure. */
-  async run({
-    path,
-    name,
-    timeoutMs,
-    environment,
-    isQuick = false,
-    isBackground = false,
-    leftOut = [],
-  }: Job): Promise<Answer & { printed: string }> {
-    const { hasColor } = this.#options;
-    const limitMs = isBackground ? timeoutMs : this.#options.limitMs;
+  async run(job: Job): Promise<Answer & { printed: string }> {
+    const { path, name, timeoutMs, environment, isQuick = false, isBackground = false, leftOut = [] } = job;
+    const { hasColor, limitMs } = this.#options;
     const hasOwnProcess = environment !== undefined || isBackground;
     // A client from an earlier file may still reconnect. The guard would then fail the quick file for opening a socket.
     if (hasOwnProcess || (isQuick && !this.#wasQuick)) await this.end();
@@ -65,24 +80,31 @@ class Worker {
     const order: Order = { path, timeoutMs, hasColor, isQuick, leftOut };
     let death = '';
     const answer = await new Promise<Answer>((resolve) => {
-      let why = '';
-      const limit = setTimeout(() => {
-        why = `it had not ended after ${limitMs / 1000} s`;
-        this.kill();
-      }, limitMs);
+      const failures: Failure[] = [];
+      const whyHung = hangDetector(job, running.pid!, limitMs);
+      let why: string | undefined;
+      const watch = setInterval(() => {
+        why ??= whyHung();
+        if (why) this.kill();
+      }, hangIntervalMs);
+      const onMessage = (message: Answer | Failure): void => {
+        if ('report' in message) finish(message);
+        else failures.push(message);
+      };
       const onExit = (status: number | null, signal: string | null): void => {
         this.#process = undefined;
         this.#takeAway();
         const end = why || `its process ended by ${signal ?? `itself, with status ${status}`}`;
         death = `\n  ✖ is run to its end: ${end}`;
-        finish({ report: reportOf(name, 'is run to its end', end), cpuMs: 0 });
+        failures.push({ where: name, title: 'is run to its end', message: end });
+        finish({ report: { ...emptyReport, failures }, cpuMs: 0 });
       };
       const finish = (outcome: Answer): void => {
-        clearTimeout(limit);
-        running.off('message', finish).off('exit', onExit);
+        clearInterval(watch);
+        running.off('message', onMessage).off('exit', onExit);
         resolve(outcome);
       };
-      running.on('message', finish).on('exit', onExit);
+      running.on('message', onMessage).on('exit', onExit);
       if (running.exitCode !== null || running.signalCode !== null)
         onExit(running.exitCode, running.signalCode);
       else running.send(order, () => {});
@@ -173,8 +195,11 @@ export class Pool {
     this.#options = options;
   }
 
-  /** Runs the jobs, and returns each job's report. It may be called again afterwards. */
-  async run(jobs: readonly Job[]): Promise<Map<Job, Report>> {
+  /** Runs the jobs, and returns each job's report. No further job starts once `stopsRun` is true. It may be called again afterwards. */
+  async run(
+    jobs: readonly Job[],
+    stopsRun?: (job: Job, report: Report) => boolean,
+  ): Promise<Map<Job, Report>> {
     // A fixed number of workers counts all files.
     const queue = new JobQueue(
       this.#options.workers ? jobs.map((job) => ({ ...job, isBackground: false })) : jobs,
@@ -193,6 +218,7 @@ export class Pool {
         const worker = free.pop() ?? this.#addWorker();
         const turn: Promise<void> = this.#runOn(worker, job).then((report) => {
           reports.set(job, report);
+          if (stopsRun?.(job, report)) queue.clear();
           queue.end(job);
           free.push(worker);
           running.delete(turn);
@@ -223,7 +249,11 @@ export class Pool {
       );
       if (printed.trim() !== '') this.#options.say(printed.replace(/^\n+|\s+$/g, ''));
     }
-    const failures = report.failures.map((failure) => ({ ...failure, where: job.name }));
+    const failures = report.failures.map((failure) => ({
+      ...failure,
+      where: job.name,
+      command: job.command,
+    }));
     return { ...report, failures, times: [{ name: job.name, tookMs, cpuMs }] };
   }
 

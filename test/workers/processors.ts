@@ -30,9 +30,9 @@ export function lowerSessionPriority(pid: number): void {
   }
 }
 
-/** The CPU time of this process and of its children that have exited; 0 on systems other than Linux. */
-export function ownCpuMs(): number {
-  if (!existsSync('/proc/self/stat')) return 0;
-  const fields = readFileSync('/proc/self/stat', 'utf8').split(') ')[1]!.split(' ');
+/** The CPU time of a process and of its children that have exited; 0 on systems other than Linux. */
+export function cpuMsOf(pid: number): number {
+  if (!existsSync(`/proc/${pid}/stat`)) return 0;
+  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
   return fields.slice(11, 15).reduce((sum, ticks) => sum + 10 * Number(ticks), 0);
 }

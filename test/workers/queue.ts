@@ -8,6 +8,14 @@ export interface Job {
   readonly name: string;
   /** The time limit of each test and hook. */
   readonly timeoutMs: number;
+  /** Shortens the pool's time limit for the whole file. */
+  readonly limitMs?: number;
+  /** The CPU time after which a background file counts as hung. */
+  readonly cpuLimitMs?: number;
+  /** The command that runs only this file. */
+  readonly command?: string;
+  /** Whether the file runs once more after a failure. */
+  readonly mayBeRepeated?: boolean;
   /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
   /** Whether the file gets only the processor time that other files leave unused. */
@@ -55,6 +63,11 @@ export class JobQueue {
 
   end(job: Job): void {
     this.#running.delete(job);
+  }
+
+  /** Drops the jobs that have not started. */
+  clear(): void {
+    for (const waiting of [this.#shared, this.#background, this.#alone]) waiting.length = 0;
   }
 
   get isDone(): boolean {

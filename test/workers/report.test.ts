@@ -13,7 +13,7 @@ import {
 const one: Report = {
   ...emptyReport,
   passed: 2,
-  failures: [{ where: 'test/a.test.ts', title: 'a does', message: 'Error: no\n  at b' }],
+  failures: [{ where: 'test/a.test.ts', title: 'a does', message: 'Error: no\n  at b', command: 'run a' }],
   skipped: ['a may'],
   times: [{ name: 'a', tookMs: 12_400, cpuMs: 3_000 }],
 };
@@ -39,12 +39,13 @@ describe('reports of tests', () => {
     assert.deepEqual(merge([]), emptyReport);
   });
 
-  it('end with the failures, the skipped tests and one line of counts', () => {
+  it('end with the skipped tests, the failures, their commands and one line of counts', () => {
     assert.deepEqual(closingLines(merge([one, other])), [
+      'skipped: a may',
       'failed: test/a.test.ts: a does',
       '    Error: no',
       '      at b',
-      'skipped: a may',
+      'again: run a',
       '5 passed, 1 failed, 1 skipped',
     ]);
   });
@@ -55,7 +56,7 @@ describe('reports of tests', () => {
     assert.match(lines[1]!, /^SHOAL_CORPUS is not set, and \/.* does not exist\. See .* docs\/testing\.md/);
     assert.deepEqual(lines.slice(2), [
       'not run: test/a.test.ts: a (needs compose/)',
-      '3 passed, 0 failed, 0 skipped; groups not run without the corpus: 1',
+      '3 passed, 0 failed, 0 skipped',
     ]);
   });
 
@@ -68,30 +69,17 @@ describe('reports of tests', () => {
     assert.equal(hasFailed(one, false), true);
   });
 
-  it('count only the second run of a repeated file, and list tests as unsteady when they failed only in the first run', () => {
-    const [a, b] = ['a', 'b'].map((title) => reportOf('file', title, 'failed')) as [Report, Report];
-    assert.deepEqual(withRepeated(merge([a, b]), b), { ...b, unsteady: a.failures });
-  });
-
-  it('show the whole error of a test that failed only in the first run, and do not count it as a failure', () => {
-    const unsteady = [
-      {
-        where: 'test/lab/c.test.ts',
-        title: 'c does',
-        message: 'Error: once',
-        details: 'Error: once\n  at d\n  at e',
-      },
-      { where: 'test/lab/c.test.ts', title: 'c ends', message: 'it had not ended' },
-    ];
-    assert.deepEqual(closingLines(merge([other, { ...emptyReport, unsteady }])), [
-      'unsteady: test/lab/c.test.ts: failed at first, and not when run once more:',
-      'unsteady: test/lab/c.test.ts: c does',
-      '    Error: once',
-      '      at d',
-      '      at e',
-      'unsteady: test/lab/c.test.ts: c ends',
-      '    it had not ended',
+  it('show both results of a repeated file with the whole first error, and count only the second run', () => {
+    const first = { ...one, failures: [{ ...one.failures[0]!, details: 'Error: whole' }] };
+    assert.deepEqual(closingLines(withRepeated(first, other)), [
+      'first run: test/a.test.ts: a does',
+      '    Error: whole',
+      'repeated: test/a.test.ts failed at first, and passed alone',
       '3 passed, 0 failed, 0 skipped',
     ]);
+    assert.equal(
+      closingLines(withRepeated(first, one))[2],
+      'repeated: test/a.test.ts failed at first, and failed alone',
+    );
   });
 });

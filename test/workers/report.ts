@@ -8,6 +8,10 @@ export interface Failure {
   readonly message: string;
   /** The full error text, when `message` has only its beginning. */
   readonly details?: string;
+  /** Whether an assertion of `lab/safety.ts` has failed. */
+  readonly isViolation?: boolean;
+  /** The command that runs the file or the stage again. */
+  readonly command?: string | undefined;
 }
 
 export interface FileTime {
@@ -20,8 +24,10 @@ export interface FileTime {
 export interface Report {
   readonly passed: number;
   readonly failures: readonly Failure[];
-  /** Tests that failed in a file's first run but passed in its second. They are not in `failures`. */
-  readonly unsteady: readonly Failure[];
+  /** The failures in the first run of files that ran twice. Only those of the second run are in `failures`. */
+  readonly firstFailures: readonly Failure[];
+  /** The number of files that did not start because a failure stopped the run. */
+  readonly unstarted: number;
   /** Full titles of the skipped tests. */
   readonly skipped: readonly string[];
   /** Groups of tests that did not run because the corpus is absent, each with its file. They are not in `skipped`. */
@@ -32,34 +38,39 @@ export interface Report {
 export const emptyReport: Report = {
   passed: 0,
   failures: [],
-  unsteady: [],
+  firstFailures: [],
+  unstarted: 0,
   skipped: [],
   needCorpus: [],
   times: [],
 };
 
 /** Returns the report of a single check that is not part of a test file. The check has failed if `message` is given. */
-export function reportOf(where: string, title: string, message?: string): Report {
+export function reportOf(where: string, title: string, message?: string, command?: string): Report {
   return message === undefined
     ? { ...emptyReport, passed: 1 }
-    : { ...emptyReport, failures: [{ where, title, message }] };
+    : { ...emptyReport, failures: [{ where, title, message, command }] };
 }
 
 export function merge(reports: readonly Report[]): Report {
   return {
     passed: reports.reduce((sum, { passed }) => sum + passed, 0),
     failures: reports.flatMap(({ failures }) => failures),
-    unsteady: reports.flatMap(({ unsteady }) => unsteady),
+    firstFailures: reports.flatMap(({ firstFailures }) => firstFailures),
+    unstarted: reports.reduce((sum, { unstarted }) => sum + unstarted, 0),
     skipped: reports.flatMap(({ skipped }) => skipped),
     needCorpus: reports.flatMap(({ needCorpus }) => needCorpus),
     times: reports.flatMap(({ times }) => times),
   };
 }
 
-/** Returns the report of a file's second run. Tests that failed only in the first run are listed as unsteady. */
+/** Returns the report of a file that ran twice. */
 export function withRepeated(first: Report, second: Report): Report {
-  const failedAgain = new Set(second.failures.map(({ title }) => title));
-  return { ...second, unsteady: first.failures.filter(({ title }) => !failedAgain.has(title)) };
+  return { ...second, firstFailures: first.failures, times: [...first.times, ...second.times] };
+}
+
+export function hasViolation({ failures }: Report): boolean {
+  return failures.some(({ isViolation }) => isViolation);
 }
 
 /** Maps a compiled path to its source, such as `dist/test/tidy.test.js` to `test/tidy.test.ts`. */
@@ -76,15 +87,17 @@ export function timeLines(times: readonly FileTime[]): string[] {
     .map(({ name, tookMs, cpuMs }) => `${seconds(tookMs)} s ${seconds(cpuMs)} s of CPU  ${name}`);
 }
 
-/** Returns a run's summary: the failed and unsteady tests, the names of skipped tests, and one line of counts. */
-export function closingLines({ passed, failures, unsteady, skipped, needCorpus }: Report): string[] {
-  const notRun = needCorpus.length === 0 ? '' : `; groups not run without the corpus: ${needCorpus.length}`;
+/** Returns a run's summary. What failed and how to repeat it comes last, because readers of a long log see only its end. */
+export function closingLines(report: Report): string[] {
+  const { passed, failures, skipped, needCorpus, unstarted } = report;
   return [
     ...corpusLines(needCorpus),
-    ...unsteadyLines(unsteady),
-    ...failures.flatMap(({ where, title, message }) => [`failed: ${where}: ${title}`, ...indented(message)]),
+    ...repeatedLines(report),
     ...skipped.map((name) => `skipped: ${name}`),
-    `${passed} passed, ${failures.length} failed, ${skipped.length} skipped${notRun}`,
+    ...failures.flatMap(({ where, title, message }) => [`failed: ${where}: ${title}`, ...indented(message)]),
+    ...(unstarted > 0 ? [`The run stopped early. Files that did not start: ${unstarted}`] : []),
+    ...new Set(failures.flatMap(({ command }) => (command ? [`again: ${command}`] : []))),
+    `${passed} passed, ${failures.length} failed, ${skipped.length} skipped`,
   ];
 }
 
@@ -103,15 +116,15 @@ function corpusLines(groups: readonly string[]): string[] {
 }
 
 /** Prints the whole errors, because running the file again is unlikely to reproduce them. */
-function unsteadyLines(unsteady: readonly Failure[]): string[] {
-  if (unsteady.length === 0) return [];
-  const files = [...new Set(unsteady.map(({ where }) => where))];
+function repeatedLines({ firstFailures, failures }: Report): string[] {
+  const files = new Set(firstFailures.map(({ where }) => where));
+  const secondResult = (file: string) => (failures.some(({ where }) => where === file) ? 'failed' : 'passed');
   return [
-    `unsteady: ${files.join(', ')}: failed at first, and not when run once more:`,
-    ...unsteady.flatMap(({ where, title, message, details }) => [
-      `unsteady: ${where}: ${title}`,
+    ...firstFailures.flatMap(({ where, title, message, details }) => [
+      `first run: ${where}: ${title}`,
       ...indented(details ?? message),
     ]),
+    ...[...files].map((file) => `repeated: ${file} failed at first, and ${secondResult(file)} alone`),
   ];
 }
 

@@ -3,6 +3,7 @@ import { relative } from 'node:path';
 import { inspect } from 'node:util';
 import Mocha from 'mocha';
 import { isCorpusPlaceholder } from '../corpus.ts';
+import { isSafetyViolation } from '../lab/safety.ts';
 import { emptyReport, type Failure, type Report, sourcePath } from './report.ts';
 
 // Replaces Mocha's symbols, which are coloured whenever CI is set, even if the output is not a terminal.
@@ -13,12 +14,13 @@ const messageLines = 6;
 
 export interface ReporterOptions {
   readonly done: (report: Report) => void;
+  readonly failed?: (failure: Failure) => void;
 }
 
 export class FileReporter extends Mocha.reporters.Spec {
   constructor(runner: Mocha.Runner, options: Mocha.MochaOptions) {
     super(runner, options);
-    const { done } = options.reporterOptions as ReporterOptions;
+    const { done, failed } = options.reporterOptions as ReporterOptions;
     const failures: Failure[] = [];
     const skipped: string[] = [];
     const needCorpus: string[] = [];
@@ -30,7 +32,10 @@ export class FileReporter extends Mocha.reporters.Spec {
       const where = fileOf(test);
       const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
       const message = text.split('\n').slice(0, messageLines).join('\n');
-      failures.push({ where, title: test.fullTitle(), message, details: inspect(error) });
+      const isViolation = isSafetyViolation(error);
+      const failure = { where, title: test.fullTitle(), message, details: inspect(error), isViolation };
+      failures.push(failure);
+      failed?.(failure);
     });
     runner.on('pending', (test) => {
       const where = fileOf(test);

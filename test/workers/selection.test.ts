@@ -49,6 +49,16 @@ describe('the selection of test files for a run', () => {
     assert.deepEqual([{ all: true }, { campaigns: true }, { only: ['rollout'] }].map(leftOut), [1, 0, 0]);
   });
 
+  it('repeats only lab files, and none with a fresh seed', () => {
+    const only = ['lab/new', 'lab/setup/traits', 'manager/manager'];
+    const paths = only.map((name) => `dist/test/${name}.test.js`);
+    const jobs = selectJobs(paths, { stages: [], only, all: true, campaigns: false });
+    assert.deepEqual(
+      jobs.filter((job) => job.mayBeRepeated).map((job) => job.command),
+      ['npm test -- lab --all --only=test/lab/new.test'],
+    );
+  });
+
   it('runs a file alone only if it needs a quiet machine', () => {
     const alone = jobsFor({ all: true }).filter(({ needsQuiet }) => needsQuiet);
     assert.deepEqual(
@@ -90,7 +100,7 @@ describe('the list of test files', () => {
     assert.ok(files.filter(({ hasTwoEngines }) => hasTwoEngines).length >= 3);
   });
 
-  it('allows at most six files to be rerun after a failure', () => {
-    assert.ok(files.filter(({ repeatedBecause }) => repeatedBecause).length <= 6);
+  it('has fresh seeds only in campaigns', () => {
+    assert.ok(files.every(({ hasFreshSeed, isCampaign }) => isCampaign || !hasFreshSeed));
   });
 });

@@ -58,6 +58,9 @@ const stages: Readonly<Record<string, Stage>> = {
 /** A background file may have to wait for nearly all other files of a run. */
 const inBackground = { isBackground: true, timeoutMs: 4_800_000 };
 
+/** A simulation counts as hung after this multiple of its listed time, counted as CPU time. That leaves room for a slow machine. */
+const hungFactor = 6;
+
 export const fileStages: readonly string[] = Object.keys(stages);
 
 /**
@@ -80,8 +83,18 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
           const name = settings.environment ? `${sourcePath(path)} (${stage})` : sourcePath(path);
           const needsQuiet = listed(path)?.needsQuiet ?? false;
           const leftOut = (!isWhole && listed(path)?.campaignTests) || [];
-          const job = { path, name, needsQuiet, leftOut, isQuick: isQuick(shortName(path)), ...settings };
-          return listed(path)?.isBackground ? { ...job, ...inBackground } : job;
+          const job = {
+            path,
+            name,
+            needsQuiet,
+            leftOut,
+            isQuick: isQuick(shortName(path)),
+            mayBeRepeated: isLab(path) && !listed(path)?.hasFreshSeed,
+            command: `npm test -- ${stage} --all --only=test/${shortName(path)}.test`,
+            ...settings,
+          };
+          const cpuLimitMs = hungFactor * expectedSeconds(path) * 1_000;
+          return listed(path)?.isBackground ? { ...job, ...inBackground, cpuLimitMs } : job;
         }),
     )
     .sort(
@@ -92,8 +105,4 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
 
 export function needsKernel({ path }: Job): boolean {
   return listed(path)?.needsKernel ?? false;
-}
-
-export function mayBeRepeated({ path }: Job): boolean {
-  return listed(path)?.repeatedBecause !== undefined;
 }

@@ -1,7 +1,7 @@
 /** Lists the properties of individual test files for the runner. Short files without special needs are not listed. */
 
 export interface TestFile {
-  /** The approximate duration in a full run. It changes only the order of the files. */
+  /** The approximate duration in a full run. It sets the order of the files, and the CPU time that a background file may use. */
   readonly seconds: number;
   /** The main feature that a lab file covers. Without `--all`, `npm test` runs only the lab files that have a feature. */
   readonly feature?: string;
@@ -22,8 +22,8 @@ export interface TestFile {
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
-  /** Why the file can fail without a bug. Only files with this field are run again after a failure. */
-  readonly repeatedBecause?: string;
+  /** Each run of this campaign makes other random choices, so a second run says nothing about a failure. */
+  readonly hasFreshSeed?: true;
 }
 
 /** The keys are paths from `test`, without `.test.ts`. */
@@ -84,7 +84,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'simulation/replication/stories': { seconds: 8 },
   'simulation/rollout/rollout': { seconds: 14, isLong: true },
   'simulation/simulation': { seconds: 170, isLong: true, isBackground: true },
-  'simulation/what-if/what-if': { seconds: 30, isLong: true, isBackground: true },
+  'simulation/what-if/what-if': { seconds: 40, isLong: true, isBackground: true },
 
   'conformance/clients/clients': { seconds: 121, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 6 },
@@ -169,7 +169,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/clock-ahead': { seconds: 40 },
   'lab/nodes/daemon-restart': { seconds: 65, isCampaign: true },
   'lab/nodes/failover': { seconds: 130, feature: 'failover of managers and of nodes' },
-  'lab/nodes/fault-run': { seconds: 57, needsQuiet: true, isCampaign: true },
+  'lab/nodes/fault-run': { seconds: 57, needsQuiet: true, isCampaign: true, hasFreshSeed: true },
   'lab/nodes/faults': { seconds: 200 },
   'lab/nodes/leaving': { seconds: 7, feature: 'leaving' },
   'lab/nodes/limits': { seconds: 12 },
@@ -177,10 +177,9 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/recovery': { seconds: 40 },
   'lab/nodes/returning': { seconds: 46 },
   'lab/operator/operator': { seconds: 253, isCampaign: true },
-  'lab/packages/arm64': { seconds: 35, isCampaign: true, repeatedBecause: 'it downloads Node from npm' },
+  'lab/packages/arm64': { seconds: 35, isCampaign: true },
   'lab/packages/installations': {
     seconds: 100,
-    repeatedBecause: 'it downloads packages from npm and Debian',
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
   'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
@@ -213,8 +212,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/nat': { seconds: 100, isCampaign: true },
   'lab/setup/setup': { seconds: 400 },
   'lab/setup/trait-choice': { seconds: 1 },
-  'lab/setup/traits': { seconds: 1800, isCampaign: true },
-  'lab/setup/two-clusters': { seconds: 550, isCampaign: true },
+  'lab/setup/traits': { seconds: 1800, isCampaign: true, hasFreshSeed: true },
+  'lab/setup/two-clusters': { seconds: 550, isCampaign: true, hasFreshSeed: true },
   'lab/setup/upgrade': { seconds: 250 },
   'lab/upgrade/feature-version': { seconds: 118 },
   'lab/upgrade/rolling-upgrade': { seconds: 110, needsQuiet: true, isCampaign: true },

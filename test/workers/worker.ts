@@ -8,7 +8,7 @@ import Mocha from 'mocha';
 import { endListedLabs, Lab } from '../lab/lab.ts';
 import { recentErrors } from '../lab/recent-errors.ts';
 import { mochaHooks } from '../quick/guard.ts';
-import { ownCpuMs } from './processors.ts';
+import { cpuMsOf } from './processors.ts';
 import { type Report, reportOf, sourcePath } from './report.ts';
 import { FileReporter, type ReporterOptions } from './reporter.ts';
 
@@ -34,7 +34,11 @@ function leaveOut(suite: Mocha.Suite, part: string): number {
 
 async function runFile({ path, timeoutMs, hasColor, isQuick, leftOut }: Order): Promise<Report> {
   const reports: Report[] = [];
-  const reporterOptions: ReporterOptions = { done: (report) => reports.push(report) };
+  const reporterOptions: ReporterOptions = {
+    done: (report) => reports.push(report),
+    // The pool must know of a lost write even if this process hangs or dies before the file's end.
+    failed: ({ details: _details, ...failure }) => process.send?.(failure),
+  };
   const mocha = new Mocha({ timeout: timeoutMs, color: hasColor, reporter: FileReporter, reporterOptions });
   const file = join(process.cwd(), path);
   try {
@@ -58,7 +62,7 @@ async function runFile({ path, timeoutMs, hasColor, isQuick, leftOut }: Order): 
 }
 
 process.on('message', (order: Order) => {
-  const usedMs = () => ownCpuMs() + Lab.usedCpuMs;
+  const usedMs = () => cpuMsOf(process.pid) + Lab.usedCpuMs;
   const beforeMs = usedMs();
   void runFile(order).then((report) => {
     const answer: Answer = { report, cpuMs: usedMs() - beforeMs };
