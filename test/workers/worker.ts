@@ -8,6 +8,7 @@ import Mocha from 'mocha';
 import { endListedLabs, Lab } from '../lab/lab.ts';
 import { recentErrors } from '../lab/recent-errors.ts';
 import { mochaHooks } from '../quick/guard.ts';
+import '../seed.ts';
 import { cpuMsOf } from './processors.ts';
 import { type Report, reportOf, sourcePath } from './report.ts';
 import { FileReporter, type ReporterOptions } from './reporter.ts';

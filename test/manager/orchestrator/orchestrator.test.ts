@@ -211,7 +211,6 @@ describe('manager/orchestrator', () => {
   it('keeps its invariants under any sequence of task events, node events, user requests and leader changes', () => {
     fc.assert(fc.property(plan, runThrough), {
       numRuns: Number(process.env.SHOAL_RUNS ?? 500),
-      seed: Number(process.env.SHOAL_SEED ?? 1),
     });
   }).timeout(0);
 });

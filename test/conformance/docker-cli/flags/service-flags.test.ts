@@ -1,7 +1,6 @@
 /**
  * Tests that the same flags of `service create` and `service update` give the same spec, or are both refused, with our client and
- * with the docker CLI 28. fast-check generates the command lines. SHOAL_FLAG_LINES sets their number, and makes each run generate
- * new lines.
+ * with the docker CLI 28. fast-check generates the command lines. SHOAL_FLAG_LINES sets their number, and SHOAL_SEED gives other lines.
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -12,11 +11,7 @@ import { exceptions } from './exceptions.ts';
 import { createFlags, otherFlags, updateFlags } from './flag-values.ts';
 import { createLines, type Line, updateLines } from './lines.ts';
 
-const wanted = process.env.SHOAL_FLAG_LINES;
-const samples = {
-  numRuns: Number(wanted ?? 60),
-  ...(wanted === undefined ? { seed: 1 } : {}),
-};
+const samples = { numRuns: Number(process.env.SHOAL_FLAG_LINES ?? 60) };
 const clientsAtOnce = 3;
 
 /** Returns the command lines for which the clients differ and no exception applies. Several lines run in parallel. */

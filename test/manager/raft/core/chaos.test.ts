@@ -295,7 +295,7 @@ describe('raft group under lost messages, crashes and snapshots', () => {
           elections += chaos.witness.elections;
           entries += chaos.witness.highest;
         }),
-        { numRuns: runs, seed: Number(process.env.SHOAL_SEED ?? 1) },
+        { numRuns: runs },
       );
       assert.ok(deadEnds * 4 < runs, `${deadEnds} dead ends`);
       // The safety checks alone would also pass for a group that never elects a leader or commits an entry.
