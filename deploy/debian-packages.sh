@@ -26,4 +26,5 @@ separate_apt update
 cd "$work/packages"
 separate_apt download "${@/%//$suite}"
 for package in *.deb; do dpkg-deb -x "$package" "$folder"; done
-touch "$folder/complete"
+# `setup.sh versions` prints this list.
+for package in *.deb; do dpkg-deb --show --showformat '${Package}=${Version} ' "$package"; done >"$folder/complete"

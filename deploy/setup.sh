@@ -4,6 +4,7 @@
 #   deploy/setup.sh build   npm packages and the build only, with the Node version that Shoal is developed on (deploy/with-node), installed into the clone
 #   deploy/setup.sh test    also what the lab and its Docker clients need; without root or apt this is skipped, and the tests report what they skip
 #   deploy/setup.sh programs   only what `test` adds to `build`
+#   deploy/setup.sh versions   only prints the versions of the outside programs that the tests use
 #   deploy/setup.sh use     npm packages and the build, with the machine's own Node
 #   deploy/setup.sh demo    also what a real engine needs (docker.io nftables iproute2 conntrack busybox-static)
 # When it can't continue, it prints what is missing and which command installs it.
@@ -85,10 +86,11 @@ client_packages="/usr/lib/python3/dist-packages/docker/__init__.py:python3-docke
 nft_packages="nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6"
 haproxy_packages="haproxy libc6 libcrypt1 libjemalloc2 liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libpcre2-8-0 libssl3t64 libstdc++6 libgcc-s1 zlib1g libzstd1"
 engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:runc nft:nftables iptables:iptables ip:iproute2 conntrack:conntrack busybox:busybox-static curl:curl"
+test_packages="$engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc make:make flex:flex bison:bison bc:bc xz:xz-utils /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev systemd-nspawn:systemd-container pgrep:procps promtool:prometheus shellcheck:shellcheck mkfs.btrfs:btrfs-progs restic:restic zsh:zsh fish:fish tcsh:tcsh rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy keepalived:keepalived pebble:pebble knotd:knot knsupdate:knot-dnsutils python3:python3 etcd:etcd-server wrk:wrk h2load:nghttp2-client $client_packages"
 
 # shellcheck disable=SC2086
 need_test_programs() {
-  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc make:make flex:flex bison:bison bc:bc xz:xz-utils /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev systemd-nspawn:systemd-container pgrep:procps promtool:prometheus shellcheck:shellcheck mkfs.btrfs:btrfs-progs restic:restic zsh:zsh fish:fish tcsh:tcsh rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy keepalived:keepalived pebble:pebble knotd:knot knsupdate:knot-dnsutils python3:python3 etcd:etcd-server wrk:wrk h2load:nghttp2-client $client_packages
+  install_packages lenient $test_packages
   # Without its recommended packages, qemu-user does not register itself with the kernel.
   install_packages lenient qemu-aarch64:qemu-user /usr/aarch64-linux-gnu/lib/libstdc++.so.6:libstdc++6-arm64-cross
   deploy/newer-engine.sh || say "The tests that need it report what they skip."
@@ -103,6 +105,19 @@ need_test_programs() {
   done
 }
 
+# Debian replaces its packages, so two runs of one commit may differ in these. A missing program is left out.
+print_versions() {
+  local pair list kernel
+  set +e
+  shopt -s nullglob
+  echo "Node $(node --version) on $(uname -srm)"
+  echo "installed: $(for pair in $test_packages; do echo "${pair##*:}"; done | xargs dpkg-query --show --showformat '${Package}=${Version} ')"
+  for list in deploy/engine/{,*/}complete node_modules/.cache/shoal-conda*/complete; do
+    echo "${list%/complete}: $(grep . "$list" || echo 'unknown; remove this folder to unpack it again')"
+  done
+  for kernel in /var/cache/shoal-lab/kernel/linux-*; do echo "the lab's kernel: $(timeout 10 "$kernel" --version)"; done
+}
+
 build() {
   need_modules
   need_developers_node
@@ -115,10 +130,11 @@ case $purpose in
   # The pipe carries nothing. It runs both at once, waits for both, and fails if one of them fails.
   test) need_test_programs >&2 | build ;;
   programs) need_test_programs >&2 ;;
+  versions) print_versions 2>/dev/null ;;
   use | demo)
     [ "$purpose" = use ] || install_packages strict $engine_packages
     need_modules
     npm run -s build >&2
     ;;
-  *) say "usage: deploy/setup.sh build|test|programs|use|demo"; exit 2 ;;
+  *) say "usage: deploy/setup.sh build|test|programs|versions|use|demo"; exit 2 ;;
 esac

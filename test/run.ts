@@ -61,11 +61,15 @@ function testFiles(): string[] {
     .sort();
 }
 
-function prepareSlowFiles(jobs: readonly Job[], { all }: Selection): void {
+function prepareSlowFiles(jobs: readonly Job[], { all, only }: Selection): void {
   if (all) spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
   if (jobs.some(needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });
+  }
+  if (all && only.length === 0) {
+    console.log('\n== outside programs');
+    spawnSync('bash', [join(root, 'deploy', 'setup.sh'), 'versions'], { stdio: 'inherit' });
   }
 }
 
