@@ -5,6 +5,7 @@
  * a PART. `--workers=N` runs N files at once; the default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless
  * it was skipped because the corpus is absent (`corpus.ts`). `--list` only prints the names of the selected files.
  * `--repeat-until=SECONDS` ends the second runs of failed lab files (`workers/phases.ts`) at that Unix time.
+ * `--speed` runs the files with limits of speed (`speed.ts`) one at a time, and judges those limits.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -29,6 +30,7 @@ import {
 } from './workers/report.ts';
 import {
   fileStages,
+  filesWithSpeedLimits,
   isShort,
   needsKernel,
   type Selection,
@@ -93,6 +95,7 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
     options: {
       all: { type: 'boolean' },
       campaigns: { type: 'boolean' },
+      speed: { type: 'boolean' },
       list: { type: 'boolean' },
       workers: { type: 'string' },
       only: { type: 'string' },
@@ -100,6 +103,12 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
     },
     allowPositionals: true,
   });
+  if (values.speed) {
+    process.env.SHOAL_JUDGE_SPEED = 'true';
+    values.all = true;
+    values.workers = '1';
+    values.only ??= filesWithSpeedLimits.join();
+  }
   const stages = [...Object.keys(commandStages), ...fileStages];
   const unknown = positionals.filter((name) => !stages.includes(name));
   if (unknown.length > 0)

@@ -34,6 +34,11 @@ export function hasCampaign(file: TestFile | undefined): boolean {
   return Boolean(file?.isCampaign ?? file?.campaignTests);
 }
 
+/** The value for `only` that selects the files with limits of speed. */
+export const filesWithSpeedLimits = Object.keys(testFiles)
+  .filter((name) => testFiles[name]!.hasSpeedLimits)
+  .map((name) => `test/${name}.test`);
+
 interface Stage extends Pick<Job, 'timeoutMs' | 'environment'> {
   readonly includes: (path: string) => boolean;
   readonly isInShortRun: (file: TestFile | undefined) => boolean;

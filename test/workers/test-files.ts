@@ -22,6 +22,8 @@ export interface TestFile {
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
+  /** The file calls `speedLimit`, so `--speed` runs it. */
+  readonly hasSpeedLimits?: true;
   /** Each run of this campaign makes other random choices, so a second run says nothing about a failure. */
   readonly hasFreshSeed?: true;
 }
@@ -49,6 +51,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/clusters/what-if': { seconds: 15, isLong: true },
   'cli/completion/shells': { seconds: 13 },
   'cli/compose/commands': { seconds: 38 },
+  'cli/compose/compiler/compose': { seconds: 5, hasSpeedLimits: true },
   'cli/compose/lost-node': { seconds: 15 },
   'cli/compose/renamed': { seconds: 23, isLong: true },
   'cli/compose/some-services': { seconds: 10 },
@@ -69,11 +72,15 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'conformance/docker-cli/flags/service-flags': { seconds: 10, isLong: true },
   'conformance/docker-cli/format/format': { seconds: 16, isLong: true },
   'deploy/demo': { seconds: 20 },
+  'manager/allocator/endpoints': { seconds: 1, hasSpeedLimits: true },
+  'manager/api/validation/limits': { seconds: 20, hasSpeedLimits: true },
   'manager/certificates/authority-answers': { seconds: 10 },
   'manager/certificates/dns-orders': { seconds: 25, isLong: true },
   'manager/certificates/orders': { seconds: 18 },
+  'manager/orchestrator/dependency-wakeup': { seconds: 1, hasSpeedLimits: true },
   'manager/overload': { seconds: 21, isLong: true },
   'manager/raft/killed-leader': { seconds: 80, isLong: true },
+  'manager/routes/route-limits': { seconds: 5, hasSpeedLimits: true },
   'manager/volumes/operations/interruptions': { seconds: 38, isLong: true },
   'manager/volumes/operations/move': { seconds: 10 },
   'proto/backup/live-backups': { seconds: 5 },
@@ -88,7 +95,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
 
   'conformance/clients/clients': { seconds: 121, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 6 },
-  'lab/clients/ssh-hosts': { seconds: 40 },
+  'lab/clients/ssh-hosts': { seconds: 40, hasSpeedLimits: true },
   'lab/comparison/comparison': { seconds: 181, isCampaign: true },
   'lab/compose/builds': {
     seconds: 110,
@@ -99,7 +106,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
       'what-if finds',
     ],
   },
-  'lab/compose/compose': { seconds: 170, campaignTests: ['a slow first import'] },
+  'lab/compose/compose': { seconds: 170, hasSpeedLimits: true, campaignTests: ['a slow first import'] },
   'lab/compose/daily-commands': {
     seconds: 170,
     campaignTests: ['over tcp, `run`', '`cp` copies', 'interrupted or killed', '`up -V`', '`down` stops'],
@@ -122,7 +129,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/docker/stock-worker': { seconds: 54 },
   'lab/docker/users': { seconds: 9 },
   'lab/hosts/changed-addresses': { seconds: 60 },
-  'lab/hosts/changed-machines': { seconds: 67 },
+  'lab/hosts/changed-machines': { seconds: 67, hasSpeedLimits: true },
   'lab/hosts/firewall-diagnosis': { seconds: 120 },
   'lab/hosts/firewalls': { seconds: 41, hasTwoEngines: true },
   'lab/hosts/host-networks': { seconds: 37 },
@@ -188,9 +195,10 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/power/replication': { seconds: 260, needsKernel: true, campaignTests: ['isolated', 'failed disk'] },
   'lab/power/tutorial': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
-  'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
+  'lab/routes/many-replacements': { seconds: 116, hasSpeedLimits: true, isCampaign: true },
   'lab/routes/routes': {
     seconds: 200,
+    hasSpeedLimits: true,
     campaignTests: ['a DNS hook', 'of a gRPC service', 'long requests', 'another proxy'],
   },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },
@@ -210,7 +218,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/from-swarm-kills': { seconds: 3000, isCampaign: true },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
   'lab/setup/nat': { seconds: 100, isCampaign: true },
-  'lab/setup/setup': { seconds: 400 },
+  'lab/setup/setup': { seconds: 400, hasSpeedLimits: true },
   'lab/setup/trait-choice': { seconds: 1 },
   'lab/setup/traits': { seconds: 1800, isCampaign: true, hasFreshSeed: true },
   'lab/setup/two-clusters': { seconds: 550, isCampaign: true, hasFreshSeed: true },

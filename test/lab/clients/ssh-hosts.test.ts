@@ -10,6 +10,7 @@ import type { ApiClient } from '../../../cli/client/api-client.ts';
 import { clientFor } from '../../../cli/client/cluster-client.ts';
 import { freePort, runShoal, TestDaemon } from '../../cli/clusters/daemon.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { speedLimit } from '../../speed.ts';
 import { labMissing } from '../lab.ts';
 import { safety } from '../safety.ts';
 import { SshServer, socketGroup } from './ssh-server.ts';
@@ -174,7 +175,7 @@ describe('the client over a real ssh', function () {
     }
     for (const { error, afterMs } of await Promise.all(ended)) {
       assert.match(error, /lost the connection to the Shoal daemon/);
-      assert.ok(afterMs < 30_000, `${error} after ${afterMs} ms`);
+      speedLimit('the end of the stream', afterMs, 30_000);
     }
   });
 });

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
+import { speedLimit } from '../../speed.ts';
 import { formCluster } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -152,7 +153,7 @@ describe('lab: shoal compose compared with docker compose', () => {
     }
   });
 
-  it('a service without a route is reachable within 2 s of being ready, although its health check has the default interval', async () => {
+  it('a service without a route is reachable once it is ready, although its health check has the default interval', async () => {
     // All hosts have this machine's uptime. A server's page is the time at which it became ready.
     const now = "cut -d' ' -f1 /proc/uptime";
     const server = {
@@ -175,8 +176,8 @@ describe('lab: shoal compose compared with docker compose', () => {
         return reached! - ready!;
       }),
     );
-    // Other tests share the processors, so only the quickest server shows what the node needs.
-    assert.ok(Math.min(...delays) < 2 && Math.max(...delays) < 10, `reached after ${delays.join(', ')} s`);
+    speedLimit('the quickest server', Math.min(...delays) * 1_000, 2_000);
+    speedLimit('the slowest server', Math.max(...delays) * 1_000, 10_000);
     await compose('down');
   });
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Cluster } from '../../../proto/objects/objects.ts';
+import { speedLimit } from '../../speed.ts';
 import { clientOf, containerFingerprint, isReady, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitClosely, waitFor } from '../lab.ts';
 import { create, nodeNamed, swarmOf, waitForRunning, webServer } from '../requests.ts';
@@ -123,7 +124,10 @@ describe('lab: machines that change', () => {
       const { Status } = await nodeNamed(manager, third.name);
       return Status.State === 'down' && Status;
     });
-    assert.ok(Number(/marked as down after ([\d.]+) s/.exec(Message)?.[1]) < 5, Message);
+    const seconds = Number(/marked as down after ([\d.]+) s/.exec(Message)?.[1]);
+    // The test of a frozen daemon below accepts a grace period from 13 s on.
+    assert.ok(seconds < 13, Message);
+    speedLimit('marking the node as down', seconds * 1_000, 5_000);
     await manager.shoal('node', 'rm', third.name);
   });
 

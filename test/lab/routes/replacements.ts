@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
+import { speedLimit } from '../../speed.ts';
 import { type Lab, repositoryRoot, waitFor } from '../lab.ts';
 import { create, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
@@ -140,7 +141,7 @@ export function projectTests(labOf: () => Lab, steps: readonly Step[], readyMs: 
     console.log(`      ${sent} POSTs`);
   });
 
-  it(`each new container of the project has got a request within ${readyMs} ms of listening`, async () => {
+  it('each new container of the project has got a request', async () => {
     // The first container started before the load.
     const [, ...starts] = await project.lines('/data/starts');
     assert.equal(starts.length, steps.length);
@@ -149,7 +150,7 @@ export function projectTests(labOf: () => Lab, steps: readonly Step[], readyMs: 
       .map((line) => line.split(' ').map(Number))
       .map(([listening, asked]) => Math.round((asked! - listening!) * 1_000));
     console.log(`      ${tookMs.join(', ')} ms`);
-    assert.ok(Math.max(...tookMs) <= readyMs);
+    speedLimit('the first request after listening', Math.max(...tookMs), readyMs);
     await labOf().host(1).shoal('stack', 'rm', 'notes');
   });
 }

@@ -4,6 +4,7 @@ import { createPrivateKey } from 'node:crypto';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
+import { speedLimit } from '../../speed.ts';
 import { startLoad } from '../clients/http-load.ts';
 import { leaderHost, nodesSeenBy, runningTasks } from '../cluster.ts';
 import { readmeHttpsCommands } from '../debian/documented-commands.ts';
@@ -93,7 +94,7 @@ describe('lab: routes', function () {
 });
 
 function readmeTests(): void {
-  it('gets a valid certificate on every node within 30 s, from a single ACME order', async () => {
+  it('gets a valid certificate on every node from a single ACME order', async () => {
     assert.deepEqual(await hostsWithHaproxy(), []);
     const commands = readmeHttpsCommands(pebble.flags);
     const request = commands.pop()!;
@@ -102,7 +103,7 @@ function readmeTests(): void {
     await runAsRoot(h2, commands.join('\n'));
     const serials = await onEachHost(lab, 'HTTPS', (host) => serialAt(lab, host, shop, pebble.rootFile));
     const tookMs = performance.now() - beganMs;
-    assert.ok(tookMs < 30_000, `it took ${tookMs} ms`);
+    speedLimit('the certificate', tookMs, 30_000);
     assert.equal(new Set(serials).size, 1);
     assert.equal(pebble.orders(), 1);
     assert.ok(pebble.validations() > 0);

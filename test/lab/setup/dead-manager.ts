@@ -1,5 +1,6 @@
 /** Cuts the power of the manager that the workstation uses, and follows docs/guides/dead-machine.md from there. */
 import assert from 'node:assert/strict';
+import { speedLimit } from '../../speed.ts';
 import type { Terminal } from '../clients/terminal.ts';
 import type { DebianHost } from '../debian/debian-lab.ts';
 import { commandsIn } from '../debian/documented-commands.ts';
@@ -37,7 +38,7 @@ export function deadManagerTests(lab: SetupLab): void {
     await logs.until(/tick/);
   });
 
-  it('doctor answers within 10 s, and then without trying that manager; a stream of logs ends or continues within 30 s', async () => {
+  it('doctor answers, and then without trying that manager; a stream of logs ends or continues', async () => {
     await dead.powerOff();
     const cutMs = performance.now();
     const ticks = () => logs.shown.split('tick').length;
@@ -52,7 +53,7 @@ export function deadManagerTests(lab: SetupLab): void {
       const tookMs = performance.now() - beganMs;
       assert.match(output, new RegExp(`\\b${dead.name}\\b`));
       assert.doesNotMatch(output, /^Error: /m);
-      assert.ok(tookMs < 10_000, `it took ${tookMs} ms:\n${output}`);
+      speedLimit('doctor', tookMs, 10_000);
       return commandLines(lab, workstation.host).slice(logged);
     };
     const login = new RegExp(`^ssh .*@${dead.address} `, 'm');
@@ -61,9 +62,10 @@ export function deadManagerTests(lab: SetupLab): void {
 
     await waitFor(
       'the logs to end or continue',
-      cutMs + 30_000 - performance.now(),
+      120_000,
       () => status !== undefined || ticks() > ticksBefore + 2,
     );
+    speedLimit('the end or continuation of the logs', performance.now() - cutMs, 30_000);
     if (status === undefined) logs.type('\x03');
     else assert.match(`${logs.shown}${status}`, /Error:.*lost the connection.*1$/s);
     await logs.ended;

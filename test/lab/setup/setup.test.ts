@@ -3,6 +3,7 @@
  * other.
  */
 import assert from 'node:assert/strict';
+import { speedLimit } from '../../speed.ts';
 import { type DebianHost, debianLabMissing } from '../debian/debian-lab.ts';
 import { firstStep } from '../debian/documented-commands.ts';
 import {
@@ -129,7 +130,7 @@ describe('lab: shoal setup', function () {
     await h1.shell('docker compose version; docker buildx version');
   });
 
-  it('changes nothing in a second run, which takes under 15 s', async () => {
+  it('changes nothing in a second run', async () => {
     const describeAll = () =>
       Promise.all([
         describeMachines(servers),
@@ -143,7 +144,7 @@ describe('lab: shoal setup', function () {
     );
     const tookMs = performance.now() - beganMs;
     assert.match(output, /Nothing is missing/);
-    assert.ok(tookMs < 15_000, `it took ${tookMs} ms`);
+    speedLimit('the second run', tookMs, 15_000);
     assert.deepEqual(await describeAll(), before);
   });
 

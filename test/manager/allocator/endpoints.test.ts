@@ -14,6 +14,7 @@ import type {
   Task,
 } from '../../../proto/objects/objects.ts';
 import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
+import { speedLimit } from '../../speed.ts';
 import { makeCluster, makeNetwork, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 import { noIds, now, type SpecOver, servedService, World } from '../scheduler/world.ts';
 
@@ -236,7 +237,7 @@ describe('allocator: published ports', () => {
     const given = published(cluster.serve('a', [], publish(...many)))?.filter((port) => port !== undefined);
     const { user } = process.cpuUsage(before);
     assert.deepEqual([given?.length, given?.at(0), given?.at(-1)], [2_768, 30_000, 32_767]);
-    assert.ok(user < 2e6, `${user} µs`);
+    speedLimit('assigning the ports', user / 1_000, 2_000);
   });
 
   it('a service that publishes a port is attached to the ingress network before its other networks, and so are its tasks', () => {

@@ -9,6 +9,7 @@ import { startChanges } from '../../../manager/model/services/stop-start.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { speedLimit } from '../../speed.ts';
 import { makeSpec } from './world/objects.ts';
 import { World } from './world/world.ts';
 
@@ -45,7 +46,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     const { store } = world.run();
     const before = process.cpuUsage();
     assert.deepEqual(startingDependencies(store, store.find('service', 'name', 's23')[0]!), []);
-    assert.ok(process.cpuUsage(before).user < 500_000, 'there are 4 million paths');
+    speedLimit('a graph with 4 million paths', process.cpuUsage(before).user / 1_000, 500);
   });
 
   it('treats service_started as met once the dependency’s container has started, before its health check passes', () => {

@@ -7,6 +7,7 @@ import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { routeLimits } from '../../../proto/routes/route-limits.ts';
+import { speedLimit } from '../../speed.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { type Answer, type TestApi, testNode } from '../api/host.ts';
 import { allowed, largestRoutes, usersOf } from './largest-routes.ts';
@@ -28,12 +29,12 @@ async function refused(request: Promise<Answer>, message: RegExp): Promise<void>
   assert.ok(json.message.length < 1_000);
 }
 
-/** Fails if `work` takes more than 5 s of CPU time or keeps more than 300 MB. */
+/** Limits the CPU time that `work` takes, and the memory that it keeps. */
 async function bounded(work: () => Promise<unknown>): Promise<void> {
   const [cpu, bytes] = [process.cpuUsage(), process.memoryUsage().heapUsed];
   await work();
   const { user, system } = process.cpuUsage(cpu);
-  assert.ok(user + system < 5e6, `${(user + system) / 1e6} s`);
+  speedLimit('the work', (user + system) / 1_000, 5_000);
   assert.ok(process.memoryUsage().heapUsed - bytes < 300e6);
 }
 

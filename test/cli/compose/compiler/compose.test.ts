@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join, win32 } from 'node:path';
 import { compileCompose, parseCompose } from '../../../../cli/compose/compose.ts';
 import { describeWithCorpus } from '../../../corpus.ts';
+import { speedLimit } from '../../../speed.ts';
 import { compile, complaints, stackLabels, web } from './files.ts';
 
 describe('compose: files', () => {
@@ -375,7 +376,7 @@ describe('compose: errors with line numbers', () => {
       return user;
     });
     // The larger file has 16 times as many keys, so a quadratic algorithm would take 256 times as long.
-    assert.ok(many! < 64 * few!, `${many} µs for ${sizes[1]}, ${few} µs for ${sizes[0]}`);
+    speedLimit('the larger file', many! / 1_000, (64 * few!) / 1_000);
   });
 
   it('a file of more than 8 MiB is not read', () => {

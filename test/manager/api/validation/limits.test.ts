@@ -16,6 +16,7 @@ import { checkLimits, limitOf, limits } from '../../../../proto/options/limits.t
 import { allowLabel } from '../../../../proto/options/privilege-grants.ts';
 import { optionDescriptions } from '../../../../proto/options/service-options.ts';
 import * as routeSettings from '../../../../proto/routes/settings.ts';
+import { speedLimit } from '../../../speed.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../access/two-stacks.ts';
 import { type Answer, type TestApi, testTask } from '../host.ts';
 
@@ -34,7 +35,8 @@ async function measured(what: string, send: () => Promise<Answer>): Promise<Answ
   const answer = await send();
   const cpuMs = process.cpuUsage(cpu).user / 1_000;
   const growthMiB = (process.memoryUsage.rss() - rss) / 2 ** 20;
-  assert.ok(cpuMs < mostCpuMs && growthMiB < mostGrowthMiB, `${what}: ${cpuMs} ms, ${growthMiB} MiB`);
+  speedLimit(what, cpuMs, mostCpuMs);
+  assert.ok(growthMiB < mostGrowthMiB, `${what}: ${growthMiB} MiB`);
   assert.notEqual(answer.status, 500, `${what}: ${answer.text.slice(0, 300)}`);
   return answer;
 }
