@@ -10,6 +10,7 @@ echo "output of $call"
 case $call in *package*)
   [ "$ARCHITECTURES" = amd64,arm64 ]
   mkdir dist/packages
+  [ "$1" = test ] || CONTENT=
   for file in shoal.tgz shoal_amd64.deb shoal_arm64.deb; do echo "${CONTENT:-}" >"dist/packages/$file"; done
   ;;
 esac

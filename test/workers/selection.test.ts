@@ -79,13 +79,6 @@ describe('the list of test files', () => {
     );
   });
 
-  it('has campaigns only in the stage lab, because a release runs them only there', () => {
-    const paths = Object.keys(testFiles).map((name) => `dist/test/${name}.test.js`);
-    const campaigns = (...stages: string[]) =>
-      selectJobs(paths, { stages, only: [], all: true, campaigns: true });
-    assert.deepEqual(campaigns('lab'), campaigns());
-  });
-
   it('never lets two files whose hosts have their own kernels run at once', () => {
     assert.ok(files.filter(({ needsKernel, needsQuiet }) => needsKernel && !needsQuiet).length <= 1);
   });

@@ -25,9 +25,9 @@ export function shortName(path: string): string {
 }
 
 const listed = (path: string): TestFile | undefined => testFiles[shortName(path)];
-const isLab = (path: string) => /^(lab|conformance\/clients)\//.test(shortName(path));
+export const isLab = (path: string) => /^(lab|conformance\/clients)\//.test(shortName(path));
 const isSimulation = (path: string) => shortName(path).startsWith('simulation/');
-const expectedSeconds = (path: string) =>
+export const expectedSeconds = (path: string) =>
   listed(path)?.seconds ?? (isLab(path) ? 30 : isQuick(shortName(path)) ? 1 : 2);
 
 export function hasCampaign(file: TestFile | undefined): boolean {

@@ -72,6 +72,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'conformance/docker-cli/flags/service-flags': { seconds: 10, isLong: true },
   'conformance/docker-cli/format/format': { seconds: 16, isLong: true },
   'deploy/demo': { seconds: 20 },
+  'deploy/release': { seconds: 15 },
   'manager/allocator/endpoints': { seconds: 1, hasSpeedLimits: true },
   'manager/api/validation/limits': { seconds: 20, hasSpeedLimits: true },
   'manager/certificates/authority-answers': { seconds: 10 },
