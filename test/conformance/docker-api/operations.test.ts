@@ -10,25 +10,28 @@ import { exercises } from './exercises.ts';
 import { type Recording, readCorpus } from './recording.ts';
 import { answerFaults, type Description } from './swagger.ts';
 
-interface Operation {
-  readonly path: string;
-  readonly method: string;
-  readonly group: 'swarm' | 'adjacent';
-  readonly params: readonly { readonly name: string; readonly filters?: readonly string[] }[];
-}
-
 const versions = [41, 47, 51];
 
-/** Lists what must be tested for an operation: the operation itself, its parameters and its filters. */
-function usesOf({ method, path, params }: Operation): string[] {
-  const operation = `${method} ${path}`;
-  return [
-    operation,
-    ...params.flatMap(({ name, filters = [] }) => [
-      `${operation} ${name}`,
-      ...filters.map((filter) => `${operation} filters.${filter}`),
-    ]),
-  ];
+/** Lists what must be tested for each swarm operation: the operation itself, its parameters and its filters. */
+function usesByOperation({ paths }: Description): string[][] {
+  const swarmPaths = Object.keys(paths).filter((path) =>
+    /^\/(configs|nodes|secrets|services|swarm|tasks)\b/.test(path),
+  );
+  return swarmPaths.flatMap((path) =>
+    Object.entries(paths[path]!).map(([method, { parameters = [] }]) => {
+      const operation = `${method.toUpperCase()} ${path}`;
+      const names = parameters
+        .filter((parameter) => ['query', 'header'].includes(parameter.in))
+        .map(({ name }) => name);
+      const filters =
+        parameters.find(({ name }) => name === 'filters')?.description?.match(/(?<=^- `)[\w.-]+/gm) ?? [];
+      return [
+        operation,
+        ...names.map((name) => `${operation} ${name}`),
+        ...filters.map((filter) => `${operation} filters.${filter}`),
+      ];
+    }),
+  );
 }
 
 /** Returns the operation of a recorded request, such as `GET /services/{id}` for a request to /services/0per…. */
@@ -44,12 +47,10 @@ function operationOf(request: string): { method: string; path: string } {
 const sameOfEngine = ['DELETE /nodes/{id} status 400', 'POST /services/{id}/update .Warnings null'];
 
 describeWithCorpus('conformance: the swarm operations of the API', 'docker-api', (folder) => {
-  const operations = readCorpus<{ operations: Operation[] }>(
-    folder,
-    'swarm-endpoints.json',
-  ).operations.filter(({ group }) => group === 'swarm');
+  const operations = usesByOperation(readCorpus<Description>(folder, `swagger-v1.${versions.at(-1)}.json`));
 
-  it('the description lists 30 swarm operations', () => assert.equal(operations.length, 30));
+  it('the description lists 30 swarm operations with 35 parameters and 24 filters', () =>
+    assert.deepEqual([operations.length, operations.flat().length], [30, 30 + 35 + 24]));
 
   for (const minor of versions) {
     describe(`in API 1.${minor}`, () => {
@@ -66,7 +67,7 @@ describeWithCorpus('conformance: the swarm operations of the API', 'docker-api',
       }
 
       it('the tests use every operation, parameter and filter', () => {
-        const unused = operations.flatMap(usesOf).filter((use) => !asker.used.has(use));
+        const unused = operations.flat().filter((use) => !asker.used.has(use));
         assert.deepEqual(unused, []);
       });
 

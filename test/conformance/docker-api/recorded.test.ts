@@ -63,6 +63,16 @@ function allDifferences(recorded: Recorded, answer: Answer): Difference[] {
   return [...headers, ...bodies];
 }
 
+/** An engine that has left a swarm sometimes still has its ingress network, so only some recordings do. */
+function withoutLeftovers(recording: Recording): Recording {
+  if (recording['/swarm']!.status === 200) return recording;
+  const networks = recording['/networks']!;
+  return {
+    ...Object.fromEntries(Object.entries(recording).filter(([, { body }]) => !body?.Ingress)),
+    '/networks': { ...networks, body: networks.body.filter(({ Ingress }: { Ingress: boolean }) => !Ingress) },
+  };
+}
+
 const recordings: [string, string, (host: TestHost, recording: Recording) => void][] = [
   ['in a swarm', 'real-swarm.json', storeRecorded],
   ['outside of a swarm', 'real-noswarm.json', (host) => host.become({ kind: 'none' })],
@@ -73,7 +83,7 @@ describeWithCorpus('conformance: the responses of a stock engine', 'docker-api',
   let replayed = 0;
   for (const [title, file, prepare] of recordings) {
     describe(title, () => {
-      const recording = readCorpus<Recording>(folder, file);
+      const recording = withoutLeftovers(readCorpus(folder, file));
       let api: TestApi;
       let engine: RecordedEngine;
       before(async () => {
@@ -109,8 +119,8 @@ describeWithCorpus('conformance: the responses of a stock engine', 'docker-api',
   }
 
   describe('all recorded responses', () => {
-    it('replays 74 responses, and each row of differences.md applies to one of them', () => {
-      assert.equal(replayed, 74);
+    it('replays 73 responses, and each row of differences.md applies to one of them', () => {
+      assert.equal(replayed, 73);
       const stale = justifications.filter(({ isBorneOut }) => !isBorneOut);
       assert.deepEqual(
         stale.map(({ requests, field }) => `${requests.source} ${field.source}`),

@@ -14,6 +14,11 @@ interface Schema {
 }
 
 interface Operation {
+  readonly parameters?: readonly {
+    readonly name: string;
+    readonly in: string;
+    readonly description?: string;
+  }[];
   readonly responses?: Record<string, { readonly schema?: Schema }>;
 }
 
