@@ -5,7 +5,7 @@
  */
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { hostOf, isIpv6, normalSubnet } from '../../../proto/syntax/ip-address.ts';
 import type { AttachedNetwork } from '../../engine/container-spec.ts';
 import type { EngineNetworkRequest } from '../../engine/engine.ts';
 import { conflictingBridgeIn } from '../../engine/network-refusals.ts';
@@ -194,6 +194,23 @@ export function overlayEngineNetwork(
         : {}),
     },
   };
+}
+
+/**
+ * Keeps the engine from choosing addresses on an overlay, because it doesn't know those on other nodes. Its range has only the subnet's own address,
+ * which no container can get. Addresses that a request names may be outside of the range, except in Docker Engine 25.0.0.
+ *
+ * IPv6 gets no range. Every container needs an IPv4 address too, and an engine that finds no IPv6 address never releases that IPv4 address.
+ */
+export function withoutFreeAddresses(
+  request: EngineNetworkRequest,
+  engineVersion: string | undefined,
+): EngineNetworkRequest {
+  if (engineVersion?.startsWith('25.0.0')) return request;
+  const subnets = request.subnets.map((one) =>
+    isIpv6(one.subnet) ? one : { ...one, ipRange: `${hostOf(normalSubnet(one.subnet) ?? one.subnet)}/32` },
+  );
+  return { ...request, subnets };
 }
 
 /** Returns the names of the engine networks for `network` that are outdated: they differ from `request` because this node's addresses have changed. */

@@ -31,6 +31,7 @@ import {
   staleNetworkIn,
   unusedNetworks,
   wantedAttachment,
+  withoutFreeAddresses,
 } from './bridge-plan.ts';
 import { udpReplyCommands } from './udp-replies.ts';
 
@@ -237,9 +238,10 @@ export class TaskNetworks {
       return unsuitable;
     }
     const removed = [...outdated, unsuitable];
-    if (removed.includes(request.name) || !existing.some(({ name }) => name === request.name))
-      await beforeCreation?.();
-    await this.#engine.ensureNetwork(request).catch((error: unknown) => {
+    const isNew = removed.includes(request.name) || !existing.some(({ name }) => name === request.name);
+    const engineVersion = isNew ? (await this.#engine.describe()).engineVersion : undefined;
+    if (isNew) await beforeCreation?.();
+    await this.#engine.ensureNetwork(withoutFreeAddresses(request, engineVersion)).catch((error: unknown) => {
       const staleBridge = staleNetworkIn(messageOf(error), existing);
       if (staleBridge === undefined) throw error;
       throw new ShoalError('conflict', messageOf(error), { details: { [staleNetworkDetail]: staleBridge } });
