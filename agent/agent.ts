@@ -279,6 +279,12 @@ export class Agent {
     if (event.kind === 'engine-back' || (event.kind === 'container' && event.action === 'start')) {
       this.#network.dataPlane?.onEngine();
     }
+    if (
+      event.kind === 'engine-back' ||
+      (event.kind === 'container' && ['start', 'connect', 'destroy'].includes(event.action))
+    ) {
+      this.#network.intruders?.checkSoon();
+    }
     this.#describer.onEngineEvent(event);
     for (const listener of this.#engineListeners) listener(event);
   }

@@ -12,6 +12,8 @@ import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
 import { HostResolver } from './network/dns/host-resolver.ts';
 import { TaskResolvers } from './network/dns/task-resolvers.ts';
+import { requestAnnouncements } from './network/intruders/announcements.ts';
+import { Intruders } from './network/intruders/intruders.ts';
 import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import type { Remotes } from './remotes.ts';
@@ -23,6 +25,7 @@ const stopTimeoutMs = 2_000;
 export interface NodeNetwork {
   readonly dataPlane?: DataPlane | ProxyDataPlane;
   readonly attachments?: AttachmentRequests;
+  readonly intruders?: Intruders;
   readonly routes?: RouteServer | undefined;
   readonly entry?: EntryAddress | undefined;
 }
@@ -61,14 +64,22 @@ export function createNodeNetwork(
   const lacksRoutes = () => routes?.lacksRoutes === true;
   const entry =
     keepalived && new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, clock, log });
+  const intruders = new Intruders({
+    ...{ engine, folder, clock, log },
+    assigned: () => attachments.addresses(),
+    onDisconnected: (intruder, desired) =>
+      void requestAnnouncements({ kernel, clock, log }, intruder, desired),
+    onChange: () => plane.onReportChange(),
+  });
   const plane: DataPlane = new DataPlane({
     ...dataPlane,
     ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes, entry, engine },
+    intruders,
     managers: () => remotes.list().map(({ address }) => address),
     hasContainers: async (desired) =>
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
   });
   const namespaces = new ContainerNamespaces(kernel, log);
   networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-  return { dataPlane: plane, attachments, routes, entry };
+  return { dataPlane: plane, attachments, intruders, routes, entry };
 }

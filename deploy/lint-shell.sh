@@ -9,4 +9,4 @@ if ! command -v shellcheck >/dev/null; then
 fi
 git grep -zlE --untracked '^#!.*[/ ](ba)?sh$|^# shellcheck shell=' -- ':!*.ts' ':!*.md' ':!*.yaml' | xargs -0 shellcheck --severity=warning
 find agent cli -name '*.sh' -exec shellcheck {} +
-find cli -name '*.pl' -print0 | xargs -0 -n 1 perl -Mwarnings=FATAL,all -c
+find agent cli -name '*.pl' -print0 | xargs -0 -n 1 perl -Mwarnings=FATAL,all -c

@@ -223,6 +223,23 @@ export interface EngineStorage {
   removeImage(image: StoredImage): Promise<void>;
 }
 
+/** A running container's connection to a cluster network. */
+export interface NetworkConnection {
+  readonly networkId: string;
+  readonly engineNetworkId: string;
+  /** The IPv4 address and any IPv6 address, without prefix length. */
+  readonly addresses: readonly string[];
+  /** Whether the connection was requested without an IPv4 address. */
+  readonly isChosenByEngine: boolean;
+}
+
+export interface ConnectedContainer {
+  readonly id: string;
+  readonly name: string;
+  readonly isTask: boolean;
+  readonly connections: readonly NetworkConnection[];
+}
+
 /** The data that the DNS server needs about a container. */
 export interface AddressedContainer {
   readonly id: string;
@@ -337,6 +354,9 @@ export interface Engine {
   addressesInUse?(): Promise<ReadonlySet<string>>;
   /** Returns the containers that have one of these addresses. Absent on engines without addresses. */
   containersAt?(addresses: ReadonlySet<string>): Promise<readonly AddressedContainer[]>;
+  /** Returns all containers, also the stopped ones. Absent on engines without addresses, as is `disconnect`. */
+  connectedContainers?(): Promise<readonly ConnectedContainer[]>;
+  disconnect?(containerId: string, engineNetworkId: string): Promise<void>;
   listNetworks(
     labels: Readonly<Record<string, string>>,
   ): Promise<readonly { readonly name: string; readonly labels: Readonly<Record<string, string>> }[]>;

@@ -28,6 +28,7 @@ import {
 } from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
 import { HostGuard, type HostGuardOptions } from './host/host-guard.ts';
+import type { Intruders } from './intruders/intruders.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { type ContainerFinder, endConnections } from './lost/end-connections.ts';
@@ -73,6 +74,7 @@ export interface DataPlaneOptions extends ReconcilerOptions, HostGuardOptions, P
   readonly engine?: ContainerFinder;
   /** The address requests for standalone containers, and the handler for the managers' responses. */
   readonly attachments?: Pick<AttachmentRequests, 'requests' | 'answered'>;
+  readonly intruders?: Intruders;
   /** The route server, which receives the same desired state as the data plane. */
   readonly routes?:
     | {
@@ -173,6 +175,7 @@ export class DataPlane {
     this.#desired = this.#accepted();
     this.#updates.programmedState = this.#desired;
     await this.#reconciler.load();
+    await this.#options.intruders?.restore(this.#desired);
     await this.#keyring?.start();
     this.#monitor.start();
     this.#tasks.setConnected(this.#send !== undefined);
@@ -213,6 +216,7 @@ export class DataPlane {
     await this.#reconcile();
     await this.stop();
     await this.#stateFile.forget();
+    await this.#options.intruders?.forget();
     return this.#reconciler.leave();
   }
 
@@ -220,6 +224,7 @@ export class DataPlane {
     this.#isStopped = true;
     this.#timer?.cancel();
     for (const part of [this.#updates, this.#monitor, this.#addresses, this.#tasks]) part.stop();
+    this.#options.intruders?.stop();
   }
 
   /** Sets the function that sends reports, and sends a report immediately. Pass undefined when no manager is connected. */
@@ -347,7 +352,7 @@ export class DataPlane {
       networks: networks.length,
       services: services.length,
       endpoints: serving.length,
-      problems: this.#allProblems().length + this.#rules.refusedPorts.size,
+      problems: this.#problemsToReport().length + this.#rules.refusedPorts.size,
       revision: Number(this.#updates.revision || 0),
       lagMs: this.#latency.lagMs(),
     };
@@ -399,6 +404,7 @@ export class DataPlane {
     const ofBridges = this.#reconciler.isStale ? await this.#checkHost() : [];
     const [received, desired] = [this.#received, this.#desired];
     this.#readiness.keepOnly(desired);
+    this.#options.intruders?.follow(desired);
     const problems = await this.#reconciler.run({
       desired,
       syncRules: async (readsKernel) => {
@@ -456,7 +462,7 @@ export class DataPlane {
     this.#report();
   }
 
-  /** Tells the managers that the address requests of standalone containers or the routes' sessions have changed. */
+  /** Tells the managers that the address requests of standalone containers, the intruders or the routes' sessions have changed. */
   onReportChange(): void {
     this.#report();
   }
@@ -470,10 +476,16 @@ export class DataPlane {
       revision: this.#updates.revision,
       wireguard_public_key: this.#keyring?.announcement() ?? '',
       problems_known: this.#hasReconciled,
-      problems: reportedProblems(this.#desired, this.#allProblems(), this.#rules.refusedPorts),
+      problems: reportedProblems(this.#desired, this.#problemsToReport(), this.#rules.refusedPorts),
       host_networks: this.#guard.reported,
       ...this.#options.routes?.sessions,
     });
+  }
+
+  /** The intruders' problem has no network, because managers would show it beside that network's healthy tasks. */
+  #problemsToReport(): Problem[] {
+    const message = this.#options.intruders?.problem;
+    return [...this.#allProblems(), ...(message ? [{ message }] : [])];
   }
 
   #allProblems(): Problem[] {

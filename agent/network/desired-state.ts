@@ -31,6 +31,8 @@ export interface DesiredNetwork {
   readonly vxlanId: number;
   /** The network's IPv4 and IPv6 subnets, in CIDR form. */
   readonly subnets: readonly string[];
+  /** The parts of the subnets from which the managers assign addresses. Managers running 0.5.0 don't send them. */
+  readonly assignableRanges?: readonly string[];
   /** This node's own addresses on the network, in CIDR form. */
   readonly gateways: readonly string[];
   readonly mtu: number;
@@ -194,6 +196,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
     isInternal: wire.internal === true,
     isEncrypted: wire.encrypted === true,
     isIngress: wire.ingress === true,
+    ...(wire.assignable_ranges?.length ? { assignableRanges: wire.assignable_ranges } : {}),
     labels: wire.labels ?? {},
     peers: (wire.peers ?? []).map((peer) => ({
       nodeId: peer.node_id ?? '',

@@ -8,6 +8,7 @@ export const mainPrograms = ['dist/cli/shoal-program.js', 'dist/cli/shoald-progr
 export const bundleFolder = 'dist/cli/bundle';
 /** The shell and Perl programs that modules read from their own folder in `dist`. */
 export const shellPrograms = [
+  'agent/network/intruders/ask-holders.pl',
   'agent/volumes/mirrors/drbd.sh',
   'cli/daemon/audit/local-client.pl',
   ...[

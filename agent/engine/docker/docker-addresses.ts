@@ -1,9 +1,11 @@
 /** Reads the IP addresses of the engine's containers. For a stopped container, it reads the addresses that the container will get when it starts. */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
-import type { AddressedContainer } from '../engine.ts';
+import type { AddressedContainer, ConnectedContainer } from '../engine.ts';
 
 interface Endpoint {
+  readonly NetworkID?: string;
   readonly IPAddress?: string;
   readonly GlobalIPv6Address?: string;
   readonly IPAMConfig?: { readonly IPv4Address?: string; readonly IPv6Address?: string } | null;
@@ -13,6 +15,12 @@ interface Endpoint {
 interface ListedContainer {
   readonly Id: string;
   readonly NetworkSettings?: { readonly Networks?: Readonly<Record<string, Endpoint | undefined>> };
+}
+
+interface ContainerSummary extends ListedContainer {
+  readonly Names?: readonly string[] | null;
+  readonly State: string;
+  readonly Labels?: Readonly<Record<string, string>> | null;
 }
 
 interface InspectedContainer extends ListedContainer {
@@ -35,7 +43,29 @@ export async function containersAt(
   return (await Promise.all(found.map(({ Id }) => inspect(api, Id)))).flat();
 }
 
-function list(api: EngineClient): Promise<ListedContainer[]> {
+/** `networkIds` maps the engine's network ids to the cluster's. */
+export async function connectedContainers(
+  api: EngineClient,
+  networkIds: ReadonlyMap<string, string | undefined>,
+): Promise<ConnectedContainer[]> {
+  return (await list(api)).map(({ Id, Names, State, Labels, NetworkSettings }) => {
+    const isRunning = State === 'running' || State === 'paused';
+    const connections = Object.values(NetworkSettings?.Networks ?? {}).flatMap((endpoint) => {
+      const { NetworkID = '', IPAddress, GlobalIPv6Address, IPAMConfig } = endpoint ?? {};
+      const networkId = networkIds.get(NetworkID);
+      if (!isRunning || networkId === undefined || !IPAddress) return [];
+      const addresses = GlobalIPv6Address ? [IPAddress, GlobalIPv6Address] : [IPAddress];
+      return [
+        { networkId, engineNetworkId: NetworkID, addresses, isChosenByEngine: !IPAMConfig?.IPv4Address },
+      ];
+    });
+    // The other names are those of links, such as /web/db.
+    const name = Names?.find((one) => one.lastIndexOf('/') === 0)?.slice(1) ?? Id;
+    return { id: Id, name, isTask: Labels?.[taskIdLabel] !== undefined, connections };
+  });
+}
+
+function list(api: EngineClient): Promise<ContainerSummary[]> {
   return api.get('/containers/json', { all: true });
 }
 

@@ -5,7 +5,7 @@
  */
 import type { Duplex } from 'node:stream';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
-import type { GenericResource } from '../../../proto/objects/objects.ts';
+import { type GenericResource, networkIdLabel } from '../../../proto/objects/objects.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
@@ -29,7 +29,7 @@ import { type LogConfig, withLogLimit } from '../log-limit.ts';
 import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, parseContainerState } from './container-state.ts';
-import { addressesInUse, containersAt } from './docker-addresses.ts';
+import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerHost, findEngineDirectories, type StorageInfo } from './docker-host.ts';
@@ -346,6 +346,18 @@ export class DockerEngine implements Engine {
 
   containersAt(addresses: ReadonlySet<string>) {
     return containersAt(this.#api, addresses);
+  }
+
+  async connectedContainers() {
+    const networks = await this.#networks({ label: [networkIdLabel] });
+    return connectedContainers(
+      this.#api,
+      new Map(networks.map(({ Id, Labels }) => [Id, Labels?.[networkIdLabel]])),
+    );
+  }
+
+  async disconnect(containerId: string, engineNetworkId: string): Promise<void> {
+    await this.#api.post(`/networks/${engineNetworkId}/disconnect`, { Container: containerId });
   }
 
   async listNetworks(labels: Readonly<Record<string, string>>) {

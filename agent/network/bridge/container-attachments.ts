@@ -80,6 +80,12 @@ export class AttachmentRequests {
     return this.#isRestored ? [...this.#pending.values()].map(({ request }) => request) : undefined;
   }
 
+  /** Returns the assigned addresses, without prefix length. Like `requests`, it is undefined until the managers have responded once. */
+  addresses(): ReadonlySet<string> | undefined {
+    if (!this.#isRestored) return undefined;
+    return new Set([...this.#pending.values()].flatMap(({ addresses }) => addresses.map(hostOf)));
+  }
+
   /**
    * Requests addresses on a network (id or name) for a container with the DNS names `names`. Throws 'not-found' when the network
    * doesn't exist, 'permission-denied' when it is not attachable, 'unavailable' when no manager answers, or the managers' error.

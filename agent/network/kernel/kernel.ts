@@ -23,6 +23,7 @@ export type Tool =
   | 'ss'
   | 'modprobe'
   | 'nsenter'
+  | 'perl'
   | 'sh';
 
 export interface KernelOptions {

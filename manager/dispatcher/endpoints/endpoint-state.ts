@@ -101,6 +101,7 @@ export function buildNetworkState(
     name: Spec.Name,
     vxlan_id: vxlanId,
     subnets: IPAMOptions.Configs.flatMap(({ Subnet }) => (Subnet ? [Subnet] : [])),
+    assignable_ranges: IPAMOptions.Configs.flatMap(({ Subnet, IPRange }) => IPRange || Subnet || []),
     gateways,
     mtu,
     ...(lacksRoom && { max_segment: mtu - (defaultMtu - encryptedMtu) - segmentHeaderBytes }),
