@@ -2,13 +2,16 @@
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { clientOf, formCluster, runningTasks } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { Lab, type LabHost, labMissing, type Output, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
 
 const boundMs = 60_000;
+/** Less than the 15 to 45 s for which a kernel trusts a neighbour's confirmed MAC address. */
+const repairMs = 12_000;
 const idle = ['busybox:lab', 'sleep', '1000000'];
 
 describe('lab: standalone containers on the cluster’s networks', () => {
@@ -20,11 +23,11 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     lab = await Lab.up(2, 'shoal-lab-attach');
     await formCluster(lab, 1);
     const first = lab.host(1);
-    await first.shoal('network', 'create', '-d', 'overlay', '--attachable', 'open');
+    await first.shoal('network', 'create', '-d', 'overlay', '--attachable', '--ipv6', 'open');
     await first.shoal('network', 'create', '-d', 'overlay', 'closed');
     await first.shoal(
       ...['service', 'create', '--name', 'web', '--network', 'open', '--stop-grace-period', '1s'],
-      ...['--constraint', 'node.hostname==h1', ...webServer('service')],
+      ...['--constraint', 'node.hostname==h1', '--publish', '8080:80', ...webServer('service')],
     );
   });
 
@@ -167,6 +170,160 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     await assert.rejects(host.docker('network', 'inspect', 'project_own'), /not found/);
   });
 
+  const doctor = async () =>
+    (
+      await lab
+        .host(1)
+        .shoal('doctor')
+        .catch((error: Output) => error)
+    ).stdout;
+  const inspect = async (host: LabHost, container: string, field: string) =>
+    (
+      await host.engine('inspect', '-f', `{{.NetworkSettings.Networks.open.${field}}}`, container)
+    ).stdout.trim();
+  const members = async (host: LabHost) => {
+    const format = '{{range .Containers}}{{.Name}} {{end}}';
+    return (await host.engine('network', 'inspect', '-f', format, 'open')).stdout
+      .trim()
+      .split(' ')
+      .sort()
+      .join();
+  };
+  const get = (host: LabHost, container: string, address: string) =>
+    host
+      .engine(
+        'exec',
+        container,
+        'sh',
+        '-c',
+        `printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 1 ${address} 80 | tail -1`,
+      )
+      .then(({ stdout }) => stdout.trim());
+
+  it('get no address through the engine’s socket, also while shoald is down', async () => {
+    const host = lab.host(2);
+    await host.killShoald();
+    try {
+      for (const network of ['open', 'ingress']) {
+        const { stdout: id } = await host.engine('network', 'ls', '-q', '-f', `name=${network}`);
+        await assert.rejects(
+          host.engine('run', '--rm', '--network', id.trim(), 'busybox:lab', 'true'),
+          /no available IPv4 addresses/,
+        );
+      }
+      await host.engine('run', '-d', '--name', 'outside', ...idle);
+      await assert.rejects(
+        host.engine('network', 'connect', 'open', 'outside'),
+        /no available IPv4 addresses/,
+      );
+    } finally {
+      await host.startShoald();
+    }
+  });
+
+  it('lose a task’s address that they took with --ip on the engine’s socket, and doctor names them until its remedy is run', async () => {
+    const [h1, h2] = [lab.host(1), lab.host(2)];
+    const [task = ''] = (await h1.engine('ps', '-q', '-f', 'name=web')).stdout.split('\n');
+    const [ipv4, ipv6] = [await inspect(h1, task, 'IPAddress'), await inspect(h1, task, 'GlobalIPv6Address')];
+    const answers = async () => {
+      const requests = [ipv4, ipv6].flatMap((address) => [
+        get(h2, 'plain', address),
+        get(h1, 'other', address),
+      ]);
+      return Promise.all(requests);
+    };
+    const isRight = async () => (await answers()).every((answer) => answer === 'service');
+    await waitFor('the task to answer', boundMs, isRight);
+    await h2.killShoald();
+    await h2.engine(
+      'run',
+      '-d',
+      '--name',
+      'thief',
+      '--network',
+      'open',
+      '--ip',
+      ipv4,
+      '--ip6',
+      ipv6,
+      ...webServer('thief'),
+    );
+    await waitFor('the wrong container to answer', boundMs, async () => (await answers()).includes('thief'));
+    await h2.startShoald();
+    await waitFor(
+      'the container to be disconnected',
+      boundMs,
+      async () => (await members(h2)) === 'late,plain',
+    );
+    await waitFor('the task to have its traffic again', repairMs, isRight);
+
+    const remedy = /thief \(.* on open\).*"docker -H \S+ (network connect open thief)"/;
+    await waitFor('doctor to name the container', boundMs, async () => remedy.test(await doctor()));
+    await h2.docker(...remedy.exec(await doctor())![1]!.split(' '));
+    await waitFor(
+      'the container to be reached',
+      boundMs,
+      async () => (await ask(h1, 'other', 'thief')) === 'thief',
+    );
+    await waitFor('the problem to end', boundMs, async () => !(await doctor()).includes('thief'));
+    await h2.engine('rm', '-f', 'thief');
+  });
+
+  /** Replaces the engine's network with one that has free addresses, as 0.5.0 created it. Only the container `plain` is connected again. */
+  async function useOlderBridge(host: LabHost): Promise<void> {
+    const [{ IPAM, Labels, Options }] = JSON.parse(
+      (await host.engine('network', 'inspect', 'open')).stdout,
+    ) as [NetworkResource];
+    const addresses = [
+      '--ip',
+      await inspect(host, 'plain', 'IPAddress'),
+      '--ip6',
+      await inspect(host, 'plain', 'GlobalIPv6Address'),
+    ];
+    for (const name of ['plain', 'late']) await host.engine('network', 'disconnect', 'open', name);
+    await host.engine('network', 'rm', 'open');
+    const flags = [
+      ...(IPAM?.Config ?? []).flatMap(({ Subnet, Gateway }) => [
+        `--subnet=${Subnet}`,
+        `--gateway=${Gateway}`,
+      ]),
+      ...Object.entries(Labels ?? {}).map(([key, value]) => `--label=${key}=${value}`),
+      ...Object.entries(Options ?? {}).map(([key, value]) => `--opt=${key}=${value}`),
+    ];
+    await host.engine('network', 'create', '--ipv6', ...flags, 'open');
+    await host.engine('network', 'connect', ...addresses, 'open', 'plain');
+  }
+
+  it('lose the addresses that the engine chose on a bridge of 0.5.0, also without a manager', async () => {
+    const [h1, h2] = [lab.host(1), lab.host(2)];
+    await h2.killShoald();
+    await useOlderBridge(h2);
+    await h1.killShoald();
+    await h2.startShoald();
+    await waitFor(
+      'the service to be reached',
+      boundMs,
+      async () => (await ask(h2, 'plain', 'web')) === 'service',
+    );
+    // Together they get the subnet's first addresses, which include the virtual address and that of a task.
+    const tools = ['tool1', 'tool2', 'tool3'];
+    await Promise.all(
+      tools.map((name) => h2.engine('run', '-d', '--name', name, '--network', 'open', ...webServer('tool'))),
+    );
+    await waitFor('the containers to be disconnected', repairMs, async () => (await members(h2)) === 'plain');
+    await waitFor('all tasks to answer', repairMs, async () => {
+      const answers = await Promise.all(Array.from({ length: 8 }, () => ask(h2, 'plain', 'web')));
+      return answers.every((answer) => answer === 'service');
+    });
+    await h1.startShoald();
+    await waitFor('doctor to name the containers', boundMs, async () =>
+      /tool1 .*tool2 .*tool3 /.test(await doctor()),
+    );
+    await h2.engine('rm', '-f', ...tools);
+    await waitFor('the problem to end', boundMs, async () => !/tool\d/.test(await doctor()));
+    assert.equal(await members(h2), 'plain');
+  });
+
   it('a network can’t be removed while a standalone container is attached', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     await h1.shoal('service', 'rm', 'web');
@@ -180,6 +337,8 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     await waitFor('the network to be free', boundMs * 2, async () => {
       return (await h1.docker('network', 'rm', 'open')).stdout.includes('open');
     });
+    // Nodes keep the ingress network once a port has been published.
+    await h1.dockerWithInput('y\n', 'network', 'rm', 'ingress');
     await waitFor('nothing of it to be left', boundMs, async () => {
       const links = await Promise.all([h1, h2].map((host) => host.exec('ip', '-o', 'link')));
       return links.every(({ stdout }) => !/shoal\d/.test(stdout));
