@@ -32,7 +32,6 @@ import {
   fileStages,
   filesWithSpeedLimits,
   isShort,
-  needsKernel,
   type Selection,
   selectJobs,
   shortName,
@@ -65,7 +64,7 @@ function testFiles(): string[] {
 
 function prepareSlowFiles(jobs: readonly Job[], { all, only }: Selection): void {
   if (all) spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
-  if (jobs.some(needsKernel) && !ownKernelsMissing()) {
+  if (jobs.some(({ needsKernel }) => needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });
   }

@@ -18,6 +18,8 @@ export interface Job {
   readonly mayBeRepeated?: boolean;
   /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
+  /** Whether the file's hosts have their own kernels. No two such files run at once. */
+  readonly needsKernel?: boolean;
   /** Whether the file gets only the processor time that other files leave unused. */
   readonly isBackground?: boolean;
   /** Whether the file must fail if it starts a process or opens a socket. */
@@ -50,7 +52,9 @@ export class JobQueue {
 
   #next(limit: number): Job | undefined {
     const { size } = this.#running;
-    if (this.foreground < limit && this.#shared.length > 0) return this.#shared.shift();
+    const hasKernels = [...this.#running].some((job) => job.needsKernel);
+    const index = this.#shared.findIndex((job) => !(hasKernels && job.needsKernel));
+    if (this.foreground < limit && index >= 0) return this.#shared.splice(index, 1)[0];
     if (this.#background.length > 0 && (size === this.foreground || size < limit))
       return this.#background.shift();
     return size === 0 ? this.#alone.shift() : undefined;

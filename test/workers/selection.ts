@@ -92,6 +92,7 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
             path,
             name,
             needsQuiet,
+            needsKernel: listed(path)?.needsKernel ?? false,
             leftOut,
             isQuick: isQuick(shortName(path)),
             mayBeRepeated: isLab(path) && !listed(path)?.hasFreshSeed,
@@ -106,8 +107,4 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
       (a, b) =>
         Number(isLab(a.path)) - Number(isLab(b.path)) || expectedSeconds(b.path) - expectedSeconds(a.path),
     );
-}
-
-export function needsKernel({ path }: Job): boolean {
-  return listed(path)?.needsKernel ?? false;
 }
