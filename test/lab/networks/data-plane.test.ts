@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const idle = ['busybox:lab', 'sleep', '1000000'];
 /** Agents compare the kernel with their plan at least this often. */
@@ -123,7 +124,7 @@ describe('lab: overlay networks', () => {
 
   it('services on other networks can’t be resolved or reached', async () => {
     for (const host of lab.hosts) {
-      await assert.rejects(ask(host, 'outsider', 'web'), { code: 3 });
+      await safety.rejects(ask(host, 'outsider', 'web'), { code: 3 });
     }
   });
 

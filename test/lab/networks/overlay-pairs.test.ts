@@ -8,6 +8,7 @@ import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { ask, type ExchangeRequest, type ExchangeResult, enterTask, serve } from '../clients/exchange.ts';
 import { clientOf, formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 
 const hostCount = 5;
 /** The networks of each service. */
@@ -184,7 +185,7 @@ describe('lab: which tasks can reach each other', () => {
             ),
           ),
       (from, { to }, { addresses: found, errors }) => {
-        assert.deepEqual(found, [], `${from} knows ${to}`);
+        safety.deepEqual(found, [], `${from} knows ${to}`);
         // The lab has no DNS server for external names.
         assert.ok(['ENOTFOUND', 'ESERVFAIL'].includes(errors.join()), `${from} asks for ${to}: ${errors}`);
       },
@@ -205,7 +206,7 @@ describe('lab: which tasks can reach each other', () => {
             ),
           ),
       (from, { to, protocol }, { servers }) => {
-        assert.deepEqual(Object.values(servers).flat(), [], `${from} reaches ${to} over ${protocol}`);
+        safety.deepEqual(Object.values(servers).flat(), [], `${from} reaches ${to} over ${protocol}`);
       },
     );
   });
@@ -213,7 +214,7 @@ describe('lab: which tasks can reach each other', () => {
   it('a virtual address is unreachable from outside of its network, even from the host', async () => {
     const asked = addresses.db!.virtual.flatMap((to) => protocols.map((protocol) => ({ to, protocol })));
     for (const answered of await ask(lab, ['exec', lab.host(1).name], asked)) {
-      assert.deepEqual(Object.values(answered.servers).flat(), []);
+      safety.deepEqual(Object.values(answered.servers).flat(), []);
     }
   });
 });

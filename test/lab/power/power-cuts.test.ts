@@ -11,6 +11,7 @@ import { SteadyWriter } from '../clients/steady-writer.ts';
 import { clientOf, formCluster, isReady, nodesSeenBy } from '../cluster.ts';
 import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, waitForRunning } from '../requests.ts';
+import { safety } from '../safety.ts';
 import { labWithOwnKernels, ownKernelsMissing } from './own-kernels.ts';
 
 const randomCuts = Number(process.env.SHOAL_POWER_CUTS ?? 0);
@@ -94,10 +95,10 @@ describe('lab: real power cuts', function () {
     assert.equal((await manager.exec('sh', '-c', 'cat /var/unflushed /var/flushed')).stdout, 'kept\n');
     const stored = (await shoal('config', 'ls', '--format', '{{.Name}}')).stdout.split('\n');
     const lost = writers.flatMap(({ made }) => made).filter((name) => !stored.includes(name));
-    assert.deepEqual(lost, []);
+    safety.deepEqual(lost, []);
     await inTask('true');
     await shoal('volume', 'restore', '--quiet', '--force', 'data');
-    assert.equal(await inTask(digest), expected);
+    safety.equal(await inTask(digest), expected);
   });
 
   it('a cut of both nodes right after a move loses none of the files', async () => {
@@ -108,7 +109,7 @@ describe('lab: real power cuts', function () {
     await shoal('volume', 'move', 'data', 'h2');
     await cut([lab.host(1), lab.host(2)]);
     await shoal('service', 'scale', '--detach', 'db=1');
-    assert.equal(await inTask(digest), expected);
+    safety.equal(await inTask(digest), expected);
     assert.equal((await volume()).Node, 'h2');
   });
 
@@ -133,7 +134,7 @@ describe('lab: real power cuts', function () {
       await shoal('volume', operation, '--detach', 'data', ...words);
       await rest(share * tookMs);
       await cut(victims.map((number) => lab.host(number)));
-      assert.equal(await inTask(digest), expected);
+      safety.equal(await inTask(digest), expected);
       await waitFor('the staging data to be removed', patienceMs, async () => {
         const find = `cd /var/lib/${lab.name}/$LAB_HOST/docker/volumes; find . -maxdepth 2 -name 'shoal-staging-*' -o -name 'shoal-backup-*'`;
         for (const host of lab.hosts)
@@ -148,7 +149,7 @@ describe('lab: real power cuts', function () {
       if ((await volume()).Node !== manager.name) await shoal('volume', 'move', 'data', manager.name);
       await shoal('volume', 'backup', 'data');
       await shoal('volume', 'restore', '--force', 'data');
-      assert.equal(await inTask(digest), expected);
+      safety.equal(await inTask(digest), expected);
     });
   }
 });

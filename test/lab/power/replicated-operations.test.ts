@@ -6,6 +6,7 @@ import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { clientOf } from '../cluster.ts';
 import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
 import { runAsService, shutDownCommand, stopShoald } from './shutdown.ts';
 
@@ -20,7 +21,7 @@ describe('lab: operations on a replicated volume', function () {
     `node ${repositoryRoot}/dist/cli/shoal.js -H unix://${host.shoalSocket}`;
   const names = async () => (await shop.roles()).slice(0, 2).map(({ name }) => name);
   const addRow = () => shop.sql(`insert into rows values (${++rows}) on conflict do nothing`);
-  const requireRows = async () => assert.equal(await shop.sql('select count(*) from rows'), String(rows));
+  const requireRows = async () => safety.equal(await shop.sql('select count(*) from rows'), String(rows));
   const restartShoald = async (host: LabHost, meanwhile?: () => Promise<unknown>) => {
     await sh(host, stopShoald);
     await meanwhile?.();
@@ -99,7 +100,7 @@ describe('lab: operations on a replicated volume', function () {
     const id = (await primary.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
     await primary.engine('exec', id, 'sh', '-ec', fill);
     await shop.bothCurrent();
-    assert.equal(await shop.differingKibibytes(), 0);
+    safety.equal(await shop.differingKibibytes(), 0);
   });
 
   it('grows on the primary alone while the secondary’s disk is full', async () => {
@@ -119,7 +120,7 @@ describe('lab: operations on a replicated volume', function () {
     await addRow();
     await sh(secondary, `rm ${filler}`);
     await shop.bothCurrent();
-    assert.equal(await shop.differingKibibytes(), 0);
+    safety.equal(await shop.differingKibibytes(), 0);
   });
 
   it('is not protected while the secondary can’t get the image', async () => {
@@ -142,7 +143,7 @@ describe('lab: operations on a replicated volume', function () {
       );
     await shop.bothCurrent();
     assert.deepEqual(await shop.roles(), roles);
-    assert.equal(await shop.differingKibibytes(), 0);
+    safety.equal(await shop.differingKibibytes(), 0);
   });
 
   it('names the port while the copies can’t connect, and starts over when a connection is never made', async () => {
@@ -159,7 +160,7 @@ describe('lab: operations on a replicated volume', function () {
     await sh(secondary, 'for key in $(wg show shdrbd0 peers); do wg set shdrbd0 peer $key remove; done');
     await secondary.exec('nft', 'delete table inet host');
     await shop.bothCurrent();
-    assert.equal(await shop.differingKibibytes(), 0);
+    safety.equal(await shop.differingKibibytes(), 0);
   });
 
   it('swaps the roles for a move and a drain, and keeps unflushed files', async () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { type LabHost, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { dataVolume, patienceMs, Shop, shopMissing } from './shop.ts';
 
 const logVolume = 'shop_log';
@@ -18,8 +19,8 @@ describe('lab: replicated volumes in a restored cluster', function () {
   const bothCurrent = () => Promise.all([dataVolume, logVolume].map((name) => shop.bothCurrent(name)));
   const copies = async (name: string) => (await shop.volume(name)).Mirrors?.map(({ Node }) => Node);
   async function requireDataOn(primary: LabHost, secondary: LabHost) {
-    assert.equal(await shop.sql('select count(*) from rows'), '1');
-    assert.equal(await shop.inDatabase('cat', '/log/line'), 'later');
+    safety.equal(await shop.sql('select count(*) from rows'), '1');
+    safety.equal(await shop.inDatabase('cat', '/log/line'), 'later');
     for (const name of [dataVolume, logVolume])
       assert.deepEqual(await copies(name), [primary.name, secondary.name]);
   }
@@ -69,7 +70,7 @@ describe('lab: replicated volumes in a restored cluster', function () {
         `until node ${second.name} has said which copy is current`,
       ),
     );
-    assert.doesNotMatch((await first.exec('drbdsetup', 'events2', '--now')).stdout, /role:Primary/);
+    safety.doesNotMatch((await first.exec('drbdsetup', 'events2', '--now')).stdout, /role:Primary/);
     await rejoin(second);
     await bothCurrent();
     await requireDataOn(second, first);

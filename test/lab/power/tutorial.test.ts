@@ -11,6 +11,7 @@ import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { checkView, launchBrowser, newPage, show, startDashboard } from '../../cli/dashboard/browser.ts';
 import { blocksIn } from '../debian/documented-commands.ts';
 import { type LabHost, type Output, repositoryRoot, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { patienceMs, Shop, shopMissing } from './shop.ts';
 
 const tutorial = 'docs/getting-started.md';
@@ -72,7 +73,7 @@ describe('lab: the tutorial’s last step', function () {
       },
     );
     assert.equal(status, 0, stderr);
-    for (const count of [1, 2, 3]) assert.equal(await visit(), `Visit ${count}\n`);
+    for (const count of [1, 2, 3]) safety.equal(await visit(), `Visit ${count}\n`);
     // These hosts need minutes to copy the default headroom.
     await manager.shoal('service', 'update', '-d', '--label-add', 'shoal.volume.headroom=100m', 'shop_db');
     [database] = await shop.roles();

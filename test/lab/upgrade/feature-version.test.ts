@@ -16,6 +16,7 @@ import {
   TestDaemon,
   waitFor,
 } from '../../cli/clusters/daemon.ts';
+import { safety } from '../safety.ts';
 import { buildRelease } from './previous-release.ts';
 
 const boundMs = 60_000;
@@ -163,7 +164,7 @@ describe('lab: the feature version, with daemons of release 0.4.0', function () 
     });
     await upgrade(m3);
     await waitFor('feature version 4', boundMs, async () => (await featureVersion(m3)) === '4');
-    for (const manager of [m1, m3]) assert.deepEqual(await contentsOf(manager), contentsBefore);
+    for (const manager of [m1, m3]) safety.deepEqual(await contentsOf(manager), contentsBefore);
     await checkRights(m2);
     assert.match((await shoalAs('leaver', m3, 'node', 'ls')).stderr, /is not accepted/);
     await m1.out('user', 'rm', 'by-old');
@@ -192,7 +193,7 @@ describe('lab: the feature version, with daemons of release 0.4.0', function () 
     );
     assert.match(said, /data-keys has format 4, and this shoald reads formats up to 3/);
     await upgrade(m3);
-    assert.deepEqual(await contentsOf(m3), contentsBefore);
+    safety.deepEqual(await contentsOf(m3), contentsBefore);
   });
 
   it('a manager that was reset to release 0.4.0 is rejected, and all managers report the reason', async () => {
@@ -219,7 +220,7 @@ describe('lab: the feature version, with daemons of release 0.4.0', function () 
       const { status, stderr } = await backup(restored, 'restore', name);
       assert.equal(status, 0, stderr);
       await waitFor('feature version 4', boundMs, async () => (await featureVersion(restored)) === '4');
-      assert.deepEqual(await contentsOf(restored), contentsBefore);
+      safety.deepEqual(await contentsOf(restored), contentsBefore);
       await checkRights(restored);
       await restored.end();
     });
@@ -231,7 +232,7 @@ describe('lab: the feature version, with daemons of release 0.4.0', function () 
     await restart(m1, previous);
     const { status, stderr } = await backup(m1, 'restore', 'before');
     assert.equal(status, 0, stderr);
-    assert.deepEqual(await contentsOf(m1), contentsBefore);
+    safety.deepEqual(await contentsOf(m1), contentsBefore);
   });
 
   it('release 0.4.0 refuses a newer backup, and says that a newer release is needed', async () => {
