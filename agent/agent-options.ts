@@ -58,7 +58,7 @@ export interface AgentOptions extends Runtime {
   /** Absent when the daemon can't reboot its host. */
   readonly rebootableHost?: RebootableHost | undefined;
   /** Absent when the node can't have copies of replicated volumes. */
-  readonly mirrors?: Pick<MirrorsOptions, 'devices' | 'decide' | 'adopt'> | undefined;
+  readonly mirrors?: Pick<MirrorsOptions, 'devices' | 'mounts' | 'decide' | 'adopt'> | undefined;
   /** Settings for overlay networks. Absent when the node has no overlay networks. */
   readonly dataPlane?: {
     readonly kernel: Kernel;

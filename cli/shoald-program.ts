@@ -13,6 +13,7 @@ import { DockerEngine } from '../agent/engine/docker/docker-engine.ts';
 import type { Engine } from '../agent/engine/engine.ts';
 import { SimulatedEngine } from '../agent/engine/simulated/simulated-engine.ts';
 import { Drbd } from '../agent/volumes/mirrors/drbd.ts';
+import { EngineMounts } from '../agent/volumes/mirrors/engine-mounts.ts';
 import { inheritedSockets, withInherited } from '../manager/api/inherited-sockets.ts';
 import { type ApiListener, type ListenOptions, listen, removeStaleSocket } from '../manager/api/listeners.ts';
 import { type Api, type ApiOptions, createApi } from '../manager/api/server.ts';
@@ -159,7 +160,7 @@ async function run(flags: Flags): Promise<void> {
     mirrors:
       enginePath === undefined || process.getuid?.() !== 0
         ? undefined
-        : { devices: new Drbd(dataDir, realClock) },
+        : { devices: new Drbd(dataDir, realClock), mounts: new EngineMounts(realClock) },
     ...(enginePath !== undefined && { dockerSocket: { program: relayProgram, enginePath } }),
     clock: realClock,
     random: realRandom,

@@ -14,6 +14,8 @@ export interface EngineVolume {
    */
   readonly directory?: string;
   readonly marker?: VolumeMarker;
+  /** Where the engine mounts the directory of a volume with the option `bind`. */
+  readonly mountPoint?: string;
   /** The host directory that is registered under this volume name. `directory` is absent while the host directory is missing. */
   readonly hostPath?: string;
   /** The folder of the mirror that has the data. `directory` is absent while the mirror is not mounted. */

@@ -45,7 +45,7 @@ export class IsolatedTasks implements IsolatedContainers {
       const silent = new ProgressReporter(clock, () => {});
       const { request } = await prepareContainer(() => task, { ...this.#options, payloads }, silent, signal);
       const { id } = await engine.create(request);
-      await engine.start(id);
+      await this.#options.volumeGuard.withMirrorsMounted(task, id, () => engine.start(id));
       await work(id);
     } finally {
       this.#running.delete(taskId);

@@ -94,6 +94,13 @@ export class StartGuard {
     }
   }
 
+  /** Runs `start`. Throws instead if the container would not get the data of one of the task's mirrors. */
+  withMirrorsMounted(task: WireTask, containerId: string, start: () => Promise<void>): Promise<void> {
+    const { volumes, node } = this.#options;
+    const names = namedVolumes(task, node()).map(({ name }) => name);
+    return volumes.mirrors ? volumes.mirrors.startContainer(names, containerId, start) : start();
+  }
+
   /**
    * To be called when a task has ended, to keep its container from starting again. A failure is harmless, because the next task that writes to the
    * volume repeats this step.
@@ -231,7 +238,7 @@ export class StartGuard {
     return isFirstUse ? this.#firstUses(() => this.#checkAndStart(start)) : this.#checkAndStart(start);
   }
 
-  async #checkAndStart({ task, signal, start }: GuardedStart): Promise<string | undefined> {
+  async #checkAndStart({ task, containerId, signal, start }: GuardedStart): Promise<string | undefined> {
     const { records, found, refusal } = await this.#check(task());
     if (refusal) return refusal;
     signal.throwIfAborted();
@@ -240,7 +247,7 @@ export class StartGuard {
     }
     const markThenStart = records.reduce(
       (next, record, at) => () => this.#marking(record, found[at]?.marker, next),
-      start,
+      () => this.withMirrorsMounted(task(), containerId, start),
     );
     await markThenStart();
     for (const { name } of records) {

@@ -10,6 +10,7 @@ export const bundleFolder = 'dist/cli/bundle';
 export const shellPrograms = [
   'agent/network/intruders/ask-holders.pl',
   'agent/volumes/mirrors/drbd.sh',
+  'agent/volumes/mirrors/engine-mount.sh',
   'cli/daemon/audit/local-client.pl',
   ...[
     'detached.sh',

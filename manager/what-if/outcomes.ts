@@ -11,7 +11,7 @@ import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, mayBeRecorded, volumeNamed } from '../model/volumes/claims.ts';
-import { isExternal } from '../model/volumes/copies.ts';
+import { copyOn, isExternal } from '../model/volumes/copies.ts';
 import { mirrorOn } from '../model/volumes/pairs.ts';
 import { isFenced } from '../orchestrator/slot/partition-policy.ts';
 import { makeContext } from '../orchestrator/slot/service-context.ts';
@@ -127,19 +127,20 @@ function outcomeOf(
     DelayMs: startMs - loss.now,
     Obstacles: [...new Map(Obstacles.map((one) => [one.Reason, one])).values()],
     Notes: [
-      ...(moved[0] ? [...(image?.doubt ? [image.doubt] : []), ...leftData(after, service, moved[0])] : []),
+      ...(moved[0] ? [...(image?.doubt ? [image.doubt] : []), ...leftData(loss, service, moved[0])] : []),
       ...reach.notes,
     ],
   };
 }
 
-/** Notes the data that doesn't follow a task, because nothing ties the task to it. */
-function leftData(view: View, { ID, Spec }: Service, task: Task): string[] {
+/** Notes the data that doesn't follow a task, because nothing ties the task to it, or the task doesn't write to its replicated volume. */
+function leftData({ after: view, lost }: Scene, { ID, Spec }: Service, task: Task): string[] {
+  const isBypassed = (name: string) => copyOn(lost, name)?.Mirror?.Unreplicated?.Containers.length;
   const claims = claimsOfTask(view, task);
   const volumes = volumeMountsOf(Spec, ID)
     .filter((mount) => mount.isWritable && mayBeRecorded(mount))
     .map(({ nameIn }) => nameIn(task.Slot ?? 1))
-    .filter((name) => !claims.includes(name) && !isExternal(view, name));
+    .filter((name) => (claims.includes(name) ? isBypassed(name) : !isExternal(view, name)));
   const paths = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap((mount) => hostPathOf(mount) ?? []);
   return [
     ...volumes.map((name) => `the lost node's data in volume ${name} does not move with it`),

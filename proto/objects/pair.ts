@@ -72,6 +72,15 @@ export interface MirrorStatus {
   readonly Error?: string | undefined;
   /** A risk that doesn't keep the node from following the pair. */
   readonly Warning?: string | undefined;
+  readonly Unreplicated?: UnreplicatedData | undefined;
+}
+
+/** The data of containers that got a directory on the host's disk instead of the mirror. */
+export interface UnreplicatedData {
+  /** The names of such containers that still run. */
+  readonly Containers: readonly string[];
+  /** The directories in which the node keeps the files of those that have stopped. */
+  readonly Directories: readonly string[];
 }
 
 export function membersOf({ Primary, Secondary }: Pair): NodeId[] {

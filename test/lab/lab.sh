@@ -206,7 +206,9 @@ answers() { # answers H: as a host's service manager does, it starts an engine a
   local p; ping_engine "$1" && return
   if [[ -e $RUN/$1/engine.pid ]] && ! engine_pid "$1" >/dev/null && p=$(pid_of "$1"); then sleep 1; run_engine "$1" "$p"; fi
   return 1; }
-run_engine() { (enter_cgroup "$1"; exec nsenter -t "$2" -m -u -i -n -p -- "$SELF" __engine "$1") 9>&-; }
+run_engine() {
+  if is_guest "$1"; then guest_exec "$1" "$SELF" __engine "$1" 9>&-; return; fi
+  (enter_cgroup "$1"; exec nsenter -t "$2" -m -u -i -n -p -- "$SELF" __engine "$1") 9>&-; }
 wait_engines() { local h; [[ -n ${LAB_NO_ENGINE:-} ]] || for h; do PAUSE=0.1 until_ 60 "engine of $h (lab log $h)" answers "$h"; done; }
 off() { # off H: SIGKILL the host's init; the kernel ends the whole pid namespace with it
   local p t0; p=$(pid_of "$1") || return 0

@@ -17,7 +17,7 @@ export interface TestFile {
   readonly isBackground?: true;
   /**
    * The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run.
-   * All labs pin these kernels to the same cores, so only one such file may lack `needsQuiet`.
+   * All labs pin these kernels to the same cores, so only one such file runs at a time.
    */
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
@@ -155,6 +155,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
       '1:1 NAT after',
     ],
   },
+  'lab/networks/attachable': { seconds: 90 },
   'lab/networks/data-plane': {
     seconds: 73,
     feature: 'overlay networks and published ports',
@@ -190,6 +191,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     seconds: 100,
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
+  'lab/power/engine-crash': { seconds: 240, needsKernel: true, campaignTests: ['that 0.5.0 has started'] },
   'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-operations': { seconds: 850, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-restore': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
@@ -228,6 +230,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/upgrade/rolling-upgrade': { seconds: 110, needsQuiet: true, isCampaign: true },
   'lab/volumes/backups': { seconds: 130, campaignTests: ['the dashboard backs up'] },
   'lab/volumes/compose-mounts': { seconds: 90, campaignTests: ['mounts an absolute path'] },
+  'lab/volumes/engine-mounts': { seconds: 25, hasTwoEngines: true },
   'lab/volumes/moves': { seconds: 66 },
   'lab/volumes/ownership': {
     seconds: 200,

@@ -149,6 +149,7 @@ export class DockerVolumes implements EngineVolumes {
   async #withMarker({ Name, Driver, Mountpoint = '', Labels, Options }: ListedVolume): Promise<EngineVolume> {
     const isExternal = !isLocalVolume(Driver, Options ?? {});
     const volume = { name: Name, labels: Labels ?? {}, isExternal };
+    if (Options?.o === 'bind') return { ...volume, mountPoint: Mountpoint };
     if (isExternal || !this.#isOnThisHost || !(await isDataDirectory(Mountpoint))) return volume;
     const marker = await readMarker(Mountpoint);
     return { ...volume, directory: Mountpoint, ...(marker && { marker }) };

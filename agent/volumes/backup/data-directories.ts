@@ -31,6 +31,7 @@ export async function recordedData(
   const volume = await volumes.inspect(name);
   if (volume && (!marker || isSameData(volume.marker, marker))) {
     await requireOneFileSystem(volume);
+    volumes.mirrors?.requireAllWrites(name);
     return {
       name,
       directory: directoryOf(volume),

@@ -16,6 +16,8 @@ import type { DeviceState, DeviceStep, DiskState, MirrorEntry } from './devices.
 export type ScriptStep = DeviceStep | 'look' | 'kill' | 'check-reservation';
 
 export const drbdMajor = 147;
+/** The name of a file in the directory that the engine's mount of a mirror covers. */
+export const bareDirectoryNotice = 'THE-REPLICATED-VOLUME-IS-NOT-MOUNTED-HERE';
 /** The prefix of addresses inside the tunnel. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616d';
 /** Minors are taken from this number on, far from those that administrators choose. */
@@ -134,6 +136,7 @@ export function variablesOfHost(root: string): Record<string, string> {
     DIALED_PORT: String(mirrorDialedPort),
     LISTENING_PORT: String(mirrorListeningPort),
     PREFIX: prefix,
+    NOTICE: bareDirectoryNotice,
   };
 }
 

@@ -137,10 +137,6 @@ disconnect() {
   esac
 }
 
-create_data_directory() {
-  [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
-}
-
 step_create() {
   load_module
   rm -f data meta
@@ -191,8 +187,8 @@ step_resume() { adm resume-io; }
 
 step_mount() {
   mkdir -p mount
-  mount -t ext4 -o noatime "$DEVICE" mount
-  create_data_directory
+  mountpoint -q mount || mount -t ext4 -o noatime "$DEVICE" mount
+  [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
 }
 
 step_unmount() {
@@ -200,6 +196,11 @@ step_unmount() {
   for _ in 1 2 3 4 5 6 7 8 9 10; do
     grep -q " $MAJOR:$MINOR /_data" /proc/self/mountinfo || break
     sleep 0.2
+  done
+  # The engine believes that a remaining mount still exists, and would give the next container the directory below it. Without that directory, the start fails.
+  findmnt -ln -o TARGET --source "$DEVICE" | grep '/_data$' | grep -vF "${FOLDER##*/}/mount" | while read -r mount_point; do
+    umount "$mount_point" || continue
+    mountpoint -q "$mount_point" || { rm -f "$mount_point/$NOTICE" && rmdir "$mount_point"; } 2>/dev/null || true
   done
   umount -A "$DEVICE"
   # Removing the mount point also unmounts it in containers that mount a directory above it.
@@ -231,8 +232,8 @@ step_grow_file() {
 step_grow_device() { adm resize "$RESIZE"; }
 
 step_grow_file_system() {
-  # The first `mount` may have been killed after the kernel had mounted the file system.
-  create_data_directory
+  # The first `mount` may have been killed after the kernel had mounted the file system. Or someone has unmounted it, and only the engine's mount is left.
+  step_mount
   resize2fs "$DEVICE"
 }
 

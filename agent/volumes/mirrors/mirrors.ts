@@ -19,9 +19,8 @@ import { dataDirectoryOf, type MirrorDevices, type MirrorEntry } from './devices
 import { Mirror, type MirrorOptions } from './mirror.ts';
 import { firstSize, mayServe, withPair } from './next-step.ts';
 import { pairResponse } from './pair-response.ts';
+import { Pointers, type PointersOptions, pointerLabel } from './pointers.ts';
 
-/** The label of the engine's volume that points to a mirror. Its value is the mirror's id. */
-const pointerLabel = 'shoal.volume.mirror';
 const diskObstacles: Partial<Record<MirrorStatus['Disk'], string>> = {
   partial: 'its copy on this node is incomplete',
   failed: 'its disk on this node has failed or is not attached yet',
@@ -31,7 +30,10 @@ const stopGraceMs = 10_000;
 /** How long a shutdown waits for the mirrors. */
 const endTimeoutMs = 20_000;
 
-export interface MirrorsOptions extends Runtime, Pick<MirrorOptions, 'decide'> {
+export interface MirrorsOptions
+  extends Runtime,
+    Pick<MirrorOptions, 'decide'>,
+    Pick<PointersOptions, 'mounts'> {
   readonly devices: MirrorDevices;
   readonly engine: Pick<Engine, 'volumes' | 'remove' | 'stop' | 'describe'>;
   readonly nodeId: () => string;
@@ -42,6 +44,7 @@ export interface MirrorsOptions extends Runtime, Pick<MirrorOptions, 'decide'> {
 export class Mirrors {
   readonly #options: MirrorsOptions;
   readonly #mirrors = new Set<Mirror>();
+  readonly #pointers: Pointers;
   /** The entries that are on the disk, by id. */
   #stored: ReadonlyMap<string, MirrorEntry>;
   readonly #writes = pLimit(1);
@@ -51,18 +54,27 @@ export class Mirrors {
 
   constructor(options: MirrorsOptions) {
     this.#options = options;
+    this.#pointers = new Pointers({
+      ...options,
+      entryNamed: (name) => this.#named(name)?.entry,
+      onChecked: () => this.#onChange(true),
+    });
     this.#stored = new Map(options.devices.load().map((entry) => [entry.id, entry]));
     for (const entry of this.#stored.values()) this.#mirrors.add(this.#newMirror(entry));
   }
 
   start(): void {
-    for (const mirror of this.#mirrors) this.#start(mirror);
+    for (const mirror of this.#mirrors) {
+      this.#start(mirror);
+      this.#pointers.checkIn(0, mirror.entry.name);
+    }
   }
 
   /** Leaves the devices as they are, so that replication continues while the daemon restarts. */
   stop(): void {
     this.#stopWatching?.();
     this.#stopWatching = undefined;
+    this.#pointers.stop();
     for (const mirror of this.#mirrors) mirror.stop();
   }
 
@@ -118,7 +130,9 @@ export class Mirrors {
     const mirror = this.#named(name);
     if (!mirror) return undefined;
     const { status, entry } = mirror;
-    if (status && (!status.Pair || status.Pair.ID === entry.pair?.ID)) return status;
+    const Unreplicated = this.#pointers.unreplicated(name);
+    if (status && (!status.Pair || status.Pair.ID === entry.pair?.ID))
+      return { ...status, ...(Unreplicated && { Unreplicated }) };
     const unknown = { Disk: 'unproven', Link: 'connecting', Role: 'changing' } as const;
     const Pair = entry.pair && { ...entry.pair, Epoch: 0 };
     return { ...unknown, Pair, Bytes: 0, DeviceBytes: 0, WantedBytes: 0, Error: mirror.error };
@@ -130,7 +144,7 @@ export class Mirrors {
       const fields = { name, labels, marker, bytes: firstSize(needs), headroom: needs.headroom };
       const mirror = this.#named(name) ?? (await this.#add({ ...fields, toCreate: 'formatted' }));
       while (!mirror.isUsable && !mirror.error) await delay(this.#options.clock, pollMs);
-      if (mirror.isUsable) return this.#point(mirror.entry);
+      if (mirror.isUsable) return this.#pointers.ensure(mirror.entry);
       const reason = mirror.error;
       if (!mirror.entry.marker?.Generation) await this.#delete(mirror);
       throw new ShoalError('failed-precondition', `a replicated volume can't be created: ${reason}`);
@@ -141,11 +155,28 @@ export class Mirrors {
   async obstacle(name: string): Promise<string | undefined> {
     const mirror = this.#named(name);
     if (!mirror) return undefined;
-    if (mirror.isUsable) return this.#inTurn(name, () => this.#point(mirror.entry)).then(() => undefined);
+    if (mirror.isUsable)
+      return this.#inTurn(name, () => this.#pointers.ensure(mirror.entry)).then(() => undefined);
     const isPrimary = mayServe(mirror.entry, this.#self());
     const ofPrimary = diskObstacles[mirror.status?.Disk ?? 'unproven'] ?? 'its copies are being compared';
     const reason = isPrimary ? ofPrimary : 'this node does not have its primary copy';
     return `waiting for volume ${name}: ${mirror.error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
+  }
+
+  /** Runs `start`, and ensures that the container gets the data of the mirrors among the volumes `names`. */
+  startContainer(names: readonly string[], containerId: string, start: () => Promise<void>): Promise<void> {
+    // All starts take their turns in the same order, so that no two wait for each other.
+    const entries = [...new Set(names)].sort().flatMap((name) => this.#named(name)?.entry ?? []);
+    const mountThenStart = entries.reduce(
+      (next, entry) => () => this.#pointers.whileMounted(entry, containerId, next),
+      start,
+    );
+    return mountThenStart();
+  }
+
+  /** Throws while a container of the volume runs without the mirror's data. */
+  requireAllWrites(name: string): void {
+    this.#pointers.requireAllWrites(name);
   }
 
   /** A new marker makes the data another generation, which belongs to no pair yet. */
@@ -160,10 +191,10 @@ export class Mirrors {
     await this.#inTurn(from, async () => {
       const mirror = this.#named(from);
       if (!mirror) throw new ShoalError('not-found', `volume ${from} was removed`);
-      await removeEngineVolume(this.#options.engine, from);
+      await this.#pointers.remove(mirror.entry);
       if (mirror.status?.Disk === 'partial' || mirror.entry.toCreate) return this.#delete(mirror);
       await mirror.change((entry) => unpaired(entry, to));
-      await this.#point(mirror.entry).catch(() => {});
+      await this.#pointers.ensure(mirror.entry).catch(() => {});
     });
     this.#onChange(false);
   }
@@ -214,7 +245,7 @@ export class Mirrors {
       throw new ShoalError('already-exists', `the engine has another volume ${name}`);
     const ofPair = { pair, bytes: pair.Bytes, headroom: pair.Headroom, addedIn: pair.AddedIn };
     const mirror = await this.#add({ name, labels, marker, ...ofPair, toCreate: 'blank' });
-    await this.#point(mirror.entry);
+    await this.#pointers.ensure(mirror.entry);
   }
 
   #self(): NodeId {
@@ -269,9 +300,9 @@ export class Mirrors {
   }
 
   async #delete(mirror: Mirror): Promise<void> {
-    const { engine, clock } = this.#options;
+    const { clock } = this.#options;
     const { name, id } = mirror.entry;
-    await removeEngineVolume(engine, name);
+    await this.#pointers.remove(mirror.entry);
     mirror.end();
     await poll({ clock, everyMs: pollMs, timeoutMs: endTimeoutMs }, () => mirror.hasEnded);
     if (!mirror.hasEnded)
@@ -281,22 +312,6 @@ export class Mirrors {
     this.#mirrors.delete(mirror);
     if (this.#mirrors.size === 0) this.stop();
     this.#onChange(false);
-  }
-
-  /** Creates the engine's volume for a mirror. Users may have pruned it, and the engine would then give a container an empty volume. */
-  async #point(entry: MirrorEntry): Promise<void> {
-    const { engine } = this.#options;
-    const { name, id, labels } = entry;
-    const present = await engine.volumes.inspect(name);
-    if (present?.labels[pointerLabel] === id) return;
-    if (present && !(pointerLabel in present.labels))
-      throw new ShoalError(
-        'failed-precondition',
-        `the engine has another volume ${name}, which hides the replicated volume: save its files, and remove it with "docker volume rm ${name}"`,
-      );
-    if (present) await removeEngineVolume(engine, name);
-    const options = { type: 'none', o: 'bind', device: dataDirectoryOf(entry) };
-    await engine.volumes.create(name, { ...labels, [pointerLabel]: id }, options);
   }
 
   #store(id: string, entry: MirrorEntry | undefined): Promise<void> {

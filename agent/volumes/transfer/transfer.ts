@@ -120,6 +120,7 @@ class Transfers {
     if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
     directoryOf(volume);
     await requireOneFileSystem(volume);
+    this.#context.volumes.mirrors?.requireAllWrites(name);
     if (!marker || isSameData(volume.marker, marker)) return volume;
     throw new ShoalError(
       'failed-precondition',

@@ -26,6 +26,7 @@ import {
 import { refusalOfConversion } from './conversion.ts';
 import { failoverAdvice, lacksRestarts } from './failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from './placement.ts';
+import { ofKeptFiles, ofUnreplicatedWrites } from './unreplicated-data.ts';
 
 export interface Finding {
   readonly cause: string;
@@ -36,7 +37,11 @@ export function replicationProblems(view: View, sinceMs: number): Problem[] {
   return view.list('volume').flatMap((volume) => {
     const { Name } = volume.Spec;
     const inspect = readOnly('to see its copies', `shoal volume inspect --pretty ${Name}`);
-    const findings = { replication: findingOf(view, volume), headroom: ofHeadroom(view, volume) };
+    const findings = {
+      replication: findingOf(view, volume),
+      headroom: ofHeadroom(view, volume),
+      unreplicated: ofKeptFiles(view, volume),
+    };
     return Object.entries(findings).flatMap(([topic, found]) => {
       const details = found && { topic, Cause: found.cause, Advice: [...found.advice, inspect], sinceMs };
       return details ? problemOf({ Type: 'volume', ID: '', Name }, 'replication', details) : [];
@@ -58,7 +63,7 @@ function findingOf(view: View, volume: Volume): Finding | undefined {
 export function lackOfProtection(view: View, volume: Volume): Finding | undefined {
   const isCurrent = isSecondaryCurrent(view, volume) && listedMirrors(view, volume)[0]?.State === 'current';
   const found = isCurrent ? ofRefusal(view, volume, lackOnSecondary(view, volume)) : ofCopies(view, volume);
-  return withFailingSteps(view, volume, found);
+  return withFailingSteps(view, volume, ofUnreplicatedWrites(view, volume) ?? found);
 }
 
 function isSecondaryCurrent(view: View, volume: Volume): boolean {

@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import type { LabHost } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { Shop, shopMissing } from './shop.ts';
 import { faults } from './shop-faults.ts';
 import { installUutils, removeUutils, unpackUutils } from './uutils.ts';
@@ -50,12 +51,7 @@ describe('lab: a replicated volume under faults', function () {
   });
 
   afterEach(async function () {
-    if (!this.currentTest?.isFailed()) return;
-    for (const host of shop.lab.hosts.filter((one) => !shop.away.has(one))) {
-      // drbdsetup would hang if a step hangs in the kernel.
-      const script = `cat /proc/drbd; dmesg | grep drbd | tail -60; grep copy ${host.logPath} | tail -20`;
-      console.log(`${host.name}:\n${(await host.exec('sh', '-c', script)).stdout}`);
-    }
+    if (this.currentTest?.isFailed()) await shop.printStates();
   });
 
   after(() => shop?.down());
@@ -68,8 +64,8 @@ describe('lab: a replicated volume under faults', function () {
       await faults[name]!(shop);
       await shop.bothCurrent();
       await shop.writesSucceed();
-      assert.deepEqual(await shop.lostRows(), [], `of ${shop.acknowledged.size} rows`);
-      assert.equal(await shop.differingKibibytes(), 0);
+      safety.deepEqual(await shop.lostRows(), [], `of ${shop.acknowledged.size} rows`);
+      safety.equal(await shop.differingKibibytes(), 0);
     });
   }
 });

@@ -66,6 +66,14 @@ const shutdownOfSecondary: Fault = async (shop, whileBroken) => {
   await shop.powerOn(host);
 };
 
+/** The engine starts again while the old container still hangs on the frozen volume. */
+async function engineCrash(shop: Shop): Promise<void> {
+  const [host] = await shop.roles();
+  await host.exec('sh', '-c', 'kill -9 "$(cat /run/docker.pid)"');
+  await waitFor('the volume to fail over', patienceMs, async () => (await shop.roles())[0] !== host);
+  await shop.lab.script('start', host.name);
+}
+
 const firstFaults = {
   'a power cut of the primary': powerCut('primary'),
   'a power cut of the secondary': powerCut('secondary'),
@@ -140,6 +148,7 @@ export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
       (shop: Shop) => fault(shop, () => continuesAlone(shop)),
     ]),
   ),
+  'a crash of the primary’s engine': engineCrash,
   'a power cut of the leader': (shop) => powerCut('leader')(shop, () => shop.writesSucceed()),
   'a power cut of all hosts': (shop) => powerCut('all')(shop, async () => {}),
   ...Object.fromEntries(

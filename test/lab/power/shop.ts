@@ -191,6 +191,14 @@ export class Shop {
     for (const host of hosts) this.away.delete(host);
   }
 
+  async printStates(): Promise<void> {
+    for (const host of this.lab.hosts.filter((one) => !this.away.has(one))) {
+      // drbdsetup would hang if a step hangs in the kernel.
+      const script = `cat /proc/drbd; dmesg | grep drbd | tail -60; grep volume ${host.logPath} | tail -20`;
+      console.log(`${host.name}:\n${(await host.exec('sh', '-c', script)).stdout}`);
+    }
+  }
+
   async down(): Promise<void> {
     this.#writer?.kill();
     await this.lab.down();

@@ -59,6 +59,16 @@ describe('problems of replicated volumes', () => {
   const pinned = { TaskTemplate: { Placement: { Constraints: ['node.hostname==n1'] } } };
   const rows: [string, Scene, RegExp][] = [
     [
+      'a container that runs without the data',
+      { pair: {}, first: { Unreplicated: { Containers: ['db.1.x'], Directories: [] } } },
+      /^container db.1.x on node n1 runs without the volume's data.*\n.*on n1: docker stop db.1.x\n/,
+    ],
+    [
+      'the files of such a container, also after a failover',
+      { pair: {}, second: { Unreplicated: { Containers: [], Directories: ['/my disk/data/1'] } } },
+      /on n2: shoal volume import --force data '\/my disk\/data\/1'\n.*on n2: rm -r '\/my disk\/data\/1'/,
+    ],
+    [
       'an owner without DRBD',
       { service, drbd: [n2] },
       /but has one: node n1 needs "apt-get install drbd-utils/,

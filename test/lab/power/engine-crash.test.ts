@@ -1,0 +1,122 @@
+/** A replicated volume fails over because dockerd has crashed, and later fails back to that host, which has not rebooted. */
+import assert from 'node:assert/strict';
+import { bareDirectoryNotice } from '../../../agent/volumes/mirrors/drbd-text.ts';
+import type { Problem } from '../../../proto/api/problems.ts';
+import { clientOf } from '../cluster.ts';
+import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
+import { buildRelease } from '../upgrade/previous-release.ts';
+import { dataVolume, patienceMs, Shop, shopMissing } from './shop.ts';
+import { faults } from './shop-faults.ts';
+import { stopShoald } from './shutdown.ts';
+
+describe('lab: a replicated volume after a crash of the engine', function () {
+  this.timeout(900_000);
+  this.bail(true);
+  let shop: Shop;
+
+  const hasTable = async () => (await shop.sql("select to_regclass('rows') is not null")) === 't';
+
+  async function crashEngine(): Promise<void> {
+    await faults['a crash of the primary’s engine']!(shop);
+    await shop.bothCurrent();
+    await shop.writesSucceed();
+  }
+
+  async function failBack(): Promise<void> {
+    const [primary, secondary] = await shop.roles();
+    await shop.powerOff(primary);
+    await waitFor('the volume to fail back', patienceMs, async () => (await shop.roles())[0] === secondary);
+  }
+
+  async function changeRelease(host: LabHost, release: string): Promise<void> {
+    await host.exec('sh', '-c', stopShoald);
+    host.release = release;
+    await host.startShoald();
+  }
+
+  async function problemAbout(cause: RegExp): Promise<Problem | undefined> {
+    const problems = await clientOf(shop.manager).get<Problem[]>('/swarm/problems');
+    return problems.find(({ Cause }) => cause.test(Cause));
+  }
+
+  async function followAdvice(cause: RegExp): Promise<void> {
+    const { Advice } = await waitFor(`a problem with ${cause}`, patienceMs, () => problemAbout(cause));
+    for (const { Host, Command } of Advice) {
+      const host = Host ? shop.hostNamed(Host) : shop.manager;
+      const client = `shoal() { node ${repositoryRoot}/dist/cli/shoal.js -H unix://${host.shoalSocket} "$@"; }`;
+      await host.exec('sh', '-ec', `${client}; ${Command}`);
+    }
+    await waitFor('the problem to end', patienceMs, async () => !(await problemAbout(cause)));
+  }
+
+  before(async function () {
+    if (shopMissing()) return this.skip();
+    shop = await Shop.up('shoal-engine-crash');
+    await shop.deploy('--volume-copies', '2', 'db');
+    shop.startWriting();
+    await shop.bothCurrent();
+    await shop.writesSucceed();
+  });
+
+  afterEach(async function () {
+    if (this.currentTest?.isFailed()) await shop.printStates();
+  });
+
+  after(() => shop?.down());
+
+  it('starts the database with all acknowledged rows', async () => {
+    const [host] = await shop.roles();
+    await crashEngine();
+    const plain = host.engine(
+      'run',
+      '--rm',
+      '--network=none',
+      '-v',
+      `${dataVolume}:/data`,
+      'busybox:lab',
+      'true',
+    );
+    await safety.rejects(plain, /no such file or directory/, 'a container has started without the data');
+    await failBack();
+    safety.ok(await hasTable(), 'the database has started without its data');
+    await shop.writesSucceed();
+    safety.deepEqual(await shop.lostRows(), []);
+    assert.equal(await problemAbout(/without the volume's data/), undefined);
+  });
+
+  it('reports a database that 0.5.0 has started without its data, and keeps both sets of data', async () => {
+    await shop.powerOn(...shop.away);
+    const [host] = await shop.roles();
+    await changeRelease(host, await buildRelease('0.5.0'));
+    await shop.bothCurrent();
+    await crashEngine();
+    // 0.5.0 leaves this directory empty, and initdb refuses one with a file.
+    await host.exec(
+      'sh',
+      '-ec',
+      `cd "$(docker volume inspect -f '{{.Mountpoint}}' ${dataVolume})"; rm ${bareDirectoryNotice}`,
+    );
+    await failBack();
+    assert.equal(await hasTable(), false, 'the sequence no longer shows the fault of 0.5.0');
+    await shop.sql('create table if not exists later as select 7 as id');
+    await changeRelease(host, repositoryRoot);
+    await shop.powerOn(...shop.away);
+    await shop.bothCurrent();
+    assert.match((await shop.volume()).Unprotected ?? '', /runs without the volume's data/);
+    const archive = `/var/lib/${shop.lab.name}/db.tar`;
+    await assert.rejects(
+      host.shoal('volume', 'export', '--live', dataVolume, archive),
+      /runs without the data/,
+    );
+
+    await followAdvice(/runs without the volume's data/);
+    await shop.writesSucceed();
+    safety.deepEqual(await shop.lostRows(), []);
+
+    await followAdvice(/has run without the volume's data/);
+    safety.equal(await shop.sql('select id from later'), '7');
+    assert.notDeepEqual((await shop.volume()).OldCopies, []);
+    await shop.bothCurrent();
+  });
+});
