@@ -7,6 +7,7 @@
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { OverlayEndpoint } from '../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../proto/generated/shoal/v1/OverlayNetwork.ts';
+import type { OverlayPeer } from '../../proto/generated/shoal/v1/OverlayPeer.ts';
 import type { OverlayService } from '../../proto/generated/shoal/v1/OverlayService.ts';
 import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
 
@@ -184,6 +185,14 @@ function replaced<T extends { readonly id: string }>(
   return [...byId.values()];
 }
 
+/**
+ * A leader of 0.5.0 passes on any text that a peer reports as its address, and that text goes into commands for root. Host names and brackets are
+ * allowed, because a manager may be known by its advertised address.
+ */
+function hasPlainAddresses({ underlay = '', addresses = [] }: OverlayPeer): boolean {
+  return [underlay, ...addresses].every((address) => /^([\w.:-]{1,253}|\[[\da-f.:]+\])$/i.test(address));
+}
+
 function networkOf(wire: OverlayNetwork): DesiredNetwork {
   return {
     id: wire.id ?? '',
@@ -198,7 +207,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
     isIngress: wire.ingress === true,
     ...(wire.assignable_ranges?.length ? { assignableRanges: wire.assignable_ranges } : {}),
     labels: wire.labels ?? {},
-    peers: (wire.peers ?? []).map((peer) => ({
+    peers: (wire.peers ?? []).filter(hasPlainAddresses).map((peer) => ({
       nodeId: peer.node_id ?? '',
       hostname: peer.hostname ?? '',
       underlay: peer.underlay ?? '',

@@ -2,7 +2,14 @@
 
 import { dataPathLabel } from '../objects/node-labels.ts';
 import type { ClusterNode } from '../objects/objects.ts';
-import { contains, hostOf, parseAddress, parseSubnet, parseUnmapped } from '../syntax/ip-address.ts';
+import {
+  contains,
+  formatAddress,
+  hostOf,
+  parseAddress,
+  parseSubnet,
+  parseUnmapped,
+} from '../syntax/ip-address.ts';
 import { isLoopback } from './port-addresses.ts';
 
 type AddressedNode = Pick<ClusterNode, 'Description' | 'Status' | 'HostNetworks'>;
@@ -31,9 +38,11 @@ export function ownAddresses({ HostNetworks = [] }: AddressedNode): string[] {
   return HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : []));
 }
 
-/** Returns the address to which other nodes send the traffic of networks. */
+/** Returns the address to which other nodes send the traffic of networks. They write it into commands for root, so a label that is not an IP address is ignored. */
 export function dataPathAddress({ Description, Status }: AddressedNode): string {
-  return Description.Engine.Labels?.[dataPathLabel] || Status.Addr;
+  const label = Description.Engine.Labels?.[dataPathLabel];
+  const reported = label && parseUnmapped(label);
+  return reported ? formatAddress(reported) : Status.Addr;
 }
 
 /**

@@ -115,22 +115,24 @@ export class Kernel {
   /** Runs `commands` as one transaction of nftables. */
   async nft(commands: readonly string[]): Promise<void> {
     if (commands.length === 0) return;
+    const script = scriptOf('nft', commands);
     this.#changes.set('nft', (this.#changes.get('nft') ?? 0) + 1);
     const errors = await this.#nft.run(commands).catch((error) => {
       throw toolError('nft', messageOf(error));
     });
-    if (errors === undefined) await this.#run('nft', ['-f', '-'], `${commands.join('\n')}\n`);
+    if (errors === undefined) await this.#run('nft', ['-f', '-'], script);
     if (errors) throw toolError('nft', withFailedCommand(errors, commands));
   }
 
   /** Runs the `ip` commands in order. A failure does not stop the remaining commands, and is thrown at the end. */
   async ip(commands: readonly string[]): Promise<void> {
-    if (commands.length > 0) await this.run('ip', ['-force', '-batch', '-'], `${commands.join('\n')}\n`);
+    if (commands.length > 0) await this.run('ip', ['-force', '-batch', '-'], scriptOf('ip', commands));
   }
 
   /** Runs `bridge` commands in order, and handles failures as the `ip` method does. */
   async bridge(commands: readonly string[]): Promise<void> {
-    if (commands.length > 0) await this.run('bridge', ['-force', '-batch', '-'], `${commands.join('\n')}\n`);
+    if (commands.length > 0)
+      await this.run('bridge', ['-force', '-batch', '-'], scriptOf('bridge', commands));
   }
 
   async loadModule(name: string): Promise<void> {
@@ -167,6 +169,16 @@ export class Kernel {
 
 export function isNotInstalled(error: unknown): boolean {
   return isShoalError(error) && error.details.missing !== undefined;
+}
+
+/** Returns one line for each command. A line break in a value would begin another command, so nothing runs then. */
+function scriptOf(tool: Tool, commands: readonly string[]): string {
+  const malformed = commands.find((command) => /\p{Cc}/u.test(command));
+  if (malformed === undefined) return `${commands.join('\n')}\n`;
+  throw toolError(
+    tool,
+    `nothing was changed, because a command has a control character; report this as a bug: ${JSON.stringify(malformed)}`,
+  );
 }
 
 function toolError(tool: Tool, reason: string, details = {}): ShoalError {

@@ -85,7 +85,8 @@ const prefixLength = 48;
 /** The metrics of the two tunnels' routes to the peers. The route with the lower metric is used. */
 const sentFromMetric = 128;
 const otherMetric = 256;
-const keyPattern = /^([01]):([A-Za-z0-9+/]{43}=)$/;
+/** The last digit of a key has two unused bits. If one peer's key sets them, `wg` refuses the configuration of all peers. */
+const keyPattern = /^([01]):([A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=)$/;
 /** The prefix of addresses inside tunnels. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616c';
 /** The keepalive interval. Keepalives start a handshake, and repeat it if it is lost. */

@@ -276,7 +276,11 @@ describe('encrypted networks', () => {
 
   it('keep a peer’s previous key when a new leader sends no key for that peer', () => {
     const peers = (key: string) => [
-      { id: 'a', encrypted: true, peers: [{ node_id: 'node-2', wireguard_public_key: key }] },
+      {
+        id: 'a',
+        encrypted: true,
+        peers: [{ node_id: 'node-2', underlay: '192.0.2.2', wireguard_public_key: key }],
+      },
     ];
     const first = withUpdate(emptyDataPlane, { complete: true, networks: peers(`0:${keys[1]}`) });
     const second = withUpdate(first, { complete: true, networks: peers('') });

@@ -43,4 +43,22 @@ describe('the paths to a peer', () => {
   for (const [title, from, to, expected] of rows) {
     it(title, () => assert.deepEqual(pathsTo(from, to), { underlay: to.Status.Addr, ...expected }));
   }
+
+  it('use a reported data path address only if it is an IP address, in the form that the kernel lists', () => {
+    const underlayFor = (label: string) =>
+      pathsTo(onLan, node('10.0.0.2', [], { [dataPathLabel]: label })).underlay;
+    for (const label of [
+      '10.0.0.3\nsecond line',
+      '10.0.0.3 }; second',
+      '10.0.0.0/8',
+      'h2.test',
+      'fe80::1%eth0',
+    ])
+      assert.equal(underlayFor(label), '10.0.0.2', label);
+    assert.deepEqual(['10.0.0.3', '::ffff:10.0.0.3', 'FD00:0::3'].map(underlayFor), [
+      '10.0.0.3',
+      '10.0.0.3',
+      'fd00::3',
+    ]);
+  });
 });
