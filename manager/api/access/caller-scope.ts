@@ -5,6 +5,7 @@ import type { Caller } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
 import { refusalOfChanges, refusalOfExec } from '../../model/access/change-rights.ts';
+import { checkClusterSecrets } from '../../model/access/cluster-secrets.ts';
 import { seesProblem } from '../../model/access/visibility.ts';
 import type { Change } from '../../model/change.ts';
 import { checkRouteChanges } from '../../routes/change-checks.ts';
@@ -53,6 +54,7 @@ export class CallerScope implements RequestScope {
       this.require(refusalOfChanges(store, caller, changes));
       checkRouteChanges(store, changes);
       checkDnsHookChanges(store, changes);
+      checkClusterSecrets(store, changes);
     };
     return {
       ...cluster,

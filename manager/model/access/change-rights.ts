@@ -22,6 +22,7 @@ import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
 import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
+import { mountedClusterSecret } from './cluster-secrets.ts';
 import { hostAccessOfService } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 import { refusalOfSharedHost, routeNeeds, servicesSwitchingTo } from './route-grants.ts';
@@ -65,7 +66,7 @@ export function refusalOfExec(
   if (!hasStack(caller, stack)) return outsideOfStacks(caller, `service ${spec.Name}`, stack);
   return (
     missingGrant(caller, 'the command', isPrivileged ? [['privileges', 'is privileged']] : []) ??
-    missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec))
+    refusalOfSpec(view, caller, spec)
   );
 }
 
@@ -121,7 +122,7 @@ function refusalOfChange(
       refusalOfService(view, caller, Spec, all) ??
       // Also checks the old spec, so that a user can't take over an admin's service and its traffic by removing the restricted
       // settings.
-      (present && missingGrant(caller, `service ${name}`, needsOf(view, caller, present))) ??
+      (present && refusalOfSpec(view, caller, present)) ??
       refusalOfNames(view, caller, { present, spec: Spec, changes: all }) ??
       refusalOfSharedHost(view, caller, present, Spec) ??
       refusalOfImage(view, caller, Spec) ??
@@ -157,6 +158,18 @@ function refusalOfService(
   const labelled = ContainerSpec.Labels?.[stackLabel];
   if (labelled && !hasStack(caller, labelled))
     return outsideOfStacks(caller, `the containers of service ${spec.Name}`, labelled);
+  return refusalOfSpec(view, caller, spec, all);
+}
+
+/** No grant gives access to a secret that the cluster itself uses. */
+function refusalOfSpec(
+  view: View,
+  caller: Caller,
+  spec: ServiceSpec,
+  all: readonly Change[] = [],
+): string | undefined {
+  const secret = mountedClusterSecret(view, spec);
+  if (secret) return needsRole(caller, `service ${spec.Name} with the cluster's secret ${secret}`, 'admin');
   return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec, all));
 }
 
@@ -189,7 +202,7 @@ function refusalOfCredentials(before: Service | undefined, spec: ServiceSpec): s
 }
 
 /** Returns the grants that a service needs for access to hosts and for other users' objects. */
-function needsOf(view: View, caller: Caller, spec: ServiceSpec, all: readonly Change[] = []): Need[] {
+function needsOf(view: View, caller: Caller, spec: ServiceSpec, all: readonly Change[]): Need[] {
   const objects = referencesOf(spec).flatMap(({ kind, target }): Need[] => {
     const object = kind === 'network' ? networkOfTarget(view, target) : view.get(kind, target as never);
     // An object that does not exist yet is created in the same entry, and is checked as part of that entry.

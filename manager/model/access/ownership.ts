@@ -4,25 +4,25 @@ import type { Caller } from '../../../proto/objects/access.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
-import { dnsHookStack, isUsedByDnsHook } from '../dns-hook.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from '../volumes/claims.ts';
 import { copyOn } from '../volumes/copies.ts';
 import { usersOf } from '../volumes/users.ts';
+import { clusterUseOfSecret, clusterUseOfStack } from './cluster-secrets.ts';
 import { findUser } from './users.ts';
 
 /** The stack of an object; undefined outside of stacks. */
 export function stackOf<K extends Kind>(view: View, kind: K, object: ObjectOf[K]): string | undefined {
-  if (kind === 'secret' && isUsedByDnsHook(view, 'secret', withoutNumber(nameOf(kind, object) ?? '')))
-    return dnsHookStack;
+  const use = kind === 'secret' && clusterUseOfSecret(view, nameOf(kind, object) ?? '');
+  if (use) return use.stack;
   const { access } = tables[kind];
   return access.stackOf ? access.stackOf(object, view) : undefined;
 }
 
 export function hasStack({ Role, Stacks }: Caller, stack: string | undefined): boolean {
-  if (stack === dnsHookStack) return Role === 'admin';
+  if (clusterUseOfStack(stack)) return Role === 'admin';
   return Stacks.length === 0 || (stack !== undefined && Stacks.includes(stack));
 }
 
@@ -67,8 +67,8 @@ export function outsideOfStacks(
   stack: string | undefined,
   grant?: string,
 ): string {
-  if (stack === dnsHookStack)
-    return `user ${Name} has no access to ${what}, because the DNS hook needs the role admin`;
+  const use = clusterUseOfStack(stack);
+  if (use) return `user ${Name} has no access to ${what}, because ${use.purpose} needs the role admin`;
   const where =
     what === `stack ${stack}` ? '' : ` (${stack === undefined ? 'in no stack' : `stack ${stack}`})`;
   const own = nounWithNames('stack', Stacks);

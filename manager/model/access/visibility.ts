@@ -2,10 +2,10 @@
 import type { Problem } from '../../../proto/api/problems.ts';
 import { type Caller, userRoles } from '../../../proto/objects/access.ts';
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
-import { dnsHookStack } from '../dns-hook.ts';
 import type { ClusterEvent } from '../store-event.ts';
 import { type IdOf, type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
+import { clusterUseOfStack } from './cluster-secrets.ts';
 import { grantFor, hasStack, stackOf, stackOfVolume } from './ownership.ts';
 
 /** Returns the object as the caller may see it; undefined if the object is hidden from the caller. */
@@ -49,6 +49,6 @@ export function isVisibleEvent(caller: Caller, { type, attributes, labels }: Clu
 function isVisible(caller: Caller, kind: Kind, name: string | undefined, stack: string | undefined): boolean {
   const { seenBy, stackOf: hasStacks } = tables[kind].access;
   if (userRoles.indexOf(caller.Role) < userRoles.indexOf(seenBy)) return false;
-  const isGranted = stack !== dnsHookStack && caller.Grants.includes(grantFor(kind, name ?? ''));
+  const isGranted = !clusterUseOfStack(stack) && caller.Grants.includes(grantFor(kind, name ?? ''));
   return !hasStacks || hasStack(caller, stack) || isGranted;
 }
