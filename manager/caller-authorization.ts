@@ -14,6 +14,7 @@ import {
 } from '../proto/rpc/caller-identity.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import { nodeNotFound } from './dispatcher/session-errors.ts';
+import { wasDismissed } from './model/access/dismissed-managers.ts';
 import type { View } from './model/view.ts';
 import type { RaftNode } from './raft/raft-node.ts';
 
@@ -39,8 +40,9 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
       );
     }
     const isLeader = isLeading();
-    if (!isLeader && (raft.standing(caller.nodeId) !== 'former' || mayReEnrol(store, call, caller.nodeId)))
-      return caller;
+    const standing = raft.standing(caller.nodeId);
+    const isFormer = standing === 'former' || (standing !== 'member' && wasDismissed(store, caller.nodeId));
+    if (!isLeader && (!isFormer || mayReEnrol(store, call, caller.nodeId))) return caller;
     if (!store.get('node', asId<NodeId>(caller.nodeId))) {
       // An agent stops its tasks on 'not-found', so only the leader may respond with that code.
       throw new ShoalError(
@@ -48,7 +50,7 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
         nodeNotFound(asId<NodeId>(caller.nodeId)).message,
       );
     }
-    if (!roles.includes('worker') && raft.standing(caller.nodeId) !== 'member') {
+    if (!roles.includes('worker') && standing !== 'member') {
       throw new ShoalError(
         'permission-denied',
         `${call.getPath()}: node ${caller.nodeId} is not currently a manager of this cluster`,
@@ -59,7 +61,7 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
 }
 
 /**
- * Whether a former manager may have been promoted again. This is assumed if its desired role is manager, or if its certificate is newer than the last
+ * Whether a node outside of the Raft group may have been promoted, or promoted again. This is assumed if its desired role is manager, or if its certificate is newer than the last
  * certificate in this manager's store.
  */
 export function mayReEnrol(store: View, call: AuthenticatedCall, nodeId: string): boolean {

@@ -25,6 +25,7 @@ import type { Leader, LeaderOptions } from './leader/leader.ts';
 import { Leadership } from './leader/leadership.ts';
 import { refuseReplaced } from './leader/role-manager.ts';
 import { otherMembers } from './leader/upgrade-step.ts';
+import { dismissal } from './model/access/dismissed-managers.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
@@ -325,7 +326,8 @@ export class Manager {
     const changes = others.map((node): Change => {
       return { op: 'merge', kind: 'node', id: node.ID, fields: { Spec: { ...node.Spec, Role: 'worker' } } };
     });
-    if (changes.length > 0) await this.propose(changes);
+    const neverMembers = others.filter(({ ID }) => this.raft.standing(ID) !== 'former');
+    if (changes.length > 0) await this.propose([...changes, ...dismissal(this.store, neverMembers)]);
   }
 
   /**

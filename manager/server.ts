@@ -24,6 +24,7 @@ import { LocalBlobs } from './images/images.ts';
 import { clockReader } from './leader/clock-reader.ts';
 import { Manager, type ManagerOptions } from './manager.ts';
 import type { Metrics } from './metrics.ts';
+import { wasDismissed } from './model/access/dismissed-managers.ts';
 import { featureVersionOf } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import { httpPost } from './notifications/http-post.ts';
@@ -167,6 +168,7 @@ export class ManagerServer {
         clock,
         release,
         mayReEnrol: (call, nodeId) => mayReEnrol(store, call, nodeId),
+        wasDismissed: (nodeId) => wasDismissed(store, nodeId),
       });
       created.#context.blobs.start();
       manager.problems.keepCurrent(log);

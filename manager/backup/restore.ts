@@ -13,6 +13,7 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 import { newNode } from '../ca/bootstrap.ts';
 import { issueLocally, type LocalIssue } from '../ca/root.ts';
+import { withDismissed } from '../model/access/dismissed-managers.ts';
 import type { Change } from '../model/change.ts';
 import { inquiries } from '../model/volumes/pairs.ts';
 import { Store } from '../store/store.ts';
@@ -72,7 +73,11 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
     requestPem,
     certificatePem: identity.certificatePem,
   });
-  const Private = { ...cluster.Private, AwaitNodesUntilMs: now + awaitNodesMs, AwaitNodesMs: awaitNodesMs };
+  const Private = {
+    ...withDismissed(cluster, store.list('node')).Private,
+    AwaitNodesUntilMs: now + awaitNodesMs,
+    AwaitNodesMs: awaitNodesMs,
+  };
   return {
     nodeId,
     identity,

@@ -9,6 +9,7 @@ import { probeNode } from '../../proto/rpc/node-probe.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { peerAddress, splitHostPort } from '../../proto/syntax/host-port.ts';
 import { notLeader } from '../dispatcher/session-errors.ts';
+import { dismissal } from '../model/access/dismissed-managers.ts';
 import type { PortContext } from './port-context.ts';
 
 /** The kernel repeats a SYN after 1 s and after 3 s. */
@@ -47,9 +48,10 @@ export function registerJoining(server: RpcServer, context: PortContext, require
       const id = asId<NodeId>(requireCaller(call, 'worker', 'manager').nodeId);
       await manager.readBarrier();
       const isMember = manager.members().some(({ nodeId }) => nodeId === id);
-      if (isMember || manager.store.get('node', id)?.Description.Hostname !== '')
+      const node = manager.store.get('node', id);
+      if (isMember || node?.Description.Hostname !== '')
         throw new ShoalError('failed-precondition', `node ${id} has already joined`);
-      await manager.propose([{ op: 'remove', kind: 'node', id }]);
+      await manager.propose([...dismissal(manager.store, [node]), { op: 'remove', kind: 'node', id }]);
       return {};
     }),
   });

@@ -262,7 +262,7 @@ export class RaftMember implements RaftNode {
   }
 
   standing(nodeId: string, raftId?: MemberId): Standing {
-    return standingOf(this.#loop.directory, nodeId, raftId);
+    return standingOf(this.#loop.directory, nodeId, raftId, this.#activity.hearsKnownLeader);
   }
 
   removalNotices(nodeId: string): readonly Message[] {

@@ -97,9 +97,10 @@ export interface RaftStatus {
  * - `removed`: that Raft id belonged to this node, and was removed from the group.
  * - `former`: the node was a member under another Raft id. It was removed for good, or is joining again.
  * - `impostor`: the Raft id belongs to another node.
+ * - `stranger`: the directory doesn't list the node, although this member leads or hears a leader that it knows.
  * - `unknown`: the directory doesn't list the node, perhaps because this member lacks the newest log entries.
  */
-export type Standing = 'member' | 'removed' | 'former' | 'impostor' | 'unknown';
+export type Standing = 'member' | 'removed' | 'former' | 'impostor' | 'stranger' | 'unknown';
 
 /** How to start a member: as the first of a new group, as a joining member, or from its disk. */
 export type RaftStart =

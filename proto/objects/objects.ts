@@ -5,7 +5,7 @@
  */
 
 import type { User } from './access.ts';
-import type { ClusterId, ConfigId, NetworkId, RevisionId, SecretId, StackId } from './ids.ts';
+import type { ClusterId, ConfigId, NetworkId, NodeId, RevisionId, SecretId, StackId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Driver, Labels, Platform } from './service-spec.ts';
@@ -85,6 +85,8 @@ export interface Cluster extends Meta<ClusterId> {
     AwaitNodesUntilMs?: number;
     /** How long the cluster waits for missing nodes after a restore, in ms. */
     AwaitNodesMs?: number;
+    /** The nodes that lost the role manager without being in the Raft group, which records only its own former members. */
+    DismissedManagers?: readonly NodeId[];
     /** The current root certificate cross-signed by the previous root, for nodes that trust only the previous root. */
     CaCrossSignedPem?: string;
     /** The next root, its key, and its certificate cross-signed by the current root. Present during a root rotation. */

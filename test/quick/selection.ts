@@ -92,7 +92,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'manager/raft': ['killed-leader'],
   'manager/raft/log': ['sealed-file-writer'],
   'manager/raft/snapshot': ['snapshot-sender'],
-  'manager/raft/transport': ['transport'],
+  'manager/raft/transport': ['strangers', 'transport'],
   'manager/routes': ['route-limits', 'route-publisher', 'route-rules'],
   'manager/volumes': ['directories', 'removal', 'volume-advice'],
   'manager/volumes/backups': ['repository-checks'],

@@ -10,6 +10,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { dismissal } from '../../model/access/dismissed-managers.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import { requireManagerRelease } from '../../model/feature-version.ts';
@@ -117,6 +118,7 @@ async function updateNode(host: ApiHost, request: Request): Promise<void> {
   const Spec: NodeSpec = { ...spec, Role, Availability };
   await commit(cluster, [
     { op: 'update', kind: 'node', object: { ...node, Spec, Version: { Index: version } } },
+    ...(Role === 'worker' ? dismissal(cluster.store, [node]) : []),
   ]);
 }
 
@@ -225,5 +227,5 @@ export function removal(view: View, node: ClusterNode, force: boolean, now: numb
       object: newVolume(newId(), name, stackOfVolume(view, name), node),
     }),
   );
-  return [...orphaned, ...records, { op: 'remove', kind: 'node', id: node.ID }];
+  return [...orphaned, ...records, ...dismissal(view, [node]), { op: 'remove', kind: 'node', id: node.ID }];
 }

@@ -45,6 +45,11 @@ export class MemberActivity {
     return this.#loop.lead === 0 || this.#silentTicks >= 2 * this.#settings.electionTicks;
   }
 
+  /** Whether the leader is in the directory and is not silent. This member then needs no unknown member to catch up. */
+  get hearsKnownLeader(): boolean {
+    return !this.isLeaderSilent && this.#loop.directory.members.has(this.#loop.lead);
+  }
+
   /**
    * Returns the messages that a learner sends to all members while its leader is silent. Call this on every tick. A learner never
    * campaigns, so it would not otherwise find out that it was removed while disconnected.

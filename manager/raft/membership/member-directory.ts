@@ -66,7 +66,12 @@ export function changeDirectory(
 }
 
 /** Returns a node's Standing. A node gets a new Raft id each time it rejoins, so it may have several removed ids. */
-export function standingOf(directory: Directory, nodeId: string, raftId: MemberId | undefined): Standing {
+export function standingOf(
+  directory: Directory,
+  nodeId: string,
+  raftId: MemberId | undefined,
+  hearsKnownLeader = false,
+): Standing {
   const { members, removed } = directory;
   const isNode = (member: Member | undefined) => member?.nodeId === nodeId;
   const byNumber = raftId === undefined ? undefined : (members.get(raftId) ?? removed.get(raftId));
@@ -75,7 +80,8 @@ export function standingOf(directory: Directory, nodeId: string, raftId: MemberI
     return members.has(raftId) ? 'member' : 'removed';
   }
   if ([...members.values()].some(isNode)) return raftId === undefined ? 'member' : 'unknown';
-  return [...removed.values()].some(isNode) ? 'former' : 'unknown';
+  if ([...removed.values()].some(isNode)) return 'former';
+  return hearsKnownLeader ? 'stranger' : 'unknown';
 }
 
 /** Returns a directory with `self` as the only member. All other members are marked as removed. */

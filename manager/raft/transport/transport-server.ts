@@ -37,8 +37,10 @@ export interface RaftServicesOptions {
   readonly clock: Clock;
   /** Defaults to ownRelease. */
   readonly release?: ReleaseEncoder | undefined;
-  /** Whether a former member may have rejoined in a log entry that this member has not applied yet. Defaults to false. */
+  /** Whether a node may have joined or rejoined in a log entry that this member has not applied yet. Defaults to false. */
   readonly mayReEnrol?: (call: AuthenticatedCall, nodeId: string) => boolean;
+  /** Whether the node lost the role manager before it became a member. Defaults to false. */
+  readonly wasDismissed?: (nodeId: string) => boolean;
 }
 
 /** Accepts links on the cluster's port, and registers the gRPC services shoal.v1.Raft and shoal.v1.Forward. */
@@ -127,21 +129,24 @@ function requireMember(nodeId: string, node: RaftNode): void {
 
 /**
  * Throws unless the node may send messages as member `from`. Members may, and so may removed members, which then get a removal notice. Unknown members
- * are accepted too, because this member's log may be behind.
+ * are accepted too, because this member may have been away while they joined and elected one of them.
  */
 function requireSender(
   call: AuthenticatedCall,
   nodeId: string,
   node: RaftNode,
   from: MemberId,
-  mayReEnrol: RaftServicesOptions['mayReEnrol'],
+  { mayReEnrol, wasDismissed }: RaftServicesOptions,
 ): void {
   const standing = node.standing(nodeId, from);
   switch (standing) {
     case 'member':
     case 'removed':
-    case 'unknown':
       return;
+    case 'unknown':
+      if (!wasDismissed?.(nodeId) || mayReEnrol?.(call, nodeId)) return;
+      throw notMember(nodeId);
+    case 'stranger':
     case 'former':
       if (mayReEnrol?.(call, nodeId) === true) return;
       throw notMember(nodeId);
@@ -189,7 +194,7 @@ function linkHandler(node: RaftNode, peers: Peers, options: RaftServicesOptions)
           if (frame.kind === 'requests') for (const request of frame.requests) requestHandler.handle(request);
           if (frame.kind !== 'messages') return;
           for (const message of frame.messages) {
-            requireSender(call, nodeId, node, message.from, options.mayReEnrol);
+            requireSender(call, nodeId, node, message.from, options);
             if (!isKnown) peers.opened(message.from, link);
             isKnown = true;
             node.receive(message);
@@ -231,7 +236,7 @@ function snapshotHandler(
       try {
         if (announced === undefined) {
           announced = announcementOf(chunk);
-          requireSender(call, nodeId, node, announced.message.from, options.mayReEnrol);
+          requireSender(call, nodeId, node, announced.message.from, options);
         }
         announced.assembly.add(Number(chunk.offset ?? 0), chunk.data ?? new Uint8Array(0));
       } catch (error) {

@@ -119,6 +119,14 @@ describe('api: nodes', () => {
     assert.equal((await update('m2', demoted)).status, 200);
   });
 
+  it('records the demotion of a manager that has not entered the Raft group', async () => {
+    for (const Role of ['manager', 'worker']) {
+      assert.equal(api.host.store.cluster()!.Private.DismissedManagers, undefined);
+      assert.equal((await update('w1', { Role, Availability: 'active' })).status, 200);
+    }
+    assert.deepEqual(api.host.store.cluster()!.Private.DismissedManagers, [worker.ID]);
+  });
+
   it('removes a node that is down and orphans its tasks, but refuses to remove a node that is not down', async () => {
     const created = { Name: 'a', TaskTemplate: { ContainerSpec: { Image: 'a' } } };
     const serviceId = (await api.post('/services/create', created)).json.ID as string;

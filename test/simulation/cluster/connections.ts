@@ -51,9 +51,13 @@ export function raftTransport(
   const deliver = (to: string, messages: readonly Message[]): void => {
     const target = directory.managerOn(to);
     if (target === undefined) return;
+    const sender = node()?.manager.nodeId;
     directory.onDelivered?.(self.machine, to, messages);
     target.process.run(() => {
-      for (const message of messages) target.manager.raft.receive(message);
+      const { raft } = target.manager;
+      // The real port refuses strangers too, unless its store expects them. The group must not depend on that exception.
+      for (const message of messages)
+        if (sender === undefined || raft.standing(sender, message.from) !== 'stranger') raft.receive(message);
     });
   };
   const ask = async <T>(leader: Member, work: (server: RunningManager) => Promise<T>): Promise<T> => {
