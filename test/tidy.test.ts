@@ -193,7 +193,7 @@ function startsFunction(lines: readonly string[], start: number, indent: string)
 
 /** The files that may parse text: adapters for other programs' output, and the one file that parses messages of older releases. */
 const readersOfText = [
-  /^agent\/(engine\/(docker\/docker-engine|network-refusals|pull-failures)|images\/images)\.ts$/,
+  /^agent\/(engine\/(docker\/docker-(engine|volumes)|network-refusals|pull-failures)|images\/images)\.ts$/,
   /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
   /^agent\/(maintenance\/firewall-listings|volumes\/transfer\/tar)\.ts$/,
   /^cli\/(client\/local-docker|commands\/volume\/local-archive|daemon\/daemon-flags)\.ts$/,

@@ -5,7 +5,7 @@ import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
-import { ignoring, isShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
 import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
@@ -83,7 +83,14 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async remove(name: string): Promise<void> {
-    await this.#api.delete(volumePath(name));
+    await this.#api.delete(volumePath(name)).catch((cause: unknown) => {
+      if (!messageOf(cause).includes('volume has active mounts')) throw cause;
+      throw new ShoalError(
+        'failed-precondition',
+        `Docker can't remove volume ${name}, because it still counts a mount from before a crash: run "systemctl restart docker" on that node`,
+        { cause },
+      );
+    });
   }
 
   async containersUsing(

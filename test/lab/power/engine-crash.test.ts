@@ -50,6 +50,19 @@ describe('lab: a replicated volume after a crash of the engine', function () {
     await waitFor('the problem to end', patienceMs, async () => !(await problemAbout(cause)));
   }
 
+  /** The engine's count of mounts is still wrong, so it refuses to replace its volume. */
+  async function restartEngineWhenAsked(host: LabHost): Promise<void> {
+    await waitFor('the advice to restart Docker', patienceMs, async () =>
+      JSON.stringify(await shop.volume()).includes('systemctl restart docker'),
+    );
+    await host.exec(
+      'sh',
+      '-c',
+      'pid=$(cat /run/docker.pid); kill $pid; while kill -0 $pid; do sleep 0.1; done',
+    );
+    await shop.lab.script('start', host.name);
+  }
+
   before(async function () {
     if (shopMissing()) return this.skip();
     shop = await Shop.up('shoal-engine-crash');
@@ -114,7 +127,7 @@ describe('lab: a replicated volume after a crash of the engine', function () {
     await shop.writesSucceed();
     safety.deepEqual(await shop.lostRows(), []);
 
-    await followAdvice(/has run without the volume's data/);
+    await Promise.all([followAdvice(/has run without the volume's data/), restartEngineWhenAsked(host)]);
     safety.equal(await shop.sql('select id from later'), '7');
     assert.notDeepEqual((await shop.volume()).OldCopies, []);
     await shop.bothCurrent();
