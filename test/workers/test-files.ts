@@ -85,6 +85,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'manager/volumes/operations/interruptions': { seconds: 38, isLong: true },
   'manager/volumes/operations/move': { seconds: 10 },
   'proto/backup/live-backups': { seconds: 5 },
+  'proto/backup/refused-downloads': { seconds: 230, isLong: true },
   'proto/backup/restic': { seconds: 19 },
   'proto/backup/targets': { seconds: 20 },
   'proto/backup/upkeep': { seconds: 22 },
