@@ -21,8 +21,8 @@ const dockerRequests = [
   'POST /(containers/:id/exec|exec/:id/start|exec/:id/resize)',
 ].map((pattern) => new RegExp(`^${pattern}$`));
 
-/** These names look like labels but are not: a protocol key, the host of pushed images, a log attribute, the DNS hook's stack, and file names. */
-const noLabels = /^shoal\.(bytes|internal|notice|dns-hook|js|sock)$/;
+/** These names look like labels but are not: a protocol key, the host of pushed images, a log attribute, two reserved stacks, and file names. */
+const noLabels = /^shoal\.(bytes|internal|notice|backups|dns-hook|js|sock)$/;
 
 function labelsIn(text: string): string[] {
   const names = text.match(/(?<=['"`])shoal(\.[a-z][a-z-]*)+(?=['"`])/g) ?? [];
