@@ -7,10 +7,15 @@ import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
 import { copyOn } from '../../model/volumes/copies.ts';
 
+/** A node must not get a user to delete any other path. */
+const keptDirectory = /^\/.*\/shoal-unreplicated\/\w[\w.-]*\/\d{8}-\d{6}$/;
+
 function reportsOn(view: View, { Spec: { Name } }: Volume) {
   return view.find('node', 'volume', Name).flatMap((node) => {
     const report = copyOn(node, Name)?.Mirror?.Unreplicated;
-    return report ? [{ ...report, Host: nodeNameById(view, node.ID) }] : [];
+    if (!report) return [];
+    const Directories = report.Directories.filter((path) => keptDirectory.test(path));
+    return [{ ...report, Directories, Host: nodeNameById(view, node.ID) }];
   });
 }
 

@@ -65,8 +65,16 @@ describe('problems of replicated volumes', () => {
     ],
     [
       'the files of such a container, also after a failover',
-      { pair: {}, second: { Unreplicated: { Containers: [], Directories: ['/my disk/data/1'] } } },
-      /on n2: shoal volume import --force data '\/my disk\/data\/1'\n.*on n2: rm -r '\/my disk\/data\/1'/,
+      {
+        pair: {},
+        second: {
+          Unreplicated: {
+            Containers: [],
+            Directories: ['/etc', '/my disk/shoal-unreplicated/data/20260131-093000'],
+          },
+        },
+      },
+      /on n2: shoal volume import --force data '\/my disk\/.*093000'\n.*on n2: rm -r '\/my disk\/.*093000'/,
     ],
     [
       'an owner without DRBD',
