@@ -209,7 +209,9 @@ answers() { # answers H: as a host's service manager does, it starts an engine a
 run_engine() {
   if is_guest "$1"; then guest_exec "$1" "$SELF" __engine "$1" 9>&-; return; fi
   (enter_cgroup "$1"; exec nsenter -t "$2" -m -u -i -n -p -- "$SELF" __engine "$1") 9>&-; }
-wait_engines() { local h; [[ -n ${LAB_NO_ENGINE:-} ]] || for h; do PAUSE=0.1 until_ 60 "engine of $h (lab log $h)" answers "$h"; done; }
+# On a busy machine, a guest's engine needs 40 s to start, and another 25 s to give up a container that hangs on a frozen volume.
+wait_engines() { local h seconds=60; [[ -z ${LAB_KERNEL:-} ]] || seconds=150
+  [[ -n ${LAB_NO_ENGINE:-} ]] || for h; do PAUSE=0.1 until_ "$seconds" "engine of $h (lab log $h)" answers "$h"; done; }
 off() { # off H: SIGKILL the host's init; the kernel ends the whole pid namespace with it
   local p t0; p=$(pid_of "$1") || return 0
   kill -KILL "$p"; t0=$SECONDS
