@@ -31,6 +31,7 @@ import {
 import {
   fileStages,
   filesWithSpeedLimits,
+  isLab,
   isShort,
   type Selection,
   selectJobs,
@@ -83,10 +84,10 @@ function checkTraces(before: ReadonlySet<string>): Report {
 }
 
 /** Tests start `shoal` and `shoald` thousands of times. With this cache, Node compiles each of them once. */
-function useCompileCache(folder: string): void {
+function useCompileCache(folder: string, jobs: readonly Job[]): void {
   process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
   // Fills the cache now, because Node writes it only when a program exits, and most lab daemons are killed.
-  spawnSync(join(root, 'deploy', 'shoald'), ['--version']);
+  if (jobs.some(({ path }) => isLab(path))) spawnSync(join(root, 'deploy', 'shoald'), ['--version']);
 }
 
 function parseCommandLine(): Selection & { workers: number | undefined; list: boolean; deadlineMs: number } {
@@ -141,12 +142,12 @@ async function main(): Promise<void> {
     });
   }
   if (selection.all) process.env.SHOAL_ALL_TESTS = 'true';
-  useCompileCache(folder);
+  const jobs = selectJobs(testFiles(), selection);
+  useCompileCache(folder, jobs);
   const before = traces();
   const reports = Object.keys(commandStages)
     .filter((stage) => selection.stages.length === 0 || selection.stages.includes(stage))
     .flatMap(runCommands);
-  const jobs = selectJobs(testFiles(), selection);
   const prepare = () => prepareSlowFiles(jobs, selection);
   const remainingMs = () => deadlineMs - Date.now();
   if (merge(reports).failures.length > 0) reports.push({ ...emptyReport, unstarted: jobs.length });
