@@ -128,7 +128,8 @@ async function main(): Promise<void> {
     return console.log([...new Set(names)].sort().join('\n'));
   }
   const folder = mkdtempSync(join(tmpdir(), 'shoal-test-'));
-  const removeFolder = () => rmSync(folder, { recursive: true, force: true });
+  // Clients that are just exiting still write to the compile cache.
+  const removeFolder = () => rmSync(folder, { recursive: true, force: true, maxRetries: 10 });
   const hasColor = Boolean(process.stdout.isTTY) && !process.env.NO_COLOR;
   // The longest campaign takes 40 minutes on two cores, and over an hour if they are busy.
   const limitMs = selection.campaigns || selection.only.length > 0 ? 7_200_000 : 1_200_000;
