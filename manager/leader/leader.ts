@@ -12,6 +12,7 @@ import { networkKeyRotation } from '../ca/network-keys.ts';
 import { rootRotation } from '../ca/rotation.ts';
 import { CertificateOrders, type CertificateOrdersOptions } from '../certificates/certificates.ts';
 import { Dispatcher } from '../dispatcher/dispatcher.ts';
+import { DownHosts } from '../dispatcher/down-hosts.ts';
 import { hostCheck } from '../dispatcher/liveness/host-probe.ts';
 import { NodeRestarts, type NodeRestartsOptions } from '../dispatcher/node-restarts.ts';
 import { ExecDispatcher } from '../exec/exec-dispatcher.ts';
@@ -135,6 +136,7 @@ export class Leader {
     const isHostUp = options.probeHost && hostCheck(options.probeHost, store, options.selfNodeId);
     this.dispatcher = new Dispatcher({ ...options, isHostUp });
     this.restarts = new NodeRestarts({ ...options, dispatcher: this.dispatcher });
+    this.#add(new DownHosts(options));
     this.logs = this.#add(new LogBroker(options));
     this.execDispatcher = this.#add(new ExecDispatcher(store));
     this.usage = this.#add(new UsageCollector(options));

@@ -1,7 +1,8 @@
 /**
  * Evicts tasks from nodes that can no longer run them. When a node's resources shrink, it keeps as many of its oldest tasks as
  * fit. When a node's engine has not responded for half a minute, the node counts as lost although its agent is connected; a
- * service can choose a longer wait (`shoal.partition`). This reconciler only marks tasks with the reason (Private.Eviction).
+ * service can choose a longer wait (`shoal.partition`). Containers run without their engine, so a task stays while nothing could
+ * replace it. This reconciler only marks tasks with the reason (Private.Eviction).
  * Their services' reconcilers then replace them, as on a drained node, and also check placement constraints (service-context.ts).
  *
  * The reconcile key is a node's id.
@@ -10,7 +11,7 @@ import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode, GenericResource, Service, Task } from '../../proto/objects/objects.ts';
-import { isActive, isAssigned, isLive } from '../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isLive, isStopping } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Change, markTask } from '../model/change.ts';
@@ -21,9 +22,14 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
+import { isResponsive, unmetDependencies } from '../model/services/dependencies.ts';
+import { lookAgainMs, mayStillWork, silentHostMs } from '../model/services/kept-tasks.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
+import { placedSpec } from '../model/volumes/directories.ts';
+import { volumeOnNodeOf } from '../model/volumes/location.ts';
+import { constraintProblem } from './slot/service-context.ts';
 import { createdAtMs } from './slot/slot.ts';
 
 /** This is longer than an engine restart or upgrade takes. If the agent is gone too, the node is marked down within seconds. */
@@ -33,6 +39,10 @@ export const evictor: Reconciler = {
   name: 'enforcer',
   keysFor(event, view) {
     if (event.kind === 'node') return mayHaveLess(event) ? [event.object.ID] : [];
+    if (event.kind === 'task') {
+      const node = isStopping(event.object) ? view.get('node', event.object.NodeID) : undefined;
+      return node?.Private.EngineDownSince === undefined ? [] : [node.ID];
+    }
     return event.kind === 'service' && hasOtherPolicy(event) ? nodesWithoutEngine(view, event.object) : [];
   },
   allKeys: (view) => view.list('node').map((node) => node.ID),
@@ -74,16 +84,39 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
   const label = node.Description.Engine.Labels[engineUnavailableLabel];
   const changes: Change[] = [];
   let wakeAt: number | undefined;
-  for (const task of tasksOn(view, node)) {
-    const waitMs = toleranceMs(view.get('service', task.ServiceID));
+  for (const task of view.find('task', 'node', node.ID).filter(awaitsEngine)) {
+    const { Eviction } = task.Private;
+    const waitMs = Eviction?.isForVolume ? silentHostMs : toleranceMs(view.get('service', task.ServiceID));
     const dueAt = sinceMs + waitMs;
-    if (dueAt <= now) {
+    if (dueAt > now) {
+      if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);
+    } else if (mayStillWork(view, task) && !canBeReplaced(view, task))
+      wakeAt = earlier(wakeAt, now + lookAgainMs);
+    else {
       const Reason = `the engine of node ${nodeName(node)} has not responded for ${formatDurationMs(waitMs)}: ${label}`;
-      changes.push(markTask(task, { Eviction: { Reason, isUnreachable: true } }));
-    } else if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);
+      changes.push(markTask(task, { Eviction: { Reason, ...Eviction, isUnreachable: true } }));
+    }
   }
   // Wake up again at the deadline, to check any tasks that were assigned to the node in the meantime.
-  return reconciliation(changes, now < sinceMs + engineLostAfterMs ? sinceMs + engineLostAfterMs : wakeAt);
+  const lostAt = sinceMs + engineLostAfterMs;
+  return reconciliation(changes, now < lostAt ? earlier(wakeAt, lostAt) : wakeAt);
+}
+
+/** A task that is stopping counts too, because its successor and its clients wait for its end. */
+function awaitsEngine(task: Task): boolean {
+  return (isStopping(task) || (isLive(task) && isAssigned(task))) && !task.Private.Eviction?.isUnreachable;
+}
+
+/** Whether a successor could start on another node, as far as volumes, dependencies and constraints say. */
+function canBeReplaced(view: View, task: Task): boolean {
+  const service = view.get('service', task.ServiceID)!;
+  if (volumeOnNodeOf(view, task) || unmetDependencies(view, service, 'start').length > 0) return false;
+  const spec = placedSpec(view, service.ID, service.Spec);
+  return view
+    .list('node')
+    .some(
+      (node) => isResponsive(node) && node.Spec.Availability === 'active' && !constraintProblem(node, spec),
+    );
 }
 
 /** Returns the active tasks that are assigned to the node, oldest first. */

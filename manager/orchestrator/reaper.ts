@@ -12,6 +12,7 @@ import { currentTask, isActive, isAssigned, isStopping, isTerminal } from '../..
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
+import { isFenced } from '../model/services/kept-tasks.ts';
 import { isAttempt } from '../model/services/update-progress.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
@@ -20,7 +21,6 @@ import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
 import { lastStartedTask, mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
-import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
 import { isOfIteration } from './slot/slot.ts';
 

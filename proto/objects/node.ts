@@ -117,6 +117,8 @@ export interface ClusterNode extends Meta<NodeId> {
     HasLeft?: true;
     /** Set when the node is down because its host announced a shutdown, which stops the node's tasks. */
     HasShutDown?: true;
+    /** Set while tasks wait for a down node whose host has not stopped answering. */
+    IsHostUp?: true;
   };
   /** How many ms a manager's clock is ahead of the leader's, if they differ by more than a second. The leader maintains this field. */
   ClockAheadMs?: number;

@@ -356,6 +356,7 @@ function hasSamePeerState(before: ClusterNode, after: ClusterNode): boolean {
     before.ContainerAddresses === after.ContainerAddresses &&
     before.Status.Addr === after.Status.Addr &&
     (before.Status.State === 'down') === (after.Status.State === 'down') &&
+    before.Status.IsHostUp === after.Status.IsHostUp &&
     before.Description.Hostname === after.Description.Hostname &&
     before.Description.Engine.Labels[dataPathLabel] === after.Description.Engine.Labels[dataPathLabel] &&
     dataPlaneOf(before).kind === dataPlaneOf(after).kind

@@ -13,7 +13,7 @@ import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
-import type { NetworkId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
+import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import {
   type ClusterNode,
   isEncrypted,
@@ -34,6 +34,7 @@ import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { hostsWithheldFrom } from '../../model/routes/route-servers.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
+import { mayStillWork } from '../../model/services/kept-tasks.ts';
 import type { View } from '../../model/view.ts';
 import { pathsTo } from './peer-paths.ts';
 
@@ -170,9 +171,10 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       ...(port.HostIP ? { address: port.HostIP } : {}),
     }));
   const bound = ports.filter(({ address }) => address !== undefined);
-  const endpoints = view
-    .find('task', 'service', id)
-    .flatMap((task) => endpointOf(view, service, published, task) ?? []);
+  const endpoints = preferringReported(
+    view,
+    view.find('task', 'service', id).flatMap((task) => endpointOf(view, service, published, task) ?? []),
+  );
   const isIdle = service.IsStopped || Spec.Mode.Replicated?.Replicas === 0;
   const portFailure = whyNewPortFails(view, service);
   return {
@@ -222,8 +224,16 @@ export function isEndpoint(view: View, task: Task): boolean {
   if (task.Status.State !== 'running' || !task.NetworksAttachments?.length || task.NodeID === undefined)
     return false;
   const node = view.get('node', task.NodeID);
-  // A node that is down accepts no connections, so its tasks stop being endpoints as soon as it is marked as down.
-  return node !== undefined && node.Status.State !== 'down' && hasDataPlane(node);
+  if (node === undefined || !hasDataPlane(node)) return false;
+  return node.Status.State !== 'down' || (node.Status.IsHostUp === true && mayStillWork(view, task));
+}
+
+/** Nobody would notice the end of a task on a down node, so it gets traffic only while the service has no other task that could. */
+function preferringReported(view: View, endpoints: OverlayEndpoint[]): OverlayEndpoint[] {
+  const reported = endpoints.filter(
+    ({ node_id }) => view.get('node', node_id as NodeId)?.Status.State !== 'down',
+  );
+  return reported.some(({ is_draining }) => !is_draining) ? reported : endpoints;
 }
 
 /** Whether the task should stop. */

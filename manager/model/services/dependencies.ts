@@ -37,9 +37,16 @@ export function dependentsOf(view: View, service: Pick<Service, 'Spec'>): Servic
   return view.find('service', 'dependency', service.Spec.Name);
 }
 
-/** Returns one line for each unmet dependency of a service, by default for the start of its waiting tasks. */
-export function unmetDependencies(view: View, service: Service, occasion?: Occasion): string[] {
+/** Returns one line for each unmet dependency of a service, by default for the start of its waiting tasks. The `ignored` services count as met. */
+export function unmetDependencies(
+  view: View,
+  service: Service,
+  occasion?: Occasion,
+  ignored: readonly Service[] = [],
+): string[] {
   return serviceOption(service.Spec.Labels, 'dependsOn').flatMap((dependency) => {
+    const names = namesOfDependency(service.Spec.Labels, dependency);
+    if (ignored.some(({ Spec }) => names.includes(Spec.Name))) return [];
     const reason = unmetReason(view, service.Spec, dependency, occasion ?? startOccasion(view, service));
     return reason === undefined ? [] : [describeUnmet(dependency, reason)];
   });

@@ -14,6 +14,7 @@ import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { Change } from '../../model/change.ts';
 import { endedByItself } from '../../model/services/failures.ts';
+import { isFenced } from '../../model/services/kept-tasks.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
@@ -23,11 +24,6 @@ import { type ServiceContext, specOf } from './service-context.ts';
 
 const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;
-
-/** Whether the agents guarantee that no slot of the service ever runs two tasks, even when nodes fail or are disconnected. */
-export function isFenced(service: Service): boolean {
-  return serviceOption(service.Spec.Labels, 'partition.stopOnIsolation') !== undefined;
-}
 
 /** Whether the old task of a slot stops before the new one starts, whatever order the service asks for. */
 export function mustStopFirst(service: Service): boolean {

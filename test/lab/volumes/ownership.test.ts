@@ -176,6 +176,23 @@ describe('lab: volumes stay with their tasks', () => {
       });
     }
 
+    it('keeps its clients while its node is down because only the daemon is dead', async () => {
+      await owner.killShoald();
+      try {
+        await waitForOwner('down');
+        const count = (await acknowledged()).length;
+        await waitFor(
+          'new connections to succeed',
+          60_000,
+          async () => (await acknowledged()).length > count + 20,
+        );
+      } finally {
+        await owner.startShoald();
+      }
+      await waitForOwner('ready');
+      await hasAllRows('same task');
+    });
+
     it('keeps every acknowledged row through a forced update and a new image while other nodes have fewer tasks', async () => {
       await create(
         client,

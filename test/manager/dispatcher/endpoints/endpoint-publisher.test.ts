@@ -99,6 +99,17 @@ describe('endpoints', () => {
     assert.deepEqual(endpointsOf(sink.messages.at(-1)), ['t1']);
   });
 
+  it('stay for a down node whose host is up, if no other task gets traffic', async () => {
+    const bed = new Harness();
+    const { sink } = await bed.watcher('n1');
+    const Status = { ...bed.node('n2').Status, State: 'down', IsHostUp: true } as const;
+    bed.commit({ op: 'merge', kind: 'node', id: asId('n2'), fields: { Status } });
+    await bed.pass(gatheredMs);
+    assert.deepEqual(endpointsOf(sink.messages.at(-1)), ['t1']);
+    await bed.stopTask('t1');
+    assert.deepEqual(endpointsOf(sink.messages.at(-1)), ['t1 draining', 't2']);
+  });
+
   it('simultaneous changes are sent in one message, and the newest state is sent after a blocked send has finished', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
