@@ -17,6 +17,7 @@ const gatherMs = 20;
 /** The interval between reports during a burst of changes, because each report causes a write on all managers. */
 const burstIntervalMs = 500;
 const retryMs = 5_000;
+const silentEngineMs = 3_000;
 const measureEveryMs = 10_000;
 /** The free space is reported again only after it has changed by this share and by this amount, because each report is a log entry. */
 const [leastChangeShare, leastChangeBytes] = [0.05, 32 * 2 ** 20];
@@ -33,6 +34,8 @@ export class Inventory {
   #sent: string | undefined;
   /** The last listing since the stream opened. */
   #listed: EngineVolume[] | undefined;
+  /** The last listing of any stream. */
+  #lastKnown: EngineVolume[] | undefined;
   #timer: Timer | undefined;
   #freeBytes: number | undefined;
   #measureTimer: Timer | undefined;
@@ -51,6 +54,15 @@ export class Inventory {
     this.#listed = undefined;
     this.#measureTimer?.cancel();
     this.reportAgain();
+    if (send && this.#lastKnown?.some(({ mirrorFolder }) => mirrorFolder))
+      this.#clock.after(silentEngineMs, () => this.#reportWithoutEngine(send));
+  }
+
+  /** A handover, and writes that wait for a lost peer, need the status of the mirrors even if the engine lists nothing. */
+  #reportWithoutEngine(send: Send): void {
+    if (send !== this.#send || this.#listed) return;
+    this.#listed = this.#lastKnown;
+    this.reportLastListing();
   }
 
   /** Reports even if nothing has changed. */
@@ -87,6 +99,7 @@ export class Inventory {
       if (!send) return;
       try {
         const listed = await this.#volumes.list();
+        this.#lastKnown = listed;
         if (this.#volumes.hasFreeBytes) await this.#measure();
         if (send !== this.#send) return;
         this.#listed = listed;

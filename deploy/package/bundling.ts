@@ -11,6 +11,7 @@ export const shellPrograms = [
   'agent/network/intruders/ask-holders.pl',
   'agent/volumes/mirrors/drbd.sh',
   'agent/volumes/mirrors/engine-mount.sh',
+  'agent/volumes/mirrors/flusher.sh',
   'cli/daemon/audit/local-client.pl',
   ...[
     'detached.sh',

@@ -19,8 +19,11 @@ export interface Pair {
   readonly State: 'outdated' | 'behind' | 'current';
   /** This node disconnects. If its disk is still complete then, it becomes the primary, and the other mirror is outdated. */
   readonly Survivor?: NodeId | undefined;
-  /** The tasks stop and the primary unmounts, so that the nodes can swap their roles. */
-  readonly IsHandover?: true | undefined;
+  /**
+   * The tasks stop and the primary unmounts, so that the nodes can swap their roles. With `without-engine`, the primary's agent signals the containers
+   * itself. Releases up to 0.5.0 take that for `true`.
+   */
+  readonly IsHandover?: true | 'without-engine' | undefined;
   /** The last permission to connect. Each node uses it once. `Term` is the epoch in which it was given. */
   readonly Link?: { readonly Term: number; readonly Ends: readonly LinkEnd[] } | undefined;
   /** The epoch in which the secondary was chosen, until it is current. A mirror that it made earlier is replaced. */

@@ -172,7 +172,7 @@ const faultsOfReplicated: ReadonlySet<string> = new Set([
 ]);
 
 /** The story decides when the faults end. With two workers, the volumes can lose both their nodes while a manager remains. */
-function replicated(drawn: Scope, { story, steps = 30 }: ScopeOptions): Scope {
+function replicated(drawn: Scope, { story, steps = 60 }: ScopeOptions): Scope {
   return {
     ...drawn,
     ...(drawn.workers === 1 && story === undefined

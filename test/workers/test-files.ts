@@ -196,7 +196,12 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-operations': { seconds: 850, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-restore': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
-  'lab/power/replication': { seconds: 260, needsKernel: true, campaignTests: ['failed disk'] },
+  'lab/power/replication': {
+    seconds: 260,
+    needsKernel: true,
+    hasSpeedLimits: true,
+    campaignTests: ['failed disk'],
+  },
   'lab/power/tutorial': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, hasSpeedLimits: true, isCampaign: true },

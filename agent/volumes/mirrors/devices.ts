@@ -5,6 +5,9 @@ import type { Labels } from '../../../proto/objects/service-spec.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import type { FaultyKernel } from '../../../proto/volumes/drbd-kernel.ts';
 
+/** How long a volume's containers may take to stop when their host must give the volume up. */
+export const stopGraceMs = 10_000;
+
 /** What the node stores about a mirror. It is on the disk before the node acts on it. */
 export interface MirrorEntry {
   readonly id: string;
@@ -60,6 +63,7 @@ export interface FileSystemUse {
  * - `abort` detaches a frozen primary's disk and ends its waiting writes. Some of them succeed, so their processes must have been killed.
  * - `disconnect` freezes a primary only if its peer was up to date.
  * - `promote` needs a connected peer. `promote-alone` does not.
+ * - `terminate` sends SIGTERM to the containers that mount the volume, and waits up to `stopGraceMs` for their end. It needs no engine.
  */
 export type DeviceStep =
   | 'create'
@@ -70,6 +74,7 @@ export type DeviceStep =
   | 'promote-alone'
   | 'resume'
   | 'mount'
+  | 'terminate'
   | 'unmount'
   | 'abort'
   | 'demote'
@@ -96,8 +101,11 @@ export interface MirrorDevices {
   /** Never waits for a frozen device. */
   use(entry: MirrorEntry): Promise<FileSystemUse | undefined>;
   run(step: DeviceStep, entry: MirrorEntry, self: NodeId): Promise<void>;
-  /** Sends SIGKILL to every process of the containers, without waiting. The engine would signal only their first processes. */
-  kill(containerIds: readonly string[]): Promise<void>;
+  /**
+   * Sends SIGKILL to every process of these containers, and of those in which the kernel shows the volume, without waiting. The engine would signal only
+   * their first processes.
+   */
+  kill(entry: MirrorEntry, containerIds: readonly string[]): Promise<void>;
   /** Calls `onChange` with a mirror's id when its device may have changed. Returns a function that stops watching. */
   watch(onChange: (id: string) => void): () => void;
 }

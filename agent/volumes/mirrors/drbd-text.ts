@@ -11,7 +11,13 @@ import {
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { bytesPerInode, mirrorSpareBytes } from '../../../proto/volumes/mirror-requests.ts';
-import type { DeviceState, DeviceStep, DiskState, MirrorEntry } from './devices.ts';
+import {
+  type DeviceState,
+  type DeviceStep,
+  type DiskState,
+  type MirrorEntry,
+  stopGraceMs,
+} from './devices.ts';
 
 export type ScriptStep = DeviceStep | 'look' | 'kill' | 'check-reservation';
 
@@ -137,7 +143,13 @@ export function variablesOfHost(root: string): Record<string, string> {
     LISTENING_PORT: String(mirrorListeningPort),
     PREFIX: prefix,
     NOTICE: bareDirectoryNotice,
+    GRACE_SECONDS: String(stopGraceMs / 1000),
   };
+}
+
+/** Returns the variables by which drbd.sh finds a mirror in the kernel. */
+export function namesOfMirror(entry: MirrorEntry): Record<string, string> {
+  return { NAME: entry.name, RESOURCE: resourceOf(entry), MINOR: String(minorOf(entry)) };
 }
 
 /** Returns the variables of drbd.sh for a mirror. */
@@ -145,9 +157,8 @@ export function variablesOfMirror(entry: MirrorEntry, self: NodeId): Record<stri
   const { pair, folder, bytes, owner, toCreate } = entry;
   const peer = pair?.Link?.Ends.find(({ NodeID }) => NodeID !== self);
   return {
+    ...namesOfMirror(entry),
     FOLDER: folder,
-    RESOURCE: resourceOf(entry),
-    MINOR: String(minorOf(entry)),
     DEVICE: `/dev/drbd${minorOf(entry)}`,
     SETTINGS: settingsOf(entry, self, peer?.NodeID),
     BYTES: String(bytes),

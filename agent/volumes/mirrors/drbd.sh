@@ -187,11 +187,16 @@ step_resume() { adm resume-io; }
 
 step_mount() {
   mkdir -p mount
-  mountpoint -q mount || mount -t ext4 -o noatime "$DEVICE" mount
+  mountpoint -q mount || mount -t ext4 -o noatime,commit=1 "$DEVICE" mount
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
+  # Only this step's process group is killed at its end. The flusher must not inherit its lock either.
+  setsid -w sh -c 'sh -c "$FLUSHER" flusher.sh &' </dev/null >/dev/null 2>&1 8>&-
 }
 
 step_unmount() {
+  # A flush would keep the file system busy.
+  exec 6>>"$LOCKS/$RESOURCE.flush"
+  flock 6
   # The engine removes its bind mount shortly after the last container has stopped.
   for _ in 1 2 3 4 5 6 7 8 9 10; do
     grep -q " $MAJOR:$MINOR /_data" /proc/self/mountinfo || break
@@ -262,16 +267,44 @@ step_check_reservation() {
   esac
 }
 
-# A container's cgroup has its id in the path. The second round finds processes that were being forked.
+# A container's cgroup has its id in the path.
+processes_of() {
+  for id in "$@"; do grep -ls "$id" /proc/[0-9]*/cgroup || true; done | cut -d / -f 3
+}
+
+# Prints the containers that mount the volume, without asking the engine. A container that mounts a directory above the engine's own mount, as monitoring
+# programs do, sees the data below NAME/_data, and doesn't count.
+find_users() {
+  grep -sH " $MAJOR:$MINOR /_data" /proc/[0-9]*/mountinfo | grep -vF "/$NAME/_data " | cut -d / -f 3 | sed 's|.*|/proc/&/cgroup|' |
+    xargs -r sed -nE 's/.*([0-9a-f]{64}).*/\1/p' 2>/dev/null | sort -u |
+    while read -r id; do grep -q "$id" /proc/self/cgroup || echo "$id"; done
+}
+
+# Like the engine, this signals only a container's first processes, which end the others in order.
+step_terminate() {
+  # shellcheck disable=SC2046 # Each id is an argument.
+  set -- $(find_users)
+  pids=$(processes_of "$@")
+  for pid in $pids; do
+    parent=$(sed -n 's/^PPid:\s*//p' "/proc/$pid/status" 2>/dev/null) || continue
+    echo "$pids" | grep -qx "$parent" || kill "$pid" 2>/dev/null || true
+  done
+  end=$(($(date +%s) + GRACE_SECONDS))
+  while [ -n "$(processes_of "$@")" ] && [ "$(date +%s)" -lt "$end" ]; do sleep 0.3; done
+}
+
+# The second round finds processes that were being forked.
 step_kill() {
-  for id in "$@" "$@"; do
-    grep -ls "$id" /proc/[0-9]*/cgroup | cut -d / -f 3 | while read -r pid; do kill -9 "$pid" 2>/dev/null || true; done
+  # shellcheck disable=SC2046 # Each id is an argument.
+  set -- "$@" $(find_users)
+  for _ in 1 2; do
+    for pid in $(processes_of "$@"); do kill -9 "$pid" 2>/dev/null || true; done
   done
 }
 
 case $step in
   check-reservation) ;;
-  kill) lock 7 kill 10 ;;
+  kill | terminate) lock 7 "$RESOURCE.kill" 10 ;;
   look) lock_device ;;
   mount | unmount | grow-file-system) lock_file_system; enter_folder ;;
   demote | down | delete) lock_device; lock_file_system; enter_folder ;;

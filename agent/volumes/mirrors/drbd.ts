@@ -14,9 +14,9 @@ import {
   drbdMajor,
   minorOf,
   mirrorIdIn,
+  namesOfMirror,
   parseDevice,
   reservationWarning,
-  resourceOf,
   type ScriptStep,
   timeLimitMs,
   variablesOfHost,
@@ -32,8 +32,9 @@ export class Drbd implements MirrorDevices {
   readonly #dataDir: string;
   readonly #clock: Clock;
   readonly #root: string;
-  /** The script is read only once, because an upgrade replaces its file while this process runs. */
+  /** The scripts are read only once, because an upgrade replaces their files while this process runs. */
   #script: string | undefined;
+  #flusher: string | undefined;
   /** How often each step has reached its limit since it last succeeded. The key has the volume's name, because a failed creation starts with a new id. */
   readonly #timeouts = new Map<string, number>();
   /** The results of `check-reservation`, by id. */
@@ -65,7 +66,7 @@ export class Drbd implements MirrorDevices {
 
   async look(entry: MirrorEntry): Promise<DeviceState | undefined> {
     if (!this.#isLoaded()) return undefined;
-    const events = await this.#run('look', entry, { RESOURCE: resourceOf(entry) });
+    const events = await this.#run('look', entry, namesOfMirror(entry));
     const device = parseDevice(events);
     if (!device) return undefined;
     if (!this.#warnings.has(entry.id)) void this.#checkReservation(entry);
@@ -92,8 +93,8 @@ export class Drbd implements MirrorDevices {
     if (step === 'delete') this.#warnings.delete(entry.id);
   }
 
-  async kill(containerIds: readonly string[]): Promise<void> {
-    if (containerIds.length > 0) await this.#run('kill', { name: '', bytes: 0 }, {}, containerIds);
+  async kill(entry: MirrorEntry, containerIds: readonly string[]): Promise<void> {
+    await this.#run('kill', entry, namesOfMirror(entry), containerIds);
   }
 
   watch(onChange: (id: string) => void): () => void {
@@ -130,13 +131,15 @@ export class Drbd implements MirrorDevices {
 
   async #run(
     step: ScriptStep,
-    { name, bytes }: Pick<MirrorEntry, 'name' | 'bytes'>,
+    { name, bytes }: MirrorEntry,
     variables: Record<string, string>,
     args: readonly string[] = [],
   ): Promise<string> {
     this.#script ??= readFileSync(new URL('./drbd.sh', import.meta.url), 'utf8');
+    this.#flusher ??= readFileSync(new URL('./flusher.sh', import.meta.url), 'utf8');
     const command = ['sh', '-c', this.#script, 'drbd.sh', step, ...args];
-    const options = { clock: this.#clock, environment: { ...variablesOfHost(this.#root), ...variables } };
+    const environment = { ...variablesOfHost(this.#root), ...variables, FLUSHER: this.#flusher };
+    const options = { clock: this.#clock, environment };
     const key = `${name} ${step}`;
     const timeouts = this.#timeouts.get(key) ?? 0;
     const limitMs = timeLimitMs(step, bytes, timeouts);

@@ -3,7 +3,7 @@ import pLimit from 'p-limit';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { MirrorStatus } from '../../../proto/objects/pair.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
+import { type ClockAndLog, type Timer, within } from '../../../proto/runtime/runtime.ts';
 import type { DeviceState, DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
 import {
   lacksDisk,
@@ -22,8 +22,16 @@ const lookEveryMs = 30_000;
 const reattachMs = 10_000;
 /** A write of the entry that takes longer is reported. It is never abandoned, because the node acts only on what is stored. */
 const slowSaveMs = 30_000;
+/** Killing waits only this long for the engine's list of containers, which adds little to what the kernel shows. */
+const listingMs = 1_000;
 /** These steps wait while the device is frozen. They run in the background, so that other steps can end that state. */
-const blockingSteps: ReadonlySet<Step> = new Set(['mount', 'unmount', 'evict', 'grow-file-system']);
+const blockingSteps: ReadonlySet<Step> = new Set([
+  'mount',
+  'unmount',
+  'terminate',
+  'evict',
+  'grow-file-system',
+]);
 
 type Activity = Step | 'look' | 'save';
 
@@ -51,7 +59,7 @@ export class Mirror {
   #isEnding = false;
   #isStopped = false;
   #isQueued = false;
-  #blocking: Promise<void> | undefined;
+  #blocking: Step | undefined;
   #failure: { readonly step: Activity; readonly message: string } | undefined;
   /** The pair's epoch when `disconnect` last succeeded. */
   #disconnectedIn: number | undefined;
@@ -70,6 +78,8 @@ export class Mirror {
   get isUsable(): boolean {
     // A mirror without a disk stays mounted for a while after its containers were killed.
     if (this.#isEnding || (this.#facts && lacksDisk(this.#facts))) return false;
+    // The handover may have been cancelled, but the step would still kill a new container.
+    if (this.#blocking === 'terminate') return false;
     return this.status?.Role === 'serving' && mayServe(this.entry, this.#options.self());
   }
 
@@ -178,7 +188,8 @@ export class Mirror {
           await running;
           continue;
         }
-        this.#blocking = running.then(() => {
+        this.#blocking = step;
+        void running.then(() => {
           this.#blocking = undefined;
           if (this.#failure?.step !== step) this.update();
         });
@@ -237,7 +248,11 @@ export class Mirror {
   async #run(step: Step, { entry, device, self, wantedBytes }: MirrorFacts): Promise<void> {
     const { devices, clock, runningContainers } = this.#options;
     const run = (one: DeviceStep, on = entry) => devices.run(one, on, self);
-    const killUsers = async () => devices.kill((await runningContainers(entry.name)).map(({ id }) => id));
+    const killUsers = async () => {
+      const listing = runningContainers(entry.name).catch(() => []);
+      const ids = ((await within(clock, listingMs, listing)) ?? []).map(({ id }) => id);
+      await devices.kill(entry, ids);
+    };
     switch (step) {
       case 'prove':
         return this.#store({ ...entry, isUnproven: false });
@@ -260,6 +275,10 @@ export class Mirror {
         if (user) throw new Error(`container ${user.name} still uses the volume: stop it`);
         return run(step);
       }
+      case 'terminate':
+        await run(step);
+        await killUsers();
+        return run('unmount');
       case 'evict':
         await killUsers();
         return run('unmount');

@@ -15,7 +15,7 @@ import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import type { Engine } from '../../engine/engine.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import { removeEngineVolume } from '../../engine/volume-removal.ts';
-import { dataDirectoryOf, type MirrorDevices, type MirrorEntry } from './devices.ts';
+import { dataDirectoryOf, type MirrorDevices, type MirrorEntry, stopGraceMs } from './devices.ts';
 import { Mirror, type MirrorOptions } from './mirror.ts';
 import { firstSize, mayServe, withPair } from './next-step.ts';
 import { pairResponse } from './pair-response.ts';
@@ -26,7 +26,6 @@ const diskObstacles: Partial<Record<MirrorStatus['Disk'], string>> = {
   failed: 'its disk on this node has failed or is not attached yet',
 };
 const pollMs = 50;
-const stopGraceMs = 10_000;
 /** How long a shutdown waits for the mirrors. */
 const endTimeoutMs = 20_000;
 

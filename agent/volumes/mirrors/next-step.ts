@@ -12,7 +12,7 @@ const journalBytes = 32 * mebibyte;
 const leastFreeShare = 0.1;
 const growthShare = 0.25;
 
-/** `prove` clears the entry's `isUnproven`. `evict` kills the containers and unmounts. */
+/** `prove` clears the entry's `isUnproven`. `evict` kills the containers and unmounts, and `terminate` continues with that. */
 export type Step = DeviceStep | 'prove' | 'evict';
 
 export interface MirrorFacts {
@@ -47,8 +47,9 @@ export function nextStep(facts: MirrorFacts): Step | undefined {
   if (device.isPrimary && !serves) {
     const isOrderly = entry.pair?.Primary === self && !entry.isReleased && !hasFailed && !isEnding;
     if (device.isFrozen) return isOrderly ? undefined : 'abort';
-    if (device.isMounted) return isOrderly ? 'unmount' : 'evict';
-    return 'demote';
+    if (!device.isMounted) return 'demote';
+    if (!isOrderly) return 'evict';
+    return entry.pair?.IsHandover === 'without-engine' ? 'terminate' : 'unmount';
   }
   if (isEnding) return 'down';
   // The primary disconnects first. If it lost this peer, it would freeze in the middle of its flushes, and DRBD would never end them.

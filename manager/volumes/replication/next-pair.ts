@@ -16,6 +16,8 @@ export const handshakeMs = 30_000;
 export const growthWaitMs = 5_000;
 /** The primary waits this long for a secondary that neither grows nor reports an error. */
 export const growthLimitMs = 30_000;
+/** A handover without the engine gets only this long, because a container may hang in the kernel. */
+export const handoverLimitMs = 30_000;
 /** The pair is part of every report, so its list of replaced nodes is limited. */
 const rememberedNodes = 16;
 
@@ -32,6 +34,10 @@ export interface PairFacts {
   /** Whether the volume's services could run on the secondary. */
   readonly mayFailOver: boolean;
   readonly wantsHandover: boolean;
+  /** Whether the primary's engine has been silent for too long, and the tasks could start elsewhere without it. */
+  readonly mustLeaveEngine: boolean;
+  /** Whether the primary's node went down so recently that its daemon may be restarting after a crash. */
+  readonly mayDaemonReturn: boolean;
   /** The node for a new secondary, if the pair has none or it has been unfit for too long. */
   readonly spare: NodeId | undefined;
   readonly now: number;
@@ -62,8 +68,7 @@ const transitions: Readonly<Record<Pair['State'] | 'withSurvivor', readonly Tran
     compareCopies,
     releaseSecondary,
     growAlone,
-    beginHandover,
-    cancelHandover,
+    beginOrCancelHandover,
     swapRoles,
   ],
   behind: [resize, becomeCurrent, stopCatchingUp, interruptForGrowth, leaveSmallSecondary, connectAgain],
@@ -109,8 +114,16 @@ function confirmSurvivor(scene: Scene): Update {
 // ---------------------------------------------------------------- current
 
 /** Only in this state does a complete secondary have all acknowledged writes. */
-function failOver({ pair, primary, secondary, mayFailOver }: Scene): Update {
-  return isLost(primary) && mayFailOver && isComplete(secondary) ? { Survivor: pair.Secondary } : undefined;
+function failOver(scene: Scene): Update {
+  const { pair, primary, secondary, mayFailOver, mayDaemonReturn, mustLeaveEngine, now } = scene;
+  // A primary that still replicates has working containers, and a failover would lose what they have not flushed.
+  if (mayDaemonReturn && isLinked(secondary)) return undefined;
+  const isStuck =
+    mustLeaveEngine &&
+    pair.IsHandover === 'without-engine' &&
+    !isRecent(pair.ChangedAt, handoverLimitMs, now);
+  const isDue = isLost(primary) || isStuck;
+  return isDue && mayFailOver && isComplete(secondary) ? { Survivor: pair.Secondary } : undefined;
 }
 
 /** The primary's writes wait until the secondary is recorded as outdated. */
@@ -136,16 +149,17 @@ function growAlone(scene: Scene): Update {
   return awaitsGrowth(primary) && isStuck ? continueAlone(scene) : undefined;
 }
 
-/** The tasks stop only if they can start on the other node. */
-function beginHandover({ pair, primary, wantsHandover, mayFailOver }: Scene): Update {
-  const isDue = !pair.IsHandover && wantsHandover && mayFailOver;
-  return isDue && isLinked(primary) ? { IsHandover: true } : undefined;
-}
-
-/** The tasks start again on the primary. */
-function cancelHandover({ pair, primary, wantsHandover, mayFailOver }: Scene): Update {
-  const isPointless = pair.IsHandover && !(wantsHandover && mayFailOver);
-  return isPointless && isLinked(primary) ? { IsHandover: undefined } : undefined;
+/** The tasks stop only if they can start on the other node. When the handover is cancelled, they start again on the primary. */
+function beginOrCancelHandover({
+  pair,
+  primary,
+  wantsHandover,
+  mustLeaveEngine,
+  mayFailOver,
+}: Scene): Update {
+  const kind = mustLeaveEngine ? 'without-engine' : true;
+  const IsHandover = mayFailOver && (wantsHandover || mustLeaveEngine) ? kind : undefined;
+  return IsHandover !== pair.IsHandover && isLinked(primary) ? { IsHandover } : undefined;
 }
 
 /** The primary has unmounted the volume while it was connected, so the secondary also has the writes that the tasks had not flushed. */

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { dataPathAddress } from '../../../proto/networks/nat.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
-import { membersOf, type Pair } from '../../../proto/objects/pair.ts';
+import type { Pair } from '../../../proto/objects/pair.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
@@ -14,9 +14,10 @@ import { refusalOfHeadroom } from '../../model/volumes/mirror-space.ts';
 import { headroomOf, mirrorOn, refusalOfMirrors, replaceAfterMsOf } from '../../model/volumes/pairs.ts';
 import { growthLimitMs, growthWaitMs, handshakeMs, type PairFacts, reconnectMs } from './next-pair.ts';
 import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
+import { lacksEngine, mayDaemonReturn, mustLeaveEngine, silenceDeadlines } from './silent-hosts.ts';
 
-/** An engine that restarts causes no failover. */
-const engineGraceMs = 20_000;
+/** An agent of 0.5.0, or one that has never reached its engine, reports no mirrors while the engine is silent. It counts as down after this time. */
+const reportLimitMs = 10_000;
 /** A secondary that has not created its mirror after this time counts as unfit. */
 const creationMs = 30_000;
 /** No event tells the pair that a service without its image has stopped running. */
@@ -46,10 +47,11 @@ export function namesAffectedBy(view: View, event: Extract<StoreEvent, { kind: '
 export function pairFacts(view: View, volume: Volume, pair: Pair, now: number): PairFacts {
   const node: PairFacts['node'] = (id) => {
     const found = view.get('node', id);
-    const { EngineDownSince = now } = found?.Private ?? {};
+    const status = mirrorOn(view, id, volume);
+    const isLate = status?.Pair?.Epoch !== pair.Epoch && !isRecent(pair.ChangedAt, reportLimitMs, now);
     const isUp =
-      found !== undefined && found.Status.State !== 'down' && isRecent(EngineDownSince, engineGraceMs, now);
-    return { isUp, status: mirrorOn(view, id, volume), address: found ? dataPathAddress(found) : '' };
+      found !== undefined && found.Status.State !== 'down' && !(isLate && lacksEngine(view, id, now));
+    return { isUp, status, address: found ? dataPathAddress(found) : '' };
   };
   const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMsOf(view, volume), now);
   return {
@@ -57,6 +59,8 @@ export function pairFacts(view: View, volume: Volume, pair: Pair, now: number): 
     node,
     mayFailOver: refusalOfFailover(view, volume) === undefined,
     wantsHandover: wantsHandover(view, volume, pair),
+    mustLeaveEngine: mustLeaveEngine(view, volume, now),
+    mayDaemonReturn: mayDaemonReturn(view, pair, now),
     spare: spareFor(view, volume, isOverdue || !view.get('node', pair.Secondary)),
     now,
   };
@@ -97,6 +101,7 @@ export function upkeepOf(
     (isStuck && !status) ||
     status?.Error !== undefined ||
     !isUp ||
+    lacksEngine(view, pair.Secondary, now) ||
     status?.Disk === 'failed' ||
     isDrained(view, pair.Secondary);
   if (pair.UnfitSince === undefined) return isUnfit ? { UnfitSince: now } : undefined;
@@ -119,7 +124,7 @@ export function nextDeadline(view: View, volume: Volume, now: number): number | 
     ...(startedServices(view, volume).some((one) => failedPullOn(view, pair.Primary, one))
       ? [now + imageLookMs]
       : []),
-    ...membersOf(pair).map((id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs),
+    ...silenceDeadlines(view, pair, now),
   ].filter((time) => time > now);
   return times.length > 0 ? Math.min(...times) : undefined;
 }

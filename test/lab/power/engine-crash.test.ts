@@ -1,4 +1,4 @@
-/** A replicated volume fails over because dockerd has crashed, and later fails back to that host, which has not rebooted. */
+/** A replicated volume moves because dockerd has crashed, and later fails back to that host, which has not rebooted. */
 import assert from 'node:assert/strict';
 import { bareDirectoryNotice } from '../../../agent/volumes/mirrors/drbd-text.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
@@ -81,6 +81,8 @@ describe('lab: a replicated volume after a crash of the engine', function () {
   it('starts the database with all acknowledged rows', async () => {
     const [host] = await shop.roles();
     await crashEngine();
+    // On an overloaded machine, the handover may reach its limit and become a failover. So this is no check of safety.
+    assert.deepEqual(await shop.lostUploads(), []);
     const plain = host.engine(
       'run',
       '--rm',

@@ -5,10 +5,11 @@
  */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../simulation/effects/random.ts';
+import { speedLimit } from '../../speed.ts';
 import type { LabHost } from '../lab.ts';
 import { safety } from '../safety.ts';
 import { Shop, shopMissing } from './shop.ts';
-import { faults } from './shop-faults.ts';
+import { faults, orderlyFaults } from './shop-faults.ts';
 import { installUutils, removeUutils, unpackUutils } from './uutils.ts';
 
 const count = Number(process.env.SHOAL_FAULTS ?? 0);
@@ -61,10 +62,25 @@ describe('lab: a replicated volume under faults', function () {
       assert.match((await withUutils.exec('sync', '--version')).stdout, /uutils/);
       // Each new connection of the copies renews DRBD's configuration, so one rename would affect only one fault.
       await shop.rename(renamed);
+      const beganMs = Date.now();
       await faults[name]!(shop);
       await shop.bothCurrent();
       await shop.writesSucceed();
       safety.deepEqual(await shop.lostRows(), [], `of ${shop.acknowledged.size} rows`);
+      const lost = await shop.lostUploads();
+      const lostMs = (lost.at(-1) ?? 0) - (lost[0] ?? 0);
+      const times = [...shop.acknowledged.values()].filter((atMs) => atMs > beganMs - 1_000);
+      const pauseMs = Math.max(...times.slice(1).map((atMs, before) => atMs - times[before]!));
+      console.log(
+        `      longest pause ${pauseMs} ms; ${lost.length} unflushed files lost, within ${lostMs} ms`,
+      );
+      if (name in orderlyFaults) safety.deepEqual(lost, []);
+      // Without the regular flushes, these kernels would lose all files since the mount.
+      safety.deepEqual(
+        lost.filter((atMs) => atMs < beganMs - 20_000),
+        [],
+      );
+      speedLimit('flushing the uploads', lostMs, 5_000);
       safety.equal(await shop.differingKibibytes(), 0);
     });
   }

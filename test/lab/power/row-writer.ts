@@ -1,6 +1,7 @@
 /**
  * A program that inserts numbered rows into PostgreSQL through the published port of each address, and prints every acknowledged number with the time.
  * A connection stays open while it hangs, so that it also receives an acknowledgement that an old primary gives late.
+ * Each tenth number also goes into a file of its own.
  */
 import { connect } from 'node:net';
 
@@ -14,6 +15,12 @@ function message(type: string, body: string): Buffer {
   const length = Buffer.alloc(4);
   length.writeInt32BE(4 + body.length);
   return Buffer.concat([Buffer.from(type), length, Buffer.from(body, 'latin1')]);
+}
+
+/** Like most programs with uploads, `copy` doesn't flush its file. */
+function queryFor(row: number): string {
+  const upload = `copy (select ${row}) to '/var/lib/postgresql/data/upload-${row}';`;
+  return `${row % 10 === 0 ? upload : ''} insert into rows values (${row})`;
 }
 
 function write(host: string): void {
@@ -48,7 +55,7 @@ function write(host: string): void {
         if (row > 0) console.log(`${row} ${Date.now()}`);
         if (isReplaced) return void socket.destroy();
         row = next++;
-        setTimeout(() => socket.write(message('Q', `insert into rows values (${row})\0`)), pauseMs);
+        setTimeout(() => socket.write(message('Q', `${queryFor(row)}\0`)), pauseMs);
       }
     });
   };

@@ -1,4 +1,5 @@
 /** The faults that a replicated volume must survive. Each returns when its cause is gone. */
+import assert from 'node:assert/strict';
 import { nodesSeenBy } from '../cluster.ts';
 import { type LabHost, waitClosely, waitFor } from '../lab.ts';
 import { patienceMs, type Shop } from './shop.ts';
@@ -66,13 +67,52 @@ const shutdownOfSecondary: Fault = async (shop, whileBroken) => {
   await shop.powerOn(host);
 };
 
-/** The engine starts again while the old container still hangs on the frozen volume. */
-async function engineCrash(shop: Shop): Promise<void> {
-  const [host] = await shop.roles();
-  await host.exec('sh', '-c', 'kill -9 "$(cat /run/docker.pid)"');
-  await waitFor('the volume to fail over', patienceMs, async () => (await shop.roles())[0] !== host);
-  await shop.lab.script('start', host.name);
+const signalEngine = (host: LabHost, signal: string) =>
+  host.exec('sh', '-c', `kill -${signal} "$(cat /run/docker.pid)"`);
+const killDaemon = (host: LabHost) => host.exec('pkill', '-9', '-f', '[d]ist/cli/shoald');
+
+async function writesWithout(shop: Shop, host: LabHost): Promise<void> {
+  await waitFor('the volume to move', patienceMs, async () => (await shop.roles())[0] !== host);
+  await shop.writesSucceed();
 }
+
+const silentEngine = (signal: 'KILL' | 'STOP') => async (shop: Shop) => {
+  const [host] = await shop.roles();
+  await signalEngine(host, signal);
+  // A 0.5.0 on this host can't stop the old container, so its engine starts again while that container hangs on the frozen volume.
+  await writesWithout(shop, host);
+  await (signal === 'KILL' ? shop.lab.script('start', host.name) : signalEngine(host, 'CONT'));
+};
+
+async function daemonCrash(shop: Shop): Promise<void> {
+  const [host] = await shop.roles();
+  const startTime = () => shop.sql('select pg_postmaster_start_time()');
+  const before = await startTime();
+  await killDaemon(host);
+  await host.startShoald();
+  await shop.bothCurrent();
+  assert.equal(await startTime(), before, 'the database was restarted');
+}
+
+/** The daemon returns before the engine, and must end the frozen container by itself. */
+async function deadDaemonAndEngine(shop: Shop): Promise<void> {
+  const [host] = await shop.roles();
+  shop.away.add(host);
+  await killDaemon(host);
+  await signalEngine(host, 'KILL');
+  await writesWithout(shop, host);
+  await host.startShoald();
+  await waitFor('the old primary to give up its role', patienceMs, () => host.exec('grep', 'ro:Secondary', '/proc/drbd'));
+  await shop.lab.script('start', host.name);
+  shop.away.delete(host);
+}
+
+/** The primary can still flush, so these faults must not even lose what the application has not flushed. */
+export const orderlyFaults = {
+  'a crash of the primary’s engine': silentEngine('KILL'),
+  'a hung engine of the primary': silentEngine('STOP'),
+  'a crash of the primary’s daemon': daemonCrash,
+};
 
 const firstFaults = {
   'a power cut of the primary': powerCut('primary'),
@@ -148,7 +188,8 @@ export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
       (shop: Shop) => fault(shop, () => continuesAlone(shop)),
     ]),
   ),
-  'a crash of the primary’s engine': engineCrash,
+  ...orderlyFaults,
+  'a primary without daemon and engine': deadDaemonAndEngine,
   'a power cut of the leader': (shop) => powerCut('leader')(shop, () => shop.writesSucceed()),
   'a power cut of all hosts': (shop) => powerCut('all')(shop, async () => {}),
   ...Object.fromEntries(

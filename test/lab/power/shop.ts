@@ -48,6 +48,7 @@ export class Shop {
   readonly away = new Set<LabHost>();
   #writer: ChildProcess | undefined;
   #renames = 0;
+  #uploadsCheckedAtMs = 0;
 
   constructor(lab: Lab) {
     this.lab = lab;
@@ -156,6 +157,19 @@ export class Shop {
     const acknowledged = [...this.acknowledged.keys()];
     const stored = new Set((await this.sql('select id from rows')).split('\n').map(Number));
     return acknowledged.filter((row) => !stored.has(row));
+  }
+
+  /** Returns the times of the writer's files that are missing or empty, among those since the last call. */
+  async lostUploads(): Promise<number[]> {
+    const uploads = [...this.acknowledged].filter(
+      ([row, atMs]) => row % 10 === 0 && atMs > this.#uploadsCheckedAtMs,
+    );
+    this.#uploadsCheckedAtMs = Date.now();
+    const contents = await this.sql(
+      "select encode(pg_read_binary_file(name), 'escape') from pg_ls_dir('.') name where name like 'upload-%'",
+    );
+    const stored = new Set(contents.split('\n').map(Number));
+    return uploads.filter(([row]) => !stored.has(row)).map(([, atMs]) => atMs);
   }
 
   /** Waits until all nodes are ready, and the volume has two current copies. */

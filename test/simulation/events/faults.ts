@@ -95,6 +95,7 @@ export class Faults {
     const power = {
       powerOff: (one: Machine) => this.#powerOff(one),
       powerOn: (one: Machine) => this.#bringUp(one),
+      silenceEngine: (one: Machine) => this.#stopEngine(one),
     };
     const stage = new Stage({ ...this.#tools(), ...power, isOver: () => this.#isOver }, replication);
     await (stories[name] ?? storiesWithUser[name]!)(stage, ...replication.members());
@@ -242,10 +243,15 @@ export class Faults {
 
   #crashEngine(machine: Machine, survives = this.#random.float() < 0.7): void {
     if (this.#deadEngines.has(machine)) return;
+    this.#stopEngine(machine);
+    if (!machine.isOff) this.#later(200, 8_000, () => this.#recoverEngine(machine, survives));
+  }
+
+  #stopEngine(machine: Machine): void {
+    if (this.#deadEngines.has(machine)) return;
     this.#note(machine, 'the engine stops');
     this.#deadEngines.add(machine);
     machine.engine.crash();
-    if (!machine.isOff) this.#later(200, 8_000, () => this.#recoverEngine(machine, survives));
   }
 
   readonly #deadEngines = new Set<Machine>();

@@ -113,7 +113,10 @@ export class DrbdHost {
   }
 
   /** Returns the interface for an agent. Its steps take time, and end with its process. */
-  devicesFor(process: SimulatedProcess, kill: (containerId: string) => void): MirrorDevices {
+  devicesFor(
+    process: SimulatedProcess,
+    signalUsers: (volume: string, signal: 'TERM' | 'KILL') => void,
+  ): MirrorDevices {
     const { random } = this.#world;
     const later = async <T>(work: () => T): Promise<T> => {
       await delay(process, 1 + random.float() ** 4 * 150);
@@ -137,6 +140,7 @@ export class DrbdHost {
       use: async () => ({ freeBytes: this.isFull ? 0 : Number.POSITIVE_INFINITY, freeInodeShare: 1 }),
       run: async (step, entry, self) => {
         this.onStep(step);
+        if (step === 'terminate') return later(() => signalUsers(entry.name, 'TERM'));
         const waits = ['mount', 'unmount', 'grow-file-system'].includes(step);
         // Like the kernel, an unmount also waits for the writes that the peer has not confirmed.
         const isBusy = (device?: Device) =>
@@ -144,7 +148,7 @@ export class DrbdHost {
         while (waits && isBusy(this.devices.get(entry.id))) await delay(process, 100);
         await later(() => this.#run(step, entry, self));
       },
-      kill: (ids) => later(() => ids.forEach(kill)),
+      kill: ({ name }) => later(() => signalUsers(name, 'KILL')),
       watch: (onChange) => {
         this.#onChange = (id) => process.run(() => onChange(id));
         return () => {

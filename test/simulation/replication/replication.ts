@@ -33,7 +33,7 @@ export class Replication {
   readonly #acknowledged = new Map<string, number[]>();
   /** For each volume, the device that was promoted last. */
   readonly #promoted = new Map<string, Device>();
-  /** The containers that have got SIGKILL. They never see the result of a write again. */
+  /** The containers that have got a signal. They never see the result of a write again. */
   readonly #killed = new Set<string>();
   /** The containers that wait for a write. */
   readonly #waiting = new Set<string>();
@@ -56,19 +56,10 @@ export class Replication {
     };
     for (const machine of cluster.machines) {
       const host = new DrbdHost(machine.name, this.#world);
-      const kill = (id: string) => {
-        const devices = [...host.devices.values()];
-        if (isRunning(machine, id) && devices.every((one) => one.isMounted && host.hasEqualPeer(one)))
-          cluster.invariants.violate(
-            'orderly-handover',
-            `${machine.name} kills a container whose copies are equal`,
-          );
-        this.#killed.add(id);
-        if (isRunning(machine, id)) machine.engine.exit(id, 137);
-      };
+      const signalUsers = (volume: string, signal: string) => this.#signalUsers(machine, volume, signal);
       this.#stocks.set(machine, new HostStock(machine));
       machine.mirrors = {
-        devicesFor: (process) => this.stockOf(machine).limited(host.devicesFor(process, kill)),
+        devicesFor: (process) => this.stockOf(machine).limited(host.devicesFor(process, signalUsers)),
         powerCut: () => host.powerCut(),
       };
     }
@@ -166,6 +157,23 @@ export class Replication {
           : [`${name} has ${devices.length} copies that differ`];
       }),
     ];
+  }
+
+  #signalUsers(machine: Machine, volume: string, signal: string): void {
+    const host = this.hostOf(machine);
+    for (const [id, request] of machine.engine.requests()) {
+      if (!isRunning(machine, id) || !namedVolumesOf(request).some(({ name }) => name === volume)) continue;
+      if (
+        signal === 'KILL' &&
+        [...host.devices.values()].every((one) => one.isMounted && host.hasEqualPeer(one))
+      )
+        this.#cluster.invariants.violate(
+          'orderly-handover',
+          `${machine.name} kills a container whose copies are equal`,
+        );
+      this.#killed.add(id);
+      machine.engine.exit(id, signal === 'KILL' ? 137 : 0);
+    }
   }
 
   #count(what: string): void {

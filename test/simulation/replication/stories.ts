@@ -5,6 +5,7 @@
 
 import type { DeviceStep } from '../../../agent/volumes/mirrors/devices.ts';
 import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
+import { silentHostMs } from '../../../manager/model/services/kept-tasks.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
@@ -12,6 +13,7 @@ import type { Machine } from '../cluster/machine.ts';
 import type { SeededRandom } from '../effects/random.ts';
 import type { HostStock } from './host-stock.ts';
 import type { Replication } from './replication.ts';
+import { silentStories } from './silent-stories.ts';
 
 export interface StoryTools {
   readonly cluster: SimulatedCluster;
@@ -19,9 +21,11 @@ export interface StoryTools {
   readonly isOver: () => boolean;
   powerOff(machine: Machine): void;
   powerOn(machine: Machine): void;
+  /** The containers keep running. The engine returns with a reboot, or at the end of the faults. */
+  silenceEngine(machine: Machine): void;
 }
 
-type Story = (stage: Stage, primary: Machine, secondary: Machine) => Promise<unknown>;
+export type Story = (stage: Stage, primary: Machine, secondary: Machine) => Promise<unknown>;
 
 export class Stage {
   readonly tools: StoryTools;
@@ -380,6 +384,7 @@ export const stories: Readonly<Record<string, Story>> = {
   async 'failing-disconnect'(stage, primary, secondary) {
     stage.fail(secondary, 'disconnect');
     primary.killAgent(() => false);
+    await delay(stage.tools.cluster.clock, silentHostMs);
     await stage.wait(9_000);
     await unreportedDisk(stage, primary, secondary);
   },
@@ -415,6 +420,7 @@ export const stories: Readonly<Record<string, Story>> = {
     stage.tools.powerOn(primary);
     await stage.recovery();
   },
+  ...silentStories,
   async random(stage, ...members) {
     const { random, powerOff, powerOn } = stage.tools;
     const restore = random.integer(2) === 0 ? await stage.backUp() : undefined;
@@ -436,6 +442,11 @@ export const stories: Readonly<Record<string, Story>> = {
       () => stage.managers(random.integer(2) === 0),
       () => void restore?.(),
     ];
+    if (random.integer(4) === 0) {
+      stage.tools.silenceEngine(members[random.integer(2)]!);
+      // The other faults then come around the time of the handover.
+      await stage.wait(20_000);
+    }
     for (let count = 4 + random.integer(8); count > 0; count -= 1) {
       actions[random.integer(actions.length)]!(members[random.integer(2)]!);
       await stage.wait([20, 300, 2_000, 5_000][random.integer(4)]!);

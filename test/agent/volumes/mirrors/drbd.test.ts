@@ -99,7 +99,7 @@ describe('the steps of a mirror on the host', () => {
     program('drbdsetup', 'sleep 600');
     program('grep', 'sleep 600');
     assert.match(await timedOut(drbd.look(entry)), /did not end within 30s/);
-    assert.match(await timedOut(drbd.kill(['no-such-container'])), /did not end within 30s/);
+    assert.match(await timedOut(drbd.kill(entry, ['no-such-container'])), /did not end within 30s/);
   });
 
   it('wait for a killed step that hangs in the kernel, also after a restart', async function () {
@@ -256,7 +256,7 @@ describe('the steps of a mirror on the host', () => {
   it('say why they fail', async () => {
     program('drbdadm', 'no-such-program');
     await assert.rejects(run('promote'), /no-such-program: .*not found; install the packages drbd-utils/);
-    await assert.rejects(drbd.kill(['x'.repeat(200_000)]), /E2BIG/);
+    await assert.rejects(drbd.kill(entry, ['x'.repeat(200_000)]), /E2BIG/);
     writeFiles(root, {
       'proc/drbd': 'version: 9.3.1 (compat 8.4)\n',
       'proc/sys/kernel/osrelease': '7.9.0\n',

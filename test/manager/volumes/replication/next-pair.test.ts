@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import {
   growthLimitMs,
   growthWaitMs,
+  handoverLimitMs,
   handshakeMs,
   nextPair,
   type PairFacts,
@@ -15,7 +16,7 @@ import { n1, n2, n3, testLink, testPair, testStatus } from './pair-examples.ts';
 
 /** A node that is down keeps its last report, in which its mirror was healthy. */
 type Report = Partial<MirrorStatus> | 'down' | 'no mirror';
-type Scene = Partial<Pick<PairFacts, 'mayFailOver' | 'wantsHandover' | 'spare' | 'now'>> & {
+type Scene = Partial<Omit<PairFacts, 'pair' | 'node'>> & {
   pair?: Partial<Pair>;
   first?: Report;
   second?: Report;
@@ -34,7 +35,14 @@ function table(title: string, base: Scene, rows: readonly Row[]): void {
           const status = id && report !== 'no mirror' ? testStatus(pair, id, fields) : undefined;
           return { isUp: report !== 'down', status, address: `at-${id}` };
         };
-        const defaults = { mayFailOver: true, wantsHandover: false, spare: undefined, now: 60_000 };
+        const defaults = {
+          mayFailOver: true,
+          wantsHandover: false,
+          mustLeaveEngine: false,
+          mayDaemonReturn: false,
+          spare: undefined,
+          now: 60_000,
+        };
         assert.deepEqual(nextPair({ ...defaults, ...facts, pair, node }), update);
       });
     }
@@ -104,6 +112,20 @@ describe('the next change of a pair', () => {
     ['swaps the roles when the primary is idle', { first: idle }, { Primary: n2, Secondary: n1, ...ended }],
     ['ends when it is no longer wanted', { first: idle, wantsHandover: false }, ended],
     ['ends when the services can no longer follow', { first: idle, mayFailOver: false }, ended],
+  ]);
+
+  table('when the primary’s node has just gone down', { first: 'down', mayDaemonReturn: true }, [
+    ['waits while its kernel replicates', {}, waits],
+    ['fails over once the link is lost', { second: { Link: 'connecting' } }, toN2],
+  ]);
+
+  const signalled = { IsHandover: 'without-engine' } as const;
+  table('when the primary’s engine is silent', { mustLeaveEngine: true, now: handoverLimitMs - 1 }, [
+    ['hands over without it', {}, signalled],
+    ['continues a handover without it', { pair: { IsHandover: true }, wantsHandover: true }, signalled],
+    ['stops nothing if the services can’t follow', { mayFailOver: false }, waits],
+    ['waits for the containers', { pair: signalled }, waits],
+    ['fails over when they don’t end', { pair: signalled, now: handoverLimitMs }, toN2],
   ]);
 
   const off = { Link: 'off' } as const;

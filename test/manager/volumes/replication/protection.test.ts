@@ -131,7 +131,7 @@ describe('the images of a replicated volume’s services', () => {
   });
 
   it('keep the volume on a lost primary until the secondary has got them', () => {
-    const world = new PairWorld().stock(n2, failed);
+    const world = new PairWorld().stock(n2, failed).mirrors({}, { Link: 'connecting' });
     world.setNode(n1, { Status: { State: 'down' } });
     assert.equal(world.decide().pair.Survivor, undefined);
     assert.match(world.problems(), /can't fail over to node n2: .*No such image/);

@@ -1,0 +1,117 @@
+/** Tests which tasks and volumes stay on n1 while its host runs, but its engine or its daemon is silent. */
+import assert from 'node:assert/strict';
+import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
+import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
+import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { VirtualClock } from '../../simulation/effects/clock.ts';
+import { n1 } from './replication/pair-examples.ts';
+import { mount, VolumeWorld } from './volume-world.ts';
+
+type Service = Parameters<VolumeWorld['add']>;
+
+const db: Service = ['db', [mount('data')]];
+const needsDb = { Labels: { 'shoal.depends-on': 'db' } };
+const fenced = { Labels: { 'shoal.partition.stop-on-isolation': 'true' } };
+
+function onFirstNode(...services: Service[]): VolumeWorld {
+  const world = new VolumeWorld();
+  const setOthers = (Availability: 'pause' | 'active') => {
+    for (const id of ['n2', 'n3']) world.setNode(id, { Spec: { Availability } });
+  };
+  setOthers('pause');
+  for (const service of services) world.add(...service).run();
+  setOthers('active');
+  return world;
+}
+
+function withSilentEngine(...services: Service[]): VolumeWorld {
+  const Description = { Engine: { Labels: { [engineUnavailableLabel]: 'timeout' } } };
+  return onFirstNode(...services).setNode('n1', { Description });
+}
+
+describe('a host with a silent engine', () => {
+  const pinned = { TaskTemplate: { Placement: { Constraints: ['node.hostname==n1'] } } };
+  const tasks: [title: string, services: Service[], desired: string][] = [
+    ['keeps a task with a volume', [['app', [mount('data')]]], 'running'],
+    ['keeps a task that no other node may run', [['app', [], pinned]], 'running'],
+    ['keeps a task whose successor would wait for a dependency', [db, ['app', [], needsDb]], 'running'],
+    [
+      'loses that task once the dependency runs elsewhere',
+      [
+        ['db', []],
+        ['app', [], needsDb],
+      ],
+      'shutdown',
+    ],
+    ['loses a fenced task with a volume', [['app', [mount('data')], fenced]], 'shutdown'],
+  ];
+  for (const [title, services, desired] of tasks) {
+    it(title, () => {
+      const world = withSilentEngine(...services);
+      const { ID } = world.running('app')[0]!;
+      assert.equal(world.runFor(60_000).task(ID).DesiredState, desired);
+    });
+  }
+
+  it('does not hold up the successor of a task that was already stopping', () => {
+    const world = withSilentEngine(['app', []]);
+    const { ID } = world.running('app')[0]!;
+    world
+      .setNode('n1', { Spec: { Availability: 'drain', Labels: { 'shoal.drain': 'at-once' } } })
+      .pass(30_000);
+    assert.equal(world.task(ID).Private.Eviction?.isUnreachable, true);
+  });
+
+  const volumes: [title: string, services: Service[], leaves: boolean][] = [
+    ['hands a volume over after 20 s', [['app', [mount('files')]]], true],
+    ['keeps the volume of a fenced task', [['app', [mount('files')], fenced]], false],
+    ['keeps a volume until a dependency runs elsewhere', [db, ['app', [mount('files')], needsDb]], false],
+    [
+      'hands it over with a dependency that shares it',
+      [
+        ['db', [mount('files')]],
+        ['app', [mount('files')], needsDb],
+      ],
+      true,
+    ],
+  ];
+  for (const [title, services, leaves] of volumes) {
+    it(title, () => {
+      const world = withSilentEngine(...services);
+      const leavesIn = (ms: number) => mustLeaveEngine(world.store, world.volume('files')!, world.now + ms);
+      assert.deepEqual([leavesIn(19_999), leavesIn(20_000)], [false, leaves]);
+    });
+  }
+});
+
+describe('the host of a down node', () => {
+  /** Returns `IsHostUp` after each period of 5 s, in which the host answers or not. */
+  async function verdicts(service: Service, ...answers: boolean[]): Promise<boolean[]> {
+    const [world, clock] = [onFirstNode(service), new VirtualClock()];
+    const found: boolean[] = [];
+    const hosts = new DownHosts({
+      ...{ store: world.store, clock, log: silentLog, selfNodeId: 'n2' },
+      propose: async (changes) => world.apply(changes) as never,
+      probeHost: async () => answers[found.length] ?? false,
+    });
+    hosts.start();
+    world.setNode('n1', { Status: { State: 'down', Addr: '10.0.0.1' } });
+    while (found.length < answers.length) {
+      await clock.run(5_000);
+      found.push(world.store.get('node', n1)!.Status.IsHostUp === true);
+    }
+    hosts.stop();
+    return found;
+  }
+
+  it('counts as up until it is silent, and not again after what may have been a reboot', async () => {
+    assert.deepEqual(await verdicts(db, true, true, false, true), [true, true, false, false]);
+  });
+
+  it('is probed only for an unfenced task that waits for it', async () => {
+    assert.deepEqual(await verdicts(['app', [], { Labels: { 'shoal.partition': 'never' } }], true), [true]);
+    assert.deepEqual(await verdicts(['app', []], true), [false]);
+    assert.deepEqual(await verdicts(['app', [mount('data')], fenced], true), [false]);
+  });
+});
