@@ -19,6 +19,7 @@ import {
 import { clientOf, formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { idle } from '../requests.ts';
+import { safety } from '../safety.ts';
 
 const boundMs = 60_000;
 const outside = ['exec', 'sw'];
@@ -126,6 +127,7 @@ describe('lab: reaching services', () => {
       }
       // The host does not forward connections to ::1. They are refused at once, so a client can use the other address.
       const [itself] = await ask(lab, ['exec', host.name], [published('::1', 'tcp')]);
+      safety.deepEqual(namesIn(itself!), [], host.name);
       assert.deepEqual(itself?.errors, ['ECONNREFUSED'], host.name);
     }
   });
@@ -218,9 +220,18 @@ describe('lab: reaching services', () => {
     const onLoopback = ['127.0.0.1 +0/tcp', '127.0.0.1 +0/udp', '::1 +0/tcp'];
     const onInterface = [`${third.address} +1/tcp`, `${ipv6Of(3)} +2/tcp`];
     const all = [...onLoopback, ...onInterface];
-    assert.deepEqual(own, [[...onLoopback, '::1 +1/tcp', ...onInterface], all, all]);
-    assert.deepEqual(foreign, Array(3).fill(onInterface));
-    assert.deepEqual(second, [onLoopback, [], []]);
+    const found = { own, foreign, second };
+    const expected = {
+      own: [[...onLoopback, '::1 +1/tcp', ...onInterface], all, all],
+      foreign: [onInterface, onInterface, onInterface],
+      second: [onLoopback, [], []],
+    };
+    // An unexpected answer is a breach, but a missing answer may only be late.
+    for (const from of ['own', 'foreign', 'second'] as const) {
+      const extra = found[from].map((names, at) => names.filter((one) => !expected[from][at]!.includes(one)));
+      safety.deepEqual({ [from]: extra }, { [from]: [[], [], []] });
+    }
+    assert.deepEqual(found, expected);
 
     const traces = [['h2:8110'], ['--ipv6', 'h2:8110'], ['h3:8111'], ['h2:8111']];
     const traced = await Promise.all(traces.map((words) => trace(...words)));
@@ -249,6 +260,7 @@ describe('lab: reaching services', () => {
   it('a service’s name resolves only on its own networks, and never on the ingress network', async () => {
     const asked = ['web', 'web.secret', 'web.mesh'].map((to) => ({ to, servers: 0 }));
     const answers = await ask(lab, await enterTask(lab.host(1), 'web'), asked);
+    safety.deepEqual(answers[2]!.addresses, []);
     const onSecret = await virtualAddresses('web', 'secret');
     assert.deepEqual(
       answers.map(({ addresses }) => addresses),
