@@ -80,6 +80,8 @@ async function restartEngine(lab: Lab, host: LabHost, settings: object): Promise
 }
 
 describe('lab: images in the containerd store', function () {
+  // This suite always uses the newest engine, so the run with the installed engine would only repeat it.
+  if (process.env.LAB_ENGINE_BIN === '') return;
   this.timeout(60_000);
   let lab: Lab;
 

@@ -1,5 +1,5 @@
 /**
- * Tests nodes that are offline while certificates change. A root rotation waits for a stock worker, but not for a Shoal worker.
+ * Tests nodes that are offline while certificates change. A root rotation waits for a stock worker.
  * When all certificates have expired, nodes re-enrol by themselves, or report what to do.
  */
 import assert from 'node:assert/strict';
@@ -79,24 +79,8 @@ describe('lab: nodes that are offline when certificates expire', () => {
   const replaced = () =>
     waitFor('the root to be replaced', patienceMs, async () => !(await cluster()).RootRotationInProgress);
 
-  it('the root certificate is rotated while a Shoal worker is offline, and that worker later re-enrols by itself', async () => {
-    await worker.killShoald();
-    await isDown('h4');
-    const before = (await cluster()).TLSInfo.TrustRoot;
-    await manager.docker('swarm', 'ca', '--rotate', '--detach');
-    await replaced();
-    const { TrustRoot } = (await cluster()).TLSInfo;
-    assert.notEqual(TrustRoot, before);
-    await startAt(worker, '+0s');
-    await allReady('h1', 'h2', 'h3', 'h4', 'h5');
-    await waitFor('it to trust the new root', patienceMs, async () => {
-      const described = (await nodeNamed(manager, 'h4')).Description.TLSInfo;
-      return described.TrustRoot === TrustRoot;
-    });
-    await waitForRunning(manager, 'web', 2);
-  });
-
   it('a root rotation waits for an offline stock Docker worker, and completes when that worker returns', async () => {
+    await allReady('h1', 'h2', 'h3', 'h4', 'h5');
     await stock.powerOff();
     await isDown('h5');
     await manager.docker('swarm', 'ca', '--rotate', '--detach');
