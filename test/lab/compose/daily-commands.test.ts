@@ -21,7 +21,8 @@ const app = {
   depends_on: { db: { condition: 'service_healthy' } },
   deploy: onWorker,
 };
-const db = { ...idle, healthcheck: { test: 'true', interval: '200ms' } };
+// The agent checks a project's starting tasks itself, so a short interval would only cost CPU time.
+const db = { ...idle, healthcheck: { test: 'true', interval: '10s' } };
 const project = (over = {}) => ({
   'compose.yaml': {
     services: { app: { ...app, ...over }, db },

@@ -32,7 +32,7 @@ const shop: LabProject = {
           volumes: ['data:/var/lib/postgresql/data'],
           healthcheck: {
             test: 'pg_isready -h db',
-            interval: '500ms',
+            interval: '10s',
             start_period: '60s',
             start_interval: '500ms',
           },
@@ -101,7 +101,7 @@ const queue: LabProject = {
         redis: {
           image: 'redis:lab',
           volumes: ['/data'],
-          healthcheck: { test: 'redis-cli ping', interval: '500ms' },
+          healthcheck: { test: 'redis-cli ping', interval: '3s' },
         },
         once: count('once', 0),
         crash: count('crash', 1),

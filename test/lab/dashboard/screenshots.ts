@@ -23,7 +23,6 @@ const services = {
   web: { image: 'nginx:lab', deploy: deploy(6, '0.1', '256M', { 'shoal.route': 'shop.example.com=80' }) },
   api: {
     ...webApp.compose,
-    healthcheck: { ...webApp.compose.healthcheck, interval: '5s' },
     deploy: deploy(3, '0.4', '2G', { 'shoal.route': `shop.example.com/api=${webApp.port}` }),
   },
   db: { image: 'postgres:lab', volumes: ['db:/var/lib/postgresql/data'], deploy: deploy(1, '0.5', '8G') },

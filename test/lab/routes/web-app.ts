@@ -46,7 +46,7 @@ export const webApp = {
     command,
     hostname: '{{.Task.ID}}',
     volumes: mounts.map(([source, target]) => `${source}:${target}:ro`),
-    healthcheck: { test: healthCheck, interval: '1s', timeout: '20s', start_period: '60s' },
+    healthcheck: { test: healthCheck, interval: '5s', timeout: '20s', start_period: '60s' },
   },
 } as const;
 
