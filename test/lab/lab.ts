@@ -55,20 +55,33 @@ export function labMissing(): string | undefined {
 
 type Probe<T> = () => Promise<T | undefined | false> | T | undefined | false;
 
+/** The pause between two probes is the longer of these two, between 25 and 500 ms. */
+interface Pace {
+  /** A multiple of the time that the last probe took. */
+  readonly timesProbe: number;
+  /** A share of the time since the wait began. */
+  readonly shareOfWait: number;
+}
+
+/** Quick probes take a quarter of the time at most, and a wait of 5 s has about 30 of them. */
+const relaxedPace: Pace = { timesProbe: 3, shareOfWait: 0.15 };
+/** Quick probes take half of the time at most. */
+const closePace: Pace = { timesProbe: 1, shareOfWait: 0 };
+
 /**
  * Waits until `probe` returns a value other than undefined and false. Rejects after `boundMs`, naming `what`. It probes less
- * often as it waits, to leave CPU time to other tests, so it may return up to 5 % late.
+ * often as it waits, to leave CPU time to other tests, so it may return up to half a second late.
  */
 export function waitFor<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
-  return poll(what, boundMs, probe, 0.05);
+  return poll(what, boundMs, probe, relaxedPace);
 }
 
 /** Like `waitFor`, but keeps probing often. Use it to measure a time, or to catch a short-lived state. */
 export function waitClosely<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
-  return poll(what, boundMs, probe, 0);
+  return poll(what, boundMs, probe, closePace);
 }
 
-async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness: number): Promise<T> {
+async function poll<T>(what: string, boundMs: number, probe: Probe<T>, pace: Pace): Promise<T> {
   const startedMs = performance.now();
   let last: unknown = 'nothing yet';
   for (;;) {
@@ -83,8 +96,11 @@ async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness:
     const nowMs = performance.now();
     if (nowMs - startedMs > boundMs)
       throw new Error(`waited ${boundMs} ms for ${what}; last: ${String(last)}`);
-    // Pauses for at least as long as the probe took, so that probing uses at most half of the time.
-    const pauseMs = Math.max(25, nowMs - askedAtMs, (nowMs - startedMs) * lateness);
+    const pauseMs = Math.max(
+      25,
+      (nowMs - askedAtMs) * pace.timesProbe,
+      (nowMs - startedMs) * pace.shareOfWait,
+    );
     await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, 500)));
   }
 }

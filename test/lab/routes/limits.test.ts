@@ -7,7 +7,7 @@ import { routeLimits } from '../../../proto/routes/route-limits.ts';
 import { largestRoutes, usersOf } from '../../manager/routes/largest-routes.ts';
 import { certificateFor } from '../../manager/routes/test-certificates.ts';
 import { clientOf, formCluster } from '../cluster.ts';
-import { Lab, type LabHost, waitFor } from '../lab.ts';
+import { Lab, type LabHost, waitClosely, waitFor } from '../lab.ts';
 import { create, waitForRunning } from '../requests.ts';
 import { routesLabMissing } from './pebble.ts';
 import { boundMs, curl } from './routes-lab.ts';
@@ -94,7 +94,7 @@ describe('lab: a stack at the limits', function () {
       await waitUntilLoaded();
       await h1.exec('pkill', '-KILL', '-x', 'haproxy');
       const killedMs = performance.now();
-      await waitFor('the other route', boundMs, isOtherServed);
+      await waitClosely('the other route', boundMs, isOtherServed);
       const backMs = performance.now() - killedMs;
       await waitUntilLoaded();
       console.log(

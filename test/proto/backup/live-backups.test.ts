@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { join } from 'node:path';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { describeReleases, facts } from './test-repository.ts';
 
 function writeFiles(directory: string, text: string, count: number): void {
@@ -37,7 +37,7 @@ describeReleases('a live backup', (current) => {
     const saved = repository.restic().backup(root, '_data', facts, false);
     const descriptors = large.map((path) => fs.openSync(path, 'r+'));
     try {
-      await waitFor('restic to read the directory', 60_000, () => isOpen(large[0]!));
+      await waitClosely('restic to read the directory', 60_000, () => isOpen(large[0]!));
       fs.renameSync(inside, join(root, 'moved'));
       fs.symlinkSync(outside, inside);
     } finally {

@@ -9,7 +9,7 @@ import { realClock } from '../../../cli/runtime.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { prepareRepository } from './test-repository.ts';
 
 const password = 'correct-horse';
@@ -121,7 +121,7 @@ for (const [release, folder] of [
       });
       try {
         const locks = join(resticWith().location, 'locks');
-        await waitFor('the lock', 60_000, () =>
+        await waitClosely('the lock', 60_000, () =>
           fs.readdirSync(locks).some((name) => /^[\da-f]{64}$/.test(name)),
         );
         await assert.rejects(resticWith().applyRetention({ last: 1 }, facts), /already locked/);

@@ -9,7 +9,7 @@ import { Restic } from '../../../proto/backup/restic.ts';
 import type { ResticOptions } from '../../../proto/backup/restic-program.ts';
 import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 
 export const facts: SnapshotFacts = {
   cluster: 'c1',
@@ -48,7 +48,7 @@ export async function killPrune(location: string, RESTIC_PASSWORD: string, host:
   const env = { ...process.env, RESTIC_PASSWORD };
   const prune = spawn('unshare', ['--uts', 'sh', '-c', script, host, location], { env, stdio: 'ignore' });
   try {
-    await waitFor('the lock', 60_000, () =>
+    await waitClosely('the lock', 60_000, () =>
       fs.readdirSync(join(location, 'locks')).some((name) => /^[\da-f]{64}$/.test(name)),
     );
   } finally {
