@@ -61,6 +61,11 @@ interface Behaviour {
   readonly tests: { readonly file: string; readonly titles: string[] }[];
 }
 
+/** A page names a test file without its ending, and a suite that shares a cluster with `.ts`. */
+function pathOf(name: string): string {
+  return join('test', name.endsWith('.ts') ? name : `${name}.test.ts`);
+}
+
 /** Reads a page of headings, with a list of files below each heading and a list of titles below each file. */
 function behaviours(page: string): Behaviour[] {
   const found: Behaviour[] = [];
@@ -69,7 +74,7 @@ function behaviours(page: string): Behaviour[] {
     const [, file] = /^- `([^`]+)`$/.exec(line) ?? [];
     const [, title] = /^ {2}- (.+)$/.exec(line) ?? [];
     if (name) found.push({ name, tests: [] });
-    if (file) found.at(-1)!.tests.push({ file: join('test', `${file}.test.ts`), titles: [] });
+    if (file) found.at(-1)!.tests.push({ file: pathOf(file), titles: [] });
     if (title) found.at(-1)!.tests.at(-1)!.titles.push(title);
   }
   return found;

@@ -23,10 +23,15 @@ export async function formCluster(
     const JoinToken = index + 1 < managers ? tokens.Manager : tokens.Worker;
     await clientOf(host).post('/swarm/join', { RemoteAddrs: [`${first!.address}:2377`], JoinToken });
   }
+  await waitForNodes(lab.hosts, managers);
+}
+
+/** Waits until the first host lists a ready node for each host, and `managers` reachable managers. */
+export async function waitForNodes(hosts: readonly LabHost[], managers: number): Promise<void> {
   await waitFor('all nodes to be ready and all managers reachable', 30_000, async () => {
-    const nodes = await nodesSeenBy(first!);
+    const nodes = await nodesSeenBy(hosts[0]!);
     const reachable = nodes.filter((node) => node.ManagerStatus?.Reachability === 'reachable');
-    return nodes.filter(isReady).length === lab.hosts.length && reachable.length === managers;
+    return nodes.filter(isReady).length === hosts.length && reachable.length === managers;
   });
 }
 

@@ -1,21 +1,18 @@
 /** Tests autoscaling by real CPU load, by memory and by a metric, with both shoal and the docker CLI. */
 import assert from 'node:assert/strict';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { clientOf, formCluster, leaderHost, runningTasks, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { clientOf, leaderHost, runningTasks, tasksOf } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
+import { idle } from '../requests.ts';
 
-describe('lab: autoscaling', () => {
+export function autoscaleTests(labOf: () => Lab): void {
   let lab: Lab;
   let host: LabHost;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(3, 'shoal-scale');
-    await formCluster(lab, 3);
+  before(() => {
+    lab = labOf();
     host = lab.host(1);
   });
-
-  after(() => lab?.down());
 
   const replicas = async (on: LabHost, name: string): Promise<number | undefined> =>
     (await clientOf(on).get<Service>(`/services/${name}`)).Spec.Mode.Replicated?.Replicas;
@@ -75,7 +72,18 @@ describe('lab: autoscaling', () => {
 
   it('scales up from zero tasks and back to zero based on another service’s metric, with labels set by the stock CLI', async () => {
     const serve = 'mkdir /www; echo "jobs 0" > /www/metrics; exec httpd -f -p 80 -h /www';
-    await host.docker('service', 'create', '--detach', '--name', 'queue', 'busybox:lab', 'sh', '-c', serve);
+    await host.docker(
+      'service',
+      'create',
+      '--detach',
+      '--name',
+      'queue',
+      '--init',
+      'busybox:lab',
+      'sh',
+      '-c',
+      serve,
+    );
     const labels = {
       max: '3',
       min: '0',
@@ -90,7 +98,7 @@ describe('lab: autoscaling', () => {
       '--label',
       `shoal.autoscale.${key}=${value}`,
     ]);
-    const worker = ['--name', 'work', '--replicas', '0', ...flags, 'busybox:lab', 'sleep', '1d'];
+    const worker = ['--name', 'work', '--replicas', '0', ...flags, ...idle];
     await host.docker('service', 'create', '--detach', ...worker);
     await waitFor('a first measurement', 60_000, async () =>
       /autoscale: jobs is 0 at queue, target 10 per task/.test(
@@ -136,6 +144,7 @@ describe('lab: autoscaling', () => {
       '--detach',
       '--name',
       'mem',
+      '--init',
       ...labels,
       'busybox:lab',
       'sh',
@@ -149,4 +158,4 @@ describe('lab: autoscaling', () => {
     );
     await host.shoal('service', 'rm', 'mem');
   });
-});
+}

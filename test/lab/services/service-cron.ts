@@ -1,20 +1,16 @@
 /** Tests scheduled jobs that are created with either client and run by the managers, also after a change of leader. */
 import assert from 'node:assert/strict';
-import { formCluster, leaderHost, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { leaderHost, tasksOf } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 
-describe('lab: scheduled jobs', () => {
+export function cronTests(labOf: () => Lab): void {
   let lab: Lab;
   let host: LabHost;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(3, 'shoal-cron');
-    await formCluster(lab, 3);
+  before(() => {
+    lab = labOf();
     host = lab.host(1);
   });
-
-  after(() => lab?.down());
 
   const runs = async (on: LabHost, name: string): Promise<string> =>
     (await on.shoal('service', 'runs', name)).stdout;
@@ -82,4 +78,4 @@ describe('lab: scheduled jobs', () => {
     );
     await assert.rejects(create('--label', 'shoal.cron=0 3 * * *'), /shoal\.cron is for jobs/);
   });
-});
+}

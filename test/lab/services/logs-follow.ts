@@ -1,8 +1,8 @@
 /** Tests that following a service's logs continues under a new leader, with new tasks and after agents restart. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { formCluster, leaderHost } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { leaderHost } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 
 /** Runs `docker service logs --follow` against one host's manager, and collects the output by task. */
 class Follower {
@@ -47,16 +47,14 @@ class Follower {
   }
 }
 
-describe('lab: following logs', () => {
+export function followedLogTests(labOf: () => Lab): void {
   let lab: Lab;
   let leader: LabHost;
   let others: LabHost[];
   let follower: Follower;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(3, 'shoal-follow');
-    await formCluster(lab, 3);
+  before(async () => {
+    lab = labOf();
     // A killed daemon must have time to restart before its node is marked as down and its task is replaced.
     await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     leader = await leaderHost(lab, lab.host(1));
@@ -80,7 +78,6 @@ describe('lab: following logs', () => {
 
   after(async () => {
     await follower?.end();
-    await lab?.down();
   });
 
   const latest = (): number[] => [...follower.counts().values()].map((counts) => counts.at(-1) ?? 0);
@@ -153,4 +150,4 @@ describe('lab: following logs', () => {
     );
     assert.ok(follower.isRunning, follower.words);
   });
-});
+}

@@ -1,8 +1,8 @@
 /** Tests that each invalid request is refused with an error message, changes nothing and doesn't crash the daemon. */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
-import { containerFingerprint, formCluster } from '../cluster.ts';
-import { Lab, type LabHost, labMissing } from '../lab.ts';
+import { containerFingerprint } from '../cluster.ts';
+import type { Lab, LabHost } from '../lab.ts';
 import { create, idle, send, waitForRunning } from '../requests.ts';
 
 const json = { 'Content-Type': 'application/json' };
@@ -26,8 +26,7 @@ function raw(host: LabHost, text: string): Promise<string> {
 
 const worded = (value: unknown): string => JSON.stringify(value);
 
-describe('lab: invalid requests', () => {
-  let lab: Lab;
+export function badRequestTests(labOf: () => Lab): void {
   let host: LabHost;
   let pids: number[];
   let containers: string[];
@@ -45,20 +44,13 @@ describe('lab: invalid requests', () => {
       .join('\n');
   }
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(1, 'shoal-faults');
-    await formCluster(lab, 1);
-    host = lab.host(1);
+  before(async () => {
+    host = labOf().host(1);
     await create(host, 'web', ...idle);
     await waitForRunning(host, 'web', 1);
     pids = host.shoaldPids();
     containers = await containerFingerprint(host);
     state = await everything();
-  });
-
-  after(async () => {
-    await lab?.down();
   });
 
   afterEach(async function () {
@@ -191,4 +183,4 @@ describe('lab: invalid requests', () => {
     assert.equal(answer.status, 500, 'Docker’s own status for it');
     assert.match(answer.text, /update out of sequence/);
   });
-});
+}

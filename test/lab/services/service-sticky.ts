@@ -1,22 +1,18 @@
 /** Tests slots that stay on the node with their volumes and have their own host names, on two hosts with real engines. */
 import assert from 'node:assert/strict';
-import { containersOn, formCluster } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { containersOn } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
 
-describe('lab: slots with volumes on their node', () => {
+export function stickySlotTests(labOf: () => Lab): void {
   let lab: Lab;
   let host: LabHost;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(2, 'shoal-sticky');
-    await formCluster(lab, 1);
+  before(() => {
+    lab = labOf();
     host = lab.host(1);
   });
-
-  after(() => lab?.down());
 
   /** Checks that another task reaches the slot's container by its host name. */
   async function reaches(on: LabHost, from: string, to: string): Promise<void> {
@@ -73,4 +69,4 @@ describe('lab: slots with volumes on their node', () => {
       (await containersOn(home)).includes(third?.Status.ContainerStatus?.ContainerID ?? ''),
     );
   });
-});
+}

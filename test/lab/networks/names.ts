@@ -1,7 +1,6 @@
 /** Tests that containers resolve names while the host's agent is dead, but not after the host has left the cluster. */
 import assert from 'node:assert/strict';
-import { formCluster } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, waitForRunning } from '../requests.ts';
 
 /** Answers `outside.test` on the host's own address, as an external DNS server does. */
@@ -18,17 +17,15 @@ socket.bind(53, process.argv[1], () => console.log('ready'));
 setInterval(() => {}, 60_000);
 `;
 
-describe('lab: name resolution while an agent is dead', () => {
+export function nameTests(labOf: () => Lab): void {
   let lab: Lab;
   let first: LabHost;
   let second: LabHost;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(2, 'shoal-names');
+  before(async () => {
+    lab = labOf();
     // Opens the port of the external DNS server, which runs on the second host.
     await lab.allow('53/udp');
-    await formCluster(lab, 1);
     first = lab.host(1);
     second = lab.host(2);
     const script = `nohup ${process.execPath} -e "$1" ${second.address} >/tmp/outer-dns 2>&1 & until grep -q ready /tmp/outer-dns; do sleep 0.05; done`;
@@ -42,10 +39,6 @@ describe('lab: name resolution while an agent is dead', () => {
     await waitForRunning(first, 'web', 1);
     await waitForRunning(first, 'probe', 2);
     await waitFor('names to be answered', 30_000, async () => (await ask('tasks.web')).length === 1);
-  });
-
-  after(async () => {
-    await lab?.down();
   });
 
   async function containerOf(host: LabHost, service: string): Promise<string> {
@@ -178,4 +171,4 @@ describe('lab: name resolution while an agent is dead', () => {
       assert.equal(stdout, '');
     }
   });
-});
+}

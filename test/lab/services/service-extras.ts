@@ -8,29 +8,26 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import type { TaskWhy } from '../../../proto/api/services.ts';
-import { clientOf, containerFingerprint, containersOn, formCluster, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { clientOf, containerFingerprint, containersOn, tasksOf } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { create, idle, waitForReason, waitForRunning } from '../requests.ts';
 
 const image = 'busybox:lab';
 const forEver = ['sh', '-c', 'trap "exit 0" TERM; while :; do sleep 1000000 & wait; done'];
 
-describe('lab: reasons, plans, order and history of services', () => {
+export function serviceExtraTests(labOf: () => Lab): void {
   let lab: Lab;
   let host: LabHost;
   let folder: string;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(2, 'shoal-extras');
-    await formCluster(lab, 1);
+  before(() => {
+    lab = labOf();
     host = lab.host(1);
     folder = mkdtempSync(join(tmpdir(), 'shoal-extras-'));
   });
 
-  after(async () => {
+  after(() => {
     if (folder) rmSync(folder, { recursive: true, force: true });
-    await lab?.down();
   });
 
   const compose = (services: Record<string, unknown>): string => {
@@ -274,4 +271,4 @@ describe('lab: reasons, plans, order and history of services', () => {
       );
     });
   });
-});
+}

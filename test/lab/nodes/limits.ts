@@ -1,22 +1,16 @@
 /** Three managers refuse numbers that are too large for any cluster, and continue to work. */
 import assert from 'node:assert/strict';
-import { formCluster, leaderHost } from '../cluster.ts';
-import { Lab, labMissing } from '../lab.ts';
+import { leaderHost } from '../cluster.ts';
+import type { Lab } from '../lab.ts';
 import { create, idle, send, waitForRunning } from '../requests.ts';
 
-describe('lab: a number that is too large', () => {
+export function limitTests(labOf: () => Lab): void {
   let lab: Lab;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(3, 'shoal-faults');
-    await formCluster(lab, 3);
+  before(async () => {
+    lab = labOf();
     await create(lab.host(1), 'web', ...idle);
     await waitForRunning(lab.host(1), 'web', 1);
-  });
-
-  after(async () => {
-    await lab?.down();
   });
 
   it('every manager refuses an excessive replica count, the leader stays the same, and the next command succeeds', async () => {
@@ -32,4 +26,4 @@ describe('lab: a number that is too large', () => {
     await waitForRunning(lab.host(3), 'web', 4);
     for (const host of lab.hosts) assert.equal((await send(host, 'GET', '/services')).status, 200);
   });
-});
+}

@@ -6,28 +6,25 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
-import { formCluster, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { tasksOf } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { create, idle, waitForReason, waitForRunning } from '../requests.ts';
 
 /** The default is enough for one rotation. */
 const printedMb = Number(process.env.SHOAL_LOG_MB ?? 25);
 
-describe('lab: service logs', () => {
+export function logTests(labOf: () => Lab): void {
   let lab: Lab;
   let host: LabHost;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(1, 'shoal-cli');
-    await formCluster(lab, 1);
+  before(async () => {
+    lab = labOf();
     host = lab.host(1);
     const talk = 'for i in 1 2 3; do echo line $i; done; echo trouble >&2; sleep 1000000';
     const settings = ['--name', 'talk', '--replicas', '2', '--stop-grace-period', '1s', '--network', 'host'];
     await host.shoal('service', 'create', '-q', ...settings, 'busybox:lab', 'sh', '-c', talk);
     await waitFor('all lines', 20_000, async () => (await linesOf('--raw')).length === 8);
   });
-  after(() => lab?.down());
 
   const linesOf = async (...flags: string[]): Promise<string[]> => {
     const { stdout, stderr } = await host.shoal('service', 'logs', ...flags, 'talk');
@@ -207,4 +204,4 @@ describe('lab: service logs', () => {
     assert.deepEqual(unlimited.Config, { 'max-size': '1000t' });
     assert.deepEqual((await configWith('--log-driver', '')).Config, { 'max-size': '20m', 'max-file': '5' });
   });
-});
+}

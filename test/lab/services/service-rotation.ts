@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { containerFingerprint, containersOn, formCluster } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { containerFingerprint, containersOn } from '../cluster.ts';
+import { type Lab, type LabHost, waitFor } from '../lab.ts';
 import { idle, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
 
 /** Prints `told FILE` whenever it gets SIGHUP. */
@@ -18,22 +18,17 @@ const listening = [
   'trap "cat /conf > /told" HUP; trap "exit 0" TERM; while :; do sleep 1000000 & wait; done',
 ];
 
-describe('lab: rotation of configs and secrets', () => {
-  let lab: Lab;
+export function rotationTests(labOf: () => Lab): void {
   let host: LabHost;
   let folder: string;
 
-  before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(1, 'shoal-rotation');
-    await formCluster(lab, 1);
-    host = lab.host(1);
+  before(() => {
+    host = labOf().host(1);
     folder = mkdtempSync(join(tmpdir(), 'shoal-rotation-'));
   });
 
-  after(async () => {
+  after(() => {
     if (folder) rmSync(folder, { recursive: true, force: true });
-    await lab?.down();
   });
 
   const file = (text: string): string => {
@@ -97,6 +92,7 @@ describe('lab: rotation of configs and secrets', () => {
           'services:',
           '  web:',
           '    image: busybox:lab',
+          '    init: true',
           '    command: [sleep, "1000000"]',
           '    configs: [{source: conf, target: /conf}]',
           '    networks: [host]',
@@ -138,4 +134,4 @@ describe('lab: rotation of configs and secrets', () => {
     await waitForRunning(host, 'private', 1);
     assert.deepEqual(await containerFingerprint(host), before);
   });
-});
+}

@@ -1,0 +1,17 @@
+/** The suites that share a cluster of a manager and a worker. */
+
+import { nameTests } from '../networks/names.ts';
+import { shareCluster } from '../shared-cluster.ts';
+import { serviceExtraTests } from './service-extras.ts';
+import { stickySlotTests } from './service-sticky.ts';
+
+describe('lab: a manager and a worker', () => {
+  shareCluster(
+    { labName: 'shoal-two-nodes', hosts: 2, managers: 1 },
+    {
+      'slots with volumes on their node': stickySlotTests,
+      'reasons, plans, order and history of services': serviceExtraTests,
+      'name resolution while an agent is dead': nameTests,
+    },
+  );
+});
