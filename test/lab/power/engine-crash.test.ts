@@ -1,4 +1,4 @@
-/** A replicated volume moves because dockerd has crashed, and later fails back to that host, which has not rebooted. */
+/** A replicated volume moves because dockerd has crashed, and later fails back to that host, which has not rebooted. The isolated primary shares these hosts, whose start takes minutes. */
 import assert from 'node:assert/strict';
 import { bareDirectoryNotice } from '../../../agent/volumes/mirrors/drbd-text.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
@@ -6,16 +6,14 @@ import { clientOf } from '../cluster.ts';
 import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { safety } from '../safety.ts';
 import { buildRelease } from '../upgrade/previous-release.ts';
-import { dataVolume, patienceMs, Shop, shopMissing } from './shop.ts';
+import { FaultSuite } from './fault-suite.ts';
+import { dataVolume, patienceMs, type Shop } from './shop.ts';
 import { faults } from './shop-faults.ts';
 import { stopShoald } from './shutdown.ts';
 
 describe('lab: a replicated volume after a crash of the engine', function () {
-  this.timeout(900_000);
-  this.bail(true);
+  const suite = new FaultSuite(this, 'shoal-engine-crash');
   let shop: Shop;
-
-  const hasTable = async () => (await shop.sql("select to_regclass('rows') is not null")) === 't';
 
   async function crashEngine(): Promise<void> {
     await faults['a crash of the primary’s engine']!(shop);
@@ -63,26 +61,15 @@ describe('lab: a replicated volume after a crash of the engine', function () {
     await shop.lab.script('start', host.name);
   }
 
-  before(async function () {
-    if (shopMissing()) return this.skip();
-    shop = await Shop.up('shoal-engine-crash');
-    await shop.deploy('--volume-copies', '2', 'db');
-    shop.startWriting();
-    await shop.bothCurrent();
-    await shop.writesSucceed();
+  before(() => {
+    shop = suite.shop;
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.isFailed()) await shop.printStates();
-  });
-
-  after(() => shop?.down());
+  it('has one writer while its primary is isolated', () => suite.survive('an isolated primary'));
 
   it('starts the database with all acknowledged rows', async () => {
     const [host] = await shop.roles();
-    await crashEngine();
-    // On an overloaded machine, the handover may reach its limit and become a failover. So this is no check of safety.
-    assert.deepEqual(await shop.lostUploads(), []);
+    await suite.survive('a crash of the primary’s engine');
     const plain = host.engine(
       'run',
       '--rm',
@@ -93,15 +80,11 @@ describe('lab: a replicated volume after a crash of the engine', function () {
       'true',
     );
     await safety.rejects(plain, /no such file or directory/, 'a container has started without the data');
-    await failBack();
-    safety.ok(await hasTable(), 'the database has started without its data');
-    await shop.writesSucceed();
-    safety.deepEqual(await shop.lostRows(), []);
+    await suite.survive('a power cut of the primary');
     assert.equal(await problemAbout(/without the volume's data/), undefined);
   });
 
   it('reports a database that 0.5.0 has started without its data, and keeps both sets of data', async () => {
-    await shop.powerOn(...shop.away);
     const [host] = await shop.roles();
     await changeRelease(host, await buildRelease('0.5.0'));
     await shop.bothCurrent();
@@ -113,7 +96,7 @@ describe('lab: a replicated volume after a crash of the engine', function () {
       `cd "$(docker volume inspect -f '{{.Mountpoint}}' ${dataVolume})"; rm ${bareDirectoryNotice}`,
     );
     await failBack();
-    assert.equal(await hasTable(), false, 'the sequence no longer shows the fault of 0.5.0');
+    assert.equal(await suite.hasTable(), false, 'the sequence no longer shows the fault of 0.5.0');
     await shop.sql('create table if not exists later as select 7 as id');
     await changeRelease(host, repositoryRoot);
     await shop.powerOn(...shop.away);

@@ -102,7 +102,9 @@ async function deadDaemonAndEngine(shop: Shop): Promise<void> {
   await signalEngine(host, 'KILL');
   await writesWithout(shop, host);
   await host.startShoald();
-  await waitFor('the old primary to give up its role', patienceMs, () => host.exec('grep', 'ro:Secondary', '/proc/drbd'));
+  await waitFor('the old primary to give up its role', patienceMs, () =>
+    host.exec('grep', 'ro:Secondary', '/proc/drbd'),
+  );
   await shop.lab.script('start', host.name);
   shop.away.delete(host);
 }
