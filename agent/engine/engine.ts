@@ -24,7 +24,7 @@ export interface ContainerRequest {
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
 /**
  * `ended` means that the container exited without failing its health check. `paused` means that the container is paused, or that its health check has
- * neither passed nor failed often enough since the pause.
+ * neither passed nor failed often enough since the pause. Checks that the host keeps from starting count as a pause.
  */
 export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended' | 'paused';
 

@@ -5,6 +5,22 @@ import type { LogConfig } from '../log-limit.ts';
 
 const healthOutputLength = 300;
 const defaultRetries = 3;
+/** The engine records this exit code when a check has none, and its own error as the output. */
+const noExitCode = -1;
+/** The errors of checks that the host kept from starting. Other errors, such as a missing command, are the container's. */
+const hostFaults = [
+  // The runtime gets each command in a temporary file.
+  /no space left on device|disk quota exceeded|\/runc-process\d+/,
+  // containerd or its shim has died.
+  /connection error: desc|error reading from server|transport is closing|ttrpc: closed/,
+  // One of them hangs. Engine 20.10 reports that as a timeout of the check itself.
+  /^timed out starting health check/,
+];
+
+interface CheckResult {
+  ExitCode: number;
+  Output: string;
+}
 
 export interface InspectAnswer {
   Id: string;
@@ -32,7 +48,7 @@ export interface InspectAnswer {
     Health?: {
       Status?: string;
       FailingStreak?: number;
-      Log?: { ExitCode: number; Output: string }[] | null;
+      Log?: CheckResult[] | null;
     } | null;
   };
   NetworkSettings?: {
@@ -61,6 +77,8 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
     count: State.Health?.FailingStreak ?? 0,
     limit: answer.Config.Healthcheck?.Retries || defaultRetries,
   };
+  const decidingChecks = State.Health?.Log?.slice(-failedChecks.limit) ?? [];
+  const hasFailed = failedChecks.count >= failedChecks.limit && !decidingChecks.some(isHostFault);
   return {
     id: answer.Id,
     name: answer.Name.replace(/^\//, ''),
@@ -71,7 +89,7 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
     exitCode: State.ExitCode,
     oomKilled: State.OOMKilled === true,
     error: State.Error ?? '',
-    health: healthOf(answer, failedChecks.count >= failedChecks.limit),
+    health: healthOf(answer, hasFailed),
     healthOutput:
       lastCheck === undefined || lastCheck.ExitCode === 0
         ? ''
@@ -84,6 +102,12 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
     network: networkOf(answer),
     ports: portsOf(answer.NetworkSettings?.Ports ?? {}),
   };
+}
+
+function isHostFault({ ExitCode, Output }: CheckResult): boolean {
+  // The error for a timeout ends with whatever the check has printed.
+  if (ExitCode !== noExitCode || Output.startsWith('Health check exceeded timeout')) return false;
+  return hostFaults.some((pattern) => pattern.test(Output));
 }
 
 function healthOf({ State }: InspectAnswer, hasFailed: boolean): ContainerState['health'] {
