@@ -6,9 +6,10 @@ import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
 import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
+import type { InspectAnswer } from './container-state.ts';
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
 
 /**
@@ -18,6 +19,8 @@ import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './vo
 const missingNetwork = 'shoal-task-has-ended-and-must-not-write-to-its-volumes-again';
 
 const removalWaitsMs = [25, 50, 100, 200, 400, 800, 1_600, 1_600];
+/** An inspection waits for the container's lock, which a hung containerd can hold for good. The list needs no lock. */
+const inspectionLimitMs = 1_000;
 
 interface ListedVolume {
   Name: string;
@@ -113,16 +116,27 @@ export class DockerVolumes implements EngineVolumes {
       await delay(this.#api.clock, waitMs);
       listed = await list();
     }
+    const phases = await Promise.all(listed.map((container) => this.#phaseOf(container)));
     return listed.map(({ Id, Names, State, Labels, NetworkSettings }, at) => ({
       id: Id,
       name: Names?.[0]?.slice(1) ?? Id,
       labels: Labels ?? {},
-      // A container that is being force-removed may still be running.
-      phase: phaseOfState[State] ?? 'running',
+      phase: phases[at]!,
       isBeingRemoved: State === 'removing',
       isWriter: mountsOf(listed[at]!).some(({ isWritable }) => isWritable),
       isStartPrevented: missingNetwork in (NetworkSettings?.Networks ?? {}),
     }));
+  }
+
+  /** The engine's list keeps a container's former state if the new state could not be saved on a full disk, even after there is space again. */
+  async #phaseOf({ Id, State }: ListedContainer): Promise<VolumeContainer['phase']> {
+    // A container that is being force-removed may still be running.
+    if (State === 'removing') return 'running';
+    if (phaseOfState[State] === 'ended') return 'ended';
+    const inspection = this.#api.get<InspectAnswer>(`/containers/${Id}/json`).catch(() => undefined);
+    const inspected = await within(this.#api.clock, inspectionLimitMs, inspection);
+    const state = inspected?.State.Status ?? State;
+    return phaseOfState[state === 'removing' ? State : state] ?? 'running';
   }
 
   async writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean> {

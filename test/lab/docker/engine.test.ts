@@ -1,13 +1,14 @@
 /** Runs the engine tests against a real Docker Engine on a lab host. */
 
 import assert from 'node:assert/strict';
+import { tmpdir } from 'node:os';
 import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { engineCompliance } from '../../agent/engine/compliance.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { pushImage, type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
-import { Lab, type LabHost, labMissing, newestEngineFolders } from '../lab.ts';
+import { waitFor as eventually, Lab, type LabHost, labMissing, newestEngineFolders } from '../lab.ts';
 
 const patienceMs = 20_000;
 const image = 'busybox:lab';
@@ -41,6 +42,59 @@ describe('lab: our agent’s client of Docker Engine', function () {
   }));
 
   describe('images in the classic store', () => imageTests(() => lab));
+
+  it('on a full disk, blames no container for its health check, and sees that a container has ended', async () => {
+    const host = lab.host(1);
+    const engine = engineOf(host);
+    const root = (await engine.describe()).directories!.root;
+    const start = async (name: string, command: string) => {
+      const Healthcheck = { Test: ['CMD', command], Interval: 5e8, Retries: 1 };
+      const config = {
+        Cmd: ['sleep', '1000'],
+        Healthcheck,
+        HostConfig: { ...HostConfig, Binds: [`${name}:/data`] },
+      };
+      const { id } = await engine.create({ name, labels: {}, image, config });
+      await engine.start(id);
+      return id;
+    };
+    const becomes = (id: string, health: string) =>
+      eventually(
+        `the health to be ${health}`,
+        patienceMs,
+        async () => (await engine.inspect(id)).health === health,
+      );
+    const sh = (script: string, directory: string) => host.exec('sh', '-ec', script, directory);
+    const temporary = process.env.XDG_RUNTIME_DIR ?? tmpdir();
+    const containers = `${root}/containers`;
+
+    await sh('mount -t tmpfs -o size=1m tmpfs "$0"', containers);
+    const mistyped = await start('mistyped', '/no/such/program');
+    await becomes(mistyped, 'unhealthy');
+    await engine.remove(mistyped);
+
+    const working = await start('working', 'true');
+    // This disk is filled before it appears, so that the runtime has no file there whose block it could free.
+    await sh('mount -t tmpfs -o size=4k tmpfs /mnt; echo >/mnt/ballast; mount --bind /mnt "$0"', temporary);
+    await becomes(working, 'paused').finally(() => sh('umount -l "$0" /mnt', temporary));
+    await becomes(working, 'healthy');
+
+    await sh('cat /dev/zero >"$0/ballast" || true', containers);
+    await engine.stop(working, 0);
+    await eventually(
+      'the container to exit',
+      patienceMs,
+      async () => (await engine.inspect(working)).phase === 'exited',
+    );
+    await sh('rm "$0/ballast"', containers);
+    await eventually(
+      'the volume to have no running container',
+      patienceMs,
+      async () => (await engine.volumes.containersUsing('working'))[0]?.phase === 'ended',
+    );
+    await engine.remove(working);
+    await sh('umount -l "$0"', containers);
+  });
 
   it('limits a log unless the engine or the request has a setting, also after the engine’s setting has changed', async () => {
     const host = lab.host(1);
