@@ -35,6 +35,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `device-requests`: gives containers shared GPUs, CDI devices and a runtime
  * - `route-wildcards`: serves wildcard and sticky routes
  * - `kept-hashes`: hashes the files of a moving volume while its tasks run
+ * - `reserved-pairs`: stores the pairs of replicated volumes on a full disk
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -62,6 +63,7 @@ export const agentCapabilities = [
   'device-requests',
   'route-wildcards',
   'kept-hashes',
+  'reserved-pairs',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

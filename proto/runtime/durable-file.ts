@@ -1,5 +1,5 @@
 /**
- * Writes files atomically; all files must be written through this module. A temporary file is written, flushed and renamed, and then the directory is
+ * Writes files atomically; all files must be written through this module or reserved-file.ts. A temporary file is written, flushed and renamed, and then the directory is
  * flushed. After a power failure, the file has either its complete old or its complete new content.
  */
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';

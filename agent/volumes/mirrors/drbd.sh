@@ -69,12 +69,34 @@ remove_loop_devices() {
 }
 
 # The kernel's handlers read this file too. It needs no flush, because `attach` writes it again after a reboot.
+# It is overwritten in place and always fills one block, so that a full disk doesn't matter. The mirror has no connection meanwhile.
 write_config() {
   data_loop=$(loop_device_for data)
   meta_loop=$(loop_device_for meta)
-  printf 'global { usage-count no; disable-ip-verification; }\nresource %s {\n  device minor %s;\n  disk %s;\n  meta-disk %s;\n%s\n}\n' \
-    "$RESOURCE" "$MINOR" "$data_loop" "$meta_loop" "$SETTINGS" >config.new
-  mv config.new config
+  text=$(printf 'global { usage-count no; disable-ip-verification; }\nresource %s {\n  device minor %s;\n  disk %s;\n  meta-disk %s;\n%s\n}\n' \
+    "$RESOURCE" "$MINOR" "$data_loop" "$meta_loop" "$SETTINGS")
+  printf '%-4095s\n' "$text" 1<>config
+}
+
+# Each unmount removes the mount point, and a full disk has no block for a new one. These last for four mounts without space in between.
+# They are outside the folder, which release 0.5.0 could otherwise not delete.
+keep_spare_directories() {
+  spare=../.spare/$RESOURCE
+  mkdir -p "$spare/1" "$spare/2" "$spare/3" "$spare/4" 2>/dev/null || true
+}
+
+create_mount_point() {
+  for spare in "../.spare/$RESOURCE"/*; do
+    [ -d mount ] || [ ! -d "$spare" ] || mv "$spare" mount
+  done
+  mkdir -p mount
+  keep_spare_directories
+}
+
+# Runs in the directory above the folders.
+remove_spare_directories() {
+  rm -rf ".spare/$RESOURCE"
+  [ -n "$(ls)" ] || rm -rf .spare
 }
 
 # The private key exists only in the kernel.
@@ -97,14 +119,13 @@ add_firewall_rule() { ip6tables -w -C "$@" 2>/dev/null || ip6tables -w -I "$@" |
 # Both nodes send keepalives from the port that they send to, which stateful firewalls accept as replies.
 open_tunnel_to_peer() (
   flock 9
-  nft -f - <<END
-table ip6 shoal_mirrors
+  # Some shells need a temporary file for a here-document.
+  echo "table ip6 shoal_mirrors
 delete table ip6 shoal_mirrors
 table ip6 shoal_mirrors {
-  chain shoal_guard { type filter hook prerouting priority -300; ip6 daddr $PREFIX::/48 iifname != "$TUNNEL" drop; }
-  chain shoal_redirect { type nat hook prerouting priority -110; iifname "$TUNNEL" tcp dport $DIALED_PORT dnat to :$LISTENING_PORT; }
-}
-END
+  chain shoal_guard { type filter hook prerouting priority -300; ip6 daddr $PREFIX::/48 iifname != \"$TUNNEL\" drop; }
+  chain shoal_redirect { type nat hook prerouting priority -110; iifname \"$TUNNEL\" tcp dport $DIALED_PORT dnat to :$LISTENING_PORT; }
+}" | nft -f -
   for_each_firewall_rule add_firewall_rule
   ip address replace "$ADDRESS/48" dev "$TUNNEL" nodad preferred_lft 0
   wg set "$TUNNEL" peer "$PEER_KEY" endpoint "$ENDPOINT" allowed-ips "$PEER_RANGE/80" persistent-keepalive 10
@@ -153,6 +174,7 @@ step_create() {
 step_attach() {
   load_module
   write_config
+  keep_spare_directories
   create_tunnel
   adm new-resource
   drbdadm -c config new-minor "$RESOURCE/0"
@@ -164,6 +186,7 @@ step_connect() {
   rm -f alone
   set_fencing resource-and-stonith
   write_config
+  keep_spare_directories
   open_tunnel_to_peer
   adm connect ${DISCARD:+--discard-my-data}
 }
@@ -178,7 +201,8 @@ step_promote() { adm primary; }
 
 step_promote_alone() {
   write_config
-  touch alone
+  # A link needs no free inode.
+  [ -e alone ] || ln config alone
   adm primary ${FORCE:+--force}
   rm alone
 }
@@ -186,7 +210,7 @@ step_promote_alone() {
 step_resume() { adm resume-io; }
 
 step_mount() {
-  mkdir -p mount
+  create_mount_point
   mountpoint -q mount || mount -t ext4 -o noatime "$DEVICE" mount
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
 }

@@ -1,8 +1,8 @@
 /** Reads and writes mirrors.json. Like the markers of volumes, this file is kept when the node leaves its cluster. */
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import { readJsonFileSync, writeJsonFile } from '../../../proto/runtime/json-file.ts';
+import { readJsonFileSync } from '../../../proto/runtime/json-file.ts';
+import { removeReservedFile, writeReservedFile } from '../../../proto/runtime/reserved-file.ts';
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import type { MirrorEntry } from './devices.ts';
 
@@ -33,8 +33,9 @@ export function refuseNewerMirrorFile(dataDir: string): void {
   }
 }
 
+/** Works on a full disk, because a primary that has lost its peer completes no write until it has stored the next pair. */
 export function writeMirrorFile(dataDir: string, entries: readonly MirrorEntry[]): Promise<void> {
   const path = join(dataDir, 'mirrors.json');
   const stored = entries.map((entry) => ({ format, ...entry }));
-  return stored.length > 0 ? writeJsonFile(path, stored) : rm(path, { force: true });
+  return stored.length > 0 ? writeReservedFile(path, stored) : removeReservedFile(path);
 }
