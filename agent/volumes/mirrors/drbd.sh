@@ -268,6 +268,7 @@ step_delete() {
   ip address del "$ADDRESS/48" dev "$TUNNEL" 2>/dev/null || true
   cd ..
   rmdir "$FOLDER"
+  remove_spare_directories
   rm -f "$LOCKS/$RESOURCE"*
   if rmdir "$PWD" 2>/dev/null; then remove_tunnel || true; fi
 }

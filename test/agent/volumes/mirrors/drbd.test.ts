@@ -126,6 +126,49 @@ describe('the steps of a mirror on the host', () => {
     await run('connect');
   });
 
+  it('store pairs, continue alone and mount on a disk whose free blocks and inodes another program takes', async function () {
+    needRoot(this);
+    mountDisk('mkfs.ext4 -b 4096 -m 0 -N 64');
+    drbd = new Drbd(join(root, 'disk/shoal'), clock, root);
+    program('mount', `PATH=${path} mount -t tmpfs tmpfs mount`);
+    await drbd.save([entry]);
+    await run('attach');
+    sh('fallocate -l 1G disk/ballast || true');
+    for (const term of [1, 2, 3]) {
+      sh(`sync -f disk; dd if=/dev/zero bs=4k oflag=sync >>disk/ballast || true`);
+      sh(`touch $(seq -f disk/${term}-%g 99) || true`);
+      assert.equal(sh('stat -f -c "%a %d" disk'), '0 0\n');
+      const entries = [{ ...entry, term, labels: { note: 'x'.repeat(term === 2 ? 1_000 : 1) } }];
+      await drbd.save(entries);
+      assert.deepEqual(drbd.load(), entries);
+      for (const step of ['promote-alone', 'connect', 'mount'] as const) await run(step);
+      sh(`umount ${entry.folder}/mount`);
+      await run('demote');
+    }
+    const stored = drbd.load();
+    await assert.rejects(drbd.save(Array(99).fill(entry)), { code: 'ENOSPC' });
+    assert.deepEqual(drbd.load(), stored);
+    await drbd.save([entry]);
+    assert.deepEqual(drbd.load(), [entry]);
+    await run('delete');
+    await drbd.save([]);
+    assert.equal(sh('ls -A disk/shoal; ls -d disk/mirrors || true'), '');
+  });
+
+  it('never overwrite the present list or one that was moved away, also after an interrupted write', async () => {
+    await drbd.save([entry]);
+    sh('mv mirrors.json kept');
+    const kept = sh('cat kept');
+    for (const term of [1, 2, 3]) {
+      const inode = sh('stat -c %i mirrors.json || true');
+      sh('ln mirrors.json.slot2 mirrors.json.link.tmp');
+      await drbd.save([{ ...entry, term }]);
+      assert.notEqual(sh('stat -c %i mirrors.json'), inode);
+      assert.equal(drbd.load()[0]?.term, term);
+    }
+    assert.equal(sh('cat kept'), kept);
+  });
+
   it('can end a freeze for which the file system waits, but keep the device until then', async () => {
     program('mount', 'sleep 600');
     const mounting = run('mount');
