@@ -11,6 +11,7 @@ import {
   encryptionCauseLabel,
   encryptionLabel,
   encryptionMissingLabel,
+  engineDiskFullLabel,
   engineDiskLabel,
   engineIdLabel,
   engineUnavailableLabel,
@@ -25,7 +26,7 @@ import { packageVersion } from '../proto/runtime/version.ts';
 import { kernelFaultLabel, kernelFaultLabelValue } from '../proto/volumes/drbd-kernel.ts';
 import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
-import { describeFullDisk } from './engine/disk-fullness.ts';
+import { describeFullDisk, lacksRoom } from './engine/disk-fullness.ts';
 import { readDiskUse } from './engine/disk-use.ts';
 import type { EngineDescription, EngineEvent } from './engine/engine.ts';
 import type { WireDescription } from './message-conversion.ts';
@@ -42,6 +43,7 @@ export class NodeDescriber {
   readonly #reporter: StatusReporter;
   #engine: EngineDescription | undefined;
   #fullDisk: string | undefined;
+  #lacksRoom = false;
   #unavailableBecause: string | undefined;
   #sentDescription = '';
   /** Whether the disks are being watched. Undefined until watching starts, and false once it has stopped. */
@@ -133,6 +135,7 @@ export class NodeDescriber {
       [engineUnavailableLabel]: this.#unavailableBecause,
       [engineUnsupportedLabel]: this.#engine?.unsupported,
       [engineDiskLabel]: this.#fullDisk,
+      [engineDiskFullLabel]: this.#lacksRoom ? 'true' : undefined,
       [dataPlaneLabel]: proxy ? 'proxy' : dataPlane && 'vxlan',
       [encryptionLabel]: dataPlane?.encryption?.kind,
       [encryptionMissingLabel]: dataPlane?.encryptionMissing,
@@ -200,7 +203,9 @@ export class NodeDescriber {
     const disks = readings.filter((disk) => disk !== undefined);
     const before = this.#fullDisk;
     this.#fullDisk = describeFullDisk(disks, before);
-    if (this.#fullDisk !== before) this.#sendChanges();
+    const lackedRoom = this.#lacksRoom;
+    this.#lacksRoom = lacksRoom(disks, lackedRoom);
+    if (this.#fullDisk !== before || this.#lacksRoom !== lackedRoom) this.#sendChanges();
     this.#diskTimer = this.#options.clock.after(measureEveryMs, () => void this.#watchDisks());
   }
 

@@ -1,4 +1,5 @@
 /** Builds the warning that one of the engine's disks is filling up. The text is designed to change rarely. Pure. */
+import { leastFreeBytes } from '../../proto/objects/node-labels.ts';
 
 export interface DiskUse {
   readonly path: string;
@@ -8,6 +9,16 @@ export interface DiskUse {
   readonly usedInodeShare?: number;
 }
 
+export interface DiskRoom {
+  readonly freeBytes: number;
+  /** Infinity when the file system has no fixed number of inodes. */
+  readonly freeInodes: number;
+}
+
+/** A container needs a few dozen inodes. */
+const leastFreeInodes = 100;
+/** Hysteresis: a full disk must get this multiple of the least room. */
+const recoveryFactor = 2;
 const stepsPercent = [95, 90, 85] as const;
 /** Hysteresis: usage must fall this far below a threshold to clear it, so that a disk near the threshold is not reported repeatedly. */
 const marginPercent = 2;
@@ -30,4 +41,13 @@ export function describeFullDisk(disks: readonly DiskUse[], before: string | und
     }
   }
   return undefined;
+}
+
+/** Whether one of the disks has no room for new containers. */
+export function lacksRoom(disks: readonly DiskRoom[], lackedRoom: boolean): boolean {
+  const factor = lackedRoom ? recoveryFactor : 1;
+  return disks.some(
+    ({ freeBytes, freeInodes }) =>
+      freeBytes < factor * leastFreeBytes || freeInodes < factor * leastFreeInodes,
+  );
 }

@@ -2,17 +2,19 @@
 import { readdir, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { LargestLog } from '../../proto/objects/host-checks.ts';
-import type { DiskUse } from './disk-fullness.ts';
+import type { DiskRoom, DiskUse } from './disk-fullness.ts';
 
 /** Deleting a log that takes less of its disk would not help. */
 const notableLogShare = 0.01;
 
 /** Returns the usage of the disk that holds `path`, or undefined when the path is not visible, as in a container. */
-export async function readDiskUse(path = ''): Promise<DiskUse | undefined> {
+export async function readDiskUse(path = ''): Promise<(DiskUse & DiskRoom) | undefined> {
   const disk = await statfs(path).catch(() => undefined);
   if (!disk?.blocks) return undefined;
   return {
     path,
+    freeBytes: disk.bavail * disk.bsize,
+    freeInodes: disk.files > 0 ? disk.ffree : Number.POSITIVE_INFINITY,
     usedShare: 1 - disk.bavail / (disk.blocks - disk.bfree + disk.bavail),
     ...(disk.files > 0 && { usedInodeShare: 1 - disk.ffree / disk.files }),
   };

@@ -11,6 +11,7 @@ import { isActive } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
+import { hasFullDisk } from '../model/full-disk.ts';
 import { AddressSupply } from '../model/networks/address-supply.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -127,20 +128,26 @@ export class PlacementAttempt {
     const placedEvenly =
       plane === undefined && !among ? this.#assignEvenly(group, free, eligible, dynamicFilters) : 0;
     if (placedEvenly === free.length) return placedEvenly;
-    const spread = spreadOver({
-      entries: among ?? this.#entriesOf(plane),
-      preferences: group.spec.TaskTemplate.Placement?.Preferences ?? [],
-      isEligible: (entry) => eligible.has(entry),
-      fits: (entry) => dynamicFilters.every((filter) => filter.passes(entry)),
-      replicasOn: (entry) => entry.activeByService.get(first.ServiceID) ?? 0,
-      failuresOn: (entry) => this.#nodes.recentFailures(entry, group.revisionId, this.#now),
-    });
-    for (let at = placedEvenly; at < free.length; at += 1) {
-      const entry = spread.next();
-      if (!entry) return at;
-      this.#place(free[at]!, group, entry);
+    const entries = among ?? this.#entriesOf(plane);
+    let placed = placedEvenly;
+    // Nodes with a full disk get only the tasks that fit nowhere else, whatever the preferences say.
+    for (const isFull of [false, true]) {
+      if (isFull && !entries.some(({ node }) => hasFullDisk(node))) break;
+      const spread = spreadOver({
+        entries,
+        preferences: group.spec.TaskTemplate.Placement?.Preferences ?? [],
+        isEligible: (entry) => eligible.has(entry) && hasFullDisk(entry.node) === isFull,
+        fits: (entry) => dynamicFilters.every((filter) => filter.passes(entry)),
+        replicasOn: (entry) => entry.activeByService.get(first.ServiceID) ?? 0,
+        failuresOn: (entry) => this.#nodes.recentFailures(entry, group.revisionId, this.#now),
+      });
+      for (let entry = spread.next(); entry; entry = spread.next()) {
+        this.#place(free[placed]!, group, entry);
+        placed += 1;
+        if (placed === free.length) return placed;
+      }
     }
-    return free.length;
+    return placed;
   }
 
   /** Returns why a task of the group is currently unschedulable, or undefined when it has become schedulable. */
@@ -224,6 +231,7 @@ export class PlacementAttempt {
       free.length,
       (entry) =>
         !entry.activeByService.has(ServiceID) &&
+        !hasFullDisk(entry.node) &&
         dynamicFilters.every((filter) => filter.passes(entry)) &&
         this.#nodes.recentFailures(entry, group.revisionId, this.#now) < failuresToAvoid,
       (entry, at) => this.#place(free[at]!, group, entry),

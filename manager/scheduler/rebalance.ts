@@ -13,6 +13,7 @@ import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { type Change, markTask } from '../model/change.ts';
+import { hasFullDisk } from '../model/full-disk.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
@@ -94,6 +95,7 @@ function* bestMoves(
     const targets = places.filter(
       ({ entry }) =>
         filters.every((filter) => filter.passes(entry)) &&
+        !hasFullDisk(entry.node) &&
         table.recentFailures(entry, service.Private.RevisionID, now) < failuresToAvoid,
     );
     if (targets.length === 0) return;

@@ -25,6 +25,7 @@ interface Loss extends Scene {
   readonly now: number;
   readonly newId: NewId;
   readonly noQuorum: Obstacle | undefined;
+  readonly quorumDoubt: string | undefined;
   readonly reach: (service: Service) => Reachability;
   readonly pause: () => Promise<void>;
 }
@@ -97,6 +98,7 @@ function outcomeOf(
         !writesAlone(volumeNamed(noQuorum ? before : after, Name)!, task.NodeID),
     );
   const frozen = kept.flatMap((task) => frozenVolumeOf(task) ?? []);
+  const losesPeer = (task: Task) => paired.some(({ Spec }) => claimsOfTask(before, task).includes(Spec.Name));
   const isIsolated = noQuorum !== undefined && isFenced(service);
   const After = isIsolated ? 0 : kept.length - frozen.length + moved.length;
   const image = rehearsal.images.get(service.ID);
@@ -129,6 +131,7 @@ function outcomeOf(
     Notes: [
       ...(moved[0] ? [...(image?.doubt ? [image.doubt] : []), ...leftData(loss, service, moved[0])] : []),
       ...reach.notes,
+      ...(loss.quorumDoubt && (needsQuorum || kept.some(losesPeer)) ? [loss.quorumDoubt] : []),
     ],
   };
 }

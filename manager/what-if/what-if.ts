@@ -16,7 +16,8 @@ import type { View } from '../model/view.ts';
 import type { HostProbes, WhatIfQuestion } from '../model/what-if-question.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { Store } from '../store/store.ts';
-import { imageVerdict } from './images.ts';
+import { diskObstacle, doubtOfQuorum } from './full-disks.ts';
+import { type ImageVerdict, imageVerdict } from './images.ts';
 import { quorumObstacle } from './obstacles.ts';
 import { alreadyDown, outcomesOf, workingTasks } from './outcomes.ts';
 import { reachabilityWithout } from './reachability.ts';
@@ -75,7 +76,11 @@ async function lossOf(
   shared: Omit<RehearsalOptions, 'lost' | 'imageOf'>,
 ): Promise<NodeLoss> {
   const { before, now } = shared;
-  const imageOf = (view: View, task: Task) => imageVerdict(probes, lost, view, task);
+  const imageOf = async (view: View, task: Task): Promise<ImageVerdict> => {
+    // The scheduler chooses a full node last, so another attempt would end there too.
+    const obstacle = diskObstacle(view.get('node', task.NodeID));
+    return obstacle ? { obstacle, isAwaited: true } : imageVerdict(probes, lost, view, task);
+  };
   const rehearsal = new Rehearsal({ ...shared, lost, imageOf });
   const after = rehearsal.view;
   const ids = new Set(before.find('task', 'node', lost.ID).map(({ ServiceID }) => ServiceID));
@@ -83,9 +88,13 @@ async function lossOf(
   // Without a quorum, the rehearsal still shows what else would keep a service down.
   await rehearsal.run(() => hit.every(([one, tasks]) => workingTasks(after, one).length >= tasks.length));
   const noQuorum = absentManagers(lost, before.list('node')) && quorumObstacle(before, now);
+  const quorumDoubt = noQuorum ? undefined : doubtOfQuorum(before.list('node'), lost);
   const reach = await reachabilityWithout(before, lost, probes);
   const table = once(() => NodeTable.build(after));
-  const Services = await outcomesOf({ ...shared, lost, after, table, rehearsal, noQuorum, reach }, running);
+  const Services = await outcomesOf(
+    { ...shared, lost, after, table, rehearsal, noQuorum, quorumDoubt, reach },
+    running,
+  );
   const IsDown = lost.Status.State === 'down';
   return { NodeID: lost.ID, Node: name, IsDown, ...(noQuorum && { NoQuorum: noQuorum }), Services };
 }

@@ -46,6 +46,7 @@ export interface Obstacle {
     | 'unfinished-copy'
     | 'directory'
     | 'image'
+    | 'disk'
     | 'placement'
     | 'restart-policy'
     | 'partition-policy'

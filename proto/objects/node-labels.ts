@@ -49,6 +49,12 @@ export const engineUnsupportedLabel = 'shoal.engine.unsupported';
 /** The agent label that is set while the engine's disk is filling up. Its value names the directory and its disk usage. */
 export const engineDiskLabel = 'shoal.engine.disk';
 
+/** The agent label that is set while a disk of the engine has no room for new containers. */
+export const engineDiskFullLabel = 'shoal.engine.disk-full';
+
+/** A disk with less free space counts as full. It rarely stays at 0, because programs free a few blocks all the time. */
+export const leastFreeBytes = 16 * 2 ** 20;
+
 /** The agent label with the data path address, if that differs from the node's address. */
 export const dataPathLabel = 'shoal.data-path.address';
 

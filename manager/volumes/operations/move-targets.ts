@@ -4,6 +4,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
 import { placedSpec, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { refusalOfImages } from '../../model/volumes/member-images.ts';
@@ -31,7 +32,7 @@ export function moveTargets(
   const load = ({ id, activeTasks }: NodeEntry) =>
     isSwap(volumes, id) ? -1 : activeTasks + view.find('volume', 'node', id).length;
   const refusalOfCopy = (volume: Volume, node: ClusterNode) => {
-    if (isSwap(volumes, node.ID)) return refusalOfImages(view, volume);
+    if (isSwap(volumes, node.ID)) return refusalOfImages(view, volume) ?? refusalOfDisk(node);
     if (isMember(volume, node.ID))
       return `node ${nodeName(node)} has the second copy of volume ${volume.Spec.Name}, but not yet a current copy of all volumes that move`;
     return (volume.Copies && refusalOfMirrors(node)) ?? refusalOfOverwrite(volume, node, isForced);

@@ -8,6 +8,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { restartRemedy } from '../../../proto/problems/remedies.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { fullDiskRemedy, hasFullDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
 import { ownerName } from '../../model/volumes/copies.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
@@ -20,6 +21,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
     one.Path ? directoryRemedy(view, one) : [],
   );
   if (!node) return remedies;
+  if (hasFullDisk(node)) remedies.push(fullDiskRemedy(node));
   if (node.Spec.Availability !== 'active')
     remedies.push({
       Text: 'to make the node active again',

@@ -3,6 +3,7 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
 import { copyOn, mayHoldData } from '../../model/volumes/copies.ts';
 import { reasonToStay } from '../../model/volumes/directories.ts';
@@ -84,7 +85,14 @@ export function refusalOfFailover(view: View, volume: Volume): string | undefine
     return `${staying.Path ?? `volume ${staying.Spec.Name}`} is used together with it, and has no current copy there`;
   const found = placementRefusals(view, group).find(({ node }) => node.ID === target);
   if (!found) return 'its second node is not in the cluster';
-  return reasonToStay(view, group) ?? found.refusal ?? refusalOfImages(view, volume);
+  // Without the primary, nothing works that a failover could stop, and the tasks start as soon as there is space.
+  const ofDisk = isPrimaryIntact(view, volume) ? refusalOfDisk(found.node) : undefined;
+  return reasonToStay(view, group) ?? found.refusal ?? refusalOfImages(view, volume) ?? ofDisk;
+}
+
+function isPrimaryIntact(view: View, volume: Volume): boolean {
+  const isDown = view.get('node', volume.NodeID)?.Status.State === 'down';
+  return !isDown && mirrorOn(view, volume.NodeID, volume)?.Disk === 'complete';
 }
 
 /** Returns the volume to whose primary the volumes that are mounted with it go: a volume that can't swap its roles, or else the first by name. */

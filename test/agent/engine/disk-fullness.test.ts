@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { describeFullDisk } from '../../../agent/engine/disk-fullness.ts';
+import { describeFullDisk, lacksRoom } from '../../../agent/engine/disk-fullness.ts';
 import { findEngineDirectories } from '../../../agent/engine/docker/docker-host.ts';
 
 describe('agent: usage of the engine’s disk', () => {
@@ -62,4 +62,16 @@ describe('agent: the directory of an engine’s images', () => {
       assert.deepEqual(found, { root: '/docker', images });
     });
   }
+});
+
+describe('a disk without room for containers', () => {
+  it('lacks space or inodes, until it has twice the least amount', () => {
+    let isFull = false;
+    const verdicts = [20, 15, 20, 33].map((mebibytes) => {
+      isFull = lacksRoom([{ freeBytes: mebibytes * 2 ** 20, freeInodes: Infinity }], isFull);
+      return isFull;
+    });
+    assert.deepEqual(verdicts, [false, true, true, false]);
+    assert.ok(lacksRoom([{ freeBytes: 2 ** 30, freeInodes: 3 }], false));
+  });
 });

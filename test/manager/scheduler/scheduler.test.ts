@@ -5,7 +5,11 @@ import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule, schedulerReconciler, tasksAtATime } from '../../../manager/scheduler/scheduler.ts';
 import type { NetworkId, NodeId, RevisionId, ServiceId } from '../../../proto/objects/ids.ts';
-import { engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
+import {
+  engineDiskFullLabel,
+  engineIdLabel,
+  engineUnavailableLabel,
+} from '../../../proto/objects/node-labels.ts';
 import { makeRevision } from '../orchestrator/world/objects.ts';
 import { type NodeOver, newId, noIds, now, type SpecOver, World } from './world.ts';
 
@@ -104,6 +108,18 @@ describe('scheduler', () => {
     world.waiting('web', 1);
     run(world, now + 6 * 60_000);
     assert.equal(world.task('web.9').NodeID, 'h1');
+  });
+
+  it('gives a node with a full disk only the tasks that fit nowhere else, also if it is alone in its zone', () => {
+    const Labels = { [engineDiskFullLabel]: 'true', zone: 'east' };
+    const world = new World().node('h1', { Description: { Engine: { Labels } } }).node('h2');
+    world.service(
+      'web',
+      place({ MaxReplicas: 3, Preferences: [{ Spread: { SpreadDescriptor: 'engine.labels.zone' } }] }),
+    );
+    world.waiting('web', 4);
+    run(world);
+    assert.deepEqual(nodesOf(world, 'web'), ['h2', 'h2', 'h2', 'h1']);
   });
 
   it('avoids a node only for the revision that failed there', () => {

@@ -1,0 +1,29 @@
+/** Reads from a node's reports whether its disk is too full to start containers. Pure. */
+
+import type { Remedy } from '../../proto/api/problems.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { engineDiskFullLabel, leastFreeBytes } from '../../proto/objects/node-labels.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+
+/** The label also covers inodes and the disk of the images. Agents of 0.5.0 report only the free space. */
+export function hasFullDisk({ Description, FreeBytes }: ClusterNode): boolean {
+  return (
+    Description.Engine.Labels[engineDiskFullLabel] === 'true' ||
+    (FreeBytes ?? leastFreeBytes) < leastFreeBytes
+  );
+}
+
+/** Whether the node can't follow a change of a pair, because its agent needs free space to store the change. */
+export function cantRecordPairs(node: ClusterNode): boolean {
+  return hasFullDisk(node) && !hasCapability(node.Description.Engine.Labels, 'reserved-pairs');
+}
+
+export function refusalOfDisk(node: ClusterNode): string | undefined {
+  return hasFullDisk(node) ? `the disk of node ${nodeName(node)} is full` : undefined;
+}
+
+export function fullDiskRemedy(node: ClusterNode): Remedy {
+  return readOnly('free some space; to see what uses the disk', 'docker system df', nodeName(node));
+}
