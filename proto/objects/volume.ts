@@ -1,5 +1,5 @@
 /** A volume record, which says which node has the volume's data. The record outlives services, stacks and even that node. */
-import type { NodeId, RemovedVolumeId, VolumeId } from './ids.ts';
+import type { NodeId, RemovedVolumeId, ServiceId, VolumeId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { MirrorStatus, Pair } from './pair.ts';
 import type { Labels } from './service-spec.ts';
@@ -30,6 +30,8 @@ export interface Volume extends Meta<VolumeId> {
   Pair?: Pair;
   /** The headroom of the last pair, with which the next generation begins. */
   Headroom?: number;
+  /** Set from the decision to leave a host on which a service can't start, until that service runs again. */
+  Escape?: Escape;
   /** The operation in progress. A volume has at most one, and only the operation's runner removes it. */
   Operation?: VolumeOperation;
   /** How the last operation ended. */
@@ -41,6 +43,14 @@ export interface Volume extends Meta<VolumeId> {
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
   Backup?: BackupState;
+}
+
+/** One attempt to start a replicated volume's service on the secondary instead. */
+export interface Escape {
+  From: NodeId;
+  ServiceID: ServiceId;
+  /** When the handover began, in ms since the epoch. Absent once it has ended. */
+  LeavingSince?: number;
 }
 
 export interface EndedGeneration {

@@ -25,6 +25,7 @@ import { headroomOf, mirrorOn, wantsTwoCopies, withPair } from '../../model/volu
 import { newVolume } from '../../model/volumes/records.ts';
 import { liveTasksOf, namesPlacedWith, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
+import { escapeDeadline, namesAffectedByTask, withNextEscape } from './escape.ts';
 import { nextPair, reconnectMs, recoveredPair } from './next-pair.ts';
 import { mirrorNames, namesAffectedBy, nextDeadline, pairFacts, upkeepOf } from './pair-facts.ts';
 
@@ -39,7 +40,7 @@ export function pairReconciler(decide = nextPair, recover = recoveredPair): Reco
     if (pair.Inquiry !== undefined) return afterInquiry(view, volume, pair, now, recover);
     const facts = pairFacts(view, volume, pair, now);
     const update = decide(facts) ?? upkeepOf(view, volume, facts);
-    return update && withPair(view, volume, pair, update, now);
+    return update ? withPair(view, volume, pair, update, now) : withNextEscape(view, volume, now);
   }
 
   return {
@@ -58,13 +59,15 @@ export function pairReconciler(decide = nextPair, recover = recoveredPair): Reco
       const object = nextRecord(view, volume, now, newId);
       if (object) return { changes: [{ op: 'update', kind: 'volume', object }] };
       const conversion = conversionStep(view, volume, now, newId);
-      return reconciliation(conversion.changes, earlier(nextDeadline(view, volume, now), conversion.wakeAt));
+      const deadline = earlier(nextDeadline(view, volume, now), escapeDeadline(volume, now));
+      return reconciliation(conversion.changes, earlier(deadline, conversion.wakeAt));
     },
   };
 }
 
 function keysFor(event: StoreEvent, view: View): readonly string[] {
   if (event.kind === 'node') return namesAffectedBy(view, event);
+  if (event.kind === 'task') return namesAffectedByTask(view, event);
   if (event.kind === 'volume') return namesPlacedWith(view, event.object.Spec.Name);
   if (event.kind !== 'service' || event.object.Spec === event.previous?.Spec) return [];
   const slots = new Set(view.find('task', 'service', event.object.ID).map(({ Slot = 1 }) => Slot));
