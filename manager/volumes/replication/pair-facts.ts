@@ -12,6 +12,7 @@ import { copyOn } from '../../model/volumes/copies.ts';
 import { failedPullOn, startedServices, startsOnlyOn } from '../../model/volumes/member-images.ts';
 import { refusalOfHeadroom } from '../../model/volumes/mirror-space.ts';
 import { headroomOf, mirrorOn, refusalOfMirrors, replaceAfterMsOf } from '../../model/volumes/pairs.ts';
+import { isEscaping } from './escape.ts';
 import { growthLimitMs, growthWaitMs, handshakeMs, type PairFacts, reconnectMs } from './next-pair.ts';
 import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
 
@@ -68,6 +69,7 @@ function wantsHandover(view: View, volume: Volume, { Primary, Secondary }: Pair)
     const isSwap = operation.Kind === 'swap' && (operation as { Target?: NodeId }).Target === Secondary;
     return isSwap && Boolean(operation.StopsUsers);
   }
+  if (isEscaping(volume)) return true;
   if (isDrained(view, Primary) || startsOnlyOn(view, volume, { other: Secondary, lacking: Primary }))
     return true;
   const leading = leadingVolume(view, volume);
