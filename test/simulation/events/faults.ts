@@ -10,6 +10,7 @@ import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
 import { calm, type Weather } from '../effects/network.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
+import { fullDiskStories } from '../replication/full-disk-stories.ts';
 import type { Replication } from '../replication/replication.ts';
 import { Stage, stories, storiesWithUser } from '../replication/stories.ts';
 import { type FaultTools, overloadFaults } from './overload.ts';
@@ -88,7 +89,8 @@ export class Faults {
 
   /** Runs one sequence of faults of replicated volumes. Resolves at its end, unless it waits for something that other faults prevent. */
   async tell(replication: Replication): Promise<void> {
-    const names = Object.keys(stories);
+    const drawable = { ...stories, ...fullDiskStories };
+    const names = Object.keys(drawable);
     const drawn = this.#random.integer(2) === 0 ? 'random' : names[this.#random.integer(names.length)]!;
     const name = this.#cluster.scope.story ?? drawn;
     this.done[`story ${name}`] = 1;
@@ -97,7 +99,7 @@ export class Faults {
       powerOn: (one: Machine) => this.#bringUp(one),
     };
     const stage = new Stage({ ...this.#tools(), ...power, isOver: () => this.#isOver }, replication);
-    await (stories[name] ?? storiesWithUser[name]!)(stage, ...replication.members());
+    await (drawable[name] ?? storiesWithUser[name]!)(stage, ...replication.members());
   }
 
   #soon(): void {

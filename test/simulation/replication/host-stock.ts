@@ -7,7 +7,7 @@ import type { Machine } from '../cluster/machine.ts';
 const roomyBytes = 2 ** 50;
 
 export class HostStock {
-  /** While set, no mirror can be created or enlarged. */
+  /** While set, no mirror can be created or enlarged, and no container can be created or started. */
   isDiskFull = false;
   /** While set, pulls fail. */
   isRegistryAway = false;
@@ -17,6 +17,11 @@ export class HostStock {
   constructor({ engine }: Machine) {
     const volumes: EngineVolumes = engine.volumes;
     volumes.freeBytes = async () => (this.isDiskFull ? 0 : roomyBytes);
+    const create = engine.create.bind(engine);
+    const start = engine.start.bind(engine);
+    const refuse = () => Promise.reject(new ShoalError('internal', 'no space left on device'));
+    engine.create = (request) => (this.isDiskFull ? refuse() : create(request));
+    engine.start = (containerId) => (this.isDiskFull ? refuse() : start(containerId));
     const [pull, imageVolumes] = [engine.pull.bind(engine), engine.imageVolumes.bind(engine)];
     engine.imageVolumes = (image) =>
       imageVolumes(image).then((paths) => (this.lacksImages ? undefined : paths));

@@ -21,7 +21,7 @@ export interface StoryTools {
   powerOn(machine: Machine): void;
 }
 
-type Story = (stage: Stage, primary: Machine, secondary: Machine) => Promise<unknown>;
+export type Story = (stage: Stage, primary: Machine, secondary: Machine) => Promise<unknown>;
 
 export class Stage {
   readonly tools: StoryTools;

@@ -5,6 +5,7 @@ import { acceptServiceSpec } from '../../../../manager/api/validation/spec-valid
 import { Maintenance } from '../../../../manager/maintenance/maintenance.ts';
 import { listedVolume } from '../../../../manager/model/volume-descriptions.ts';
 import { headroomOf } from '../../../../manager/model/volumes/pairs.ts';
+import type { HostProbes } from '../../../../manager/model/what-if-question.ts';
 import { ImageKeeper } from '../../../../manager/volumes/replication/image-keeper.ts';
 import { pairFacts } from '../../../../manager/volumes/replication/pair-facts.ts';
 import { pairReconciler } from '../../../../manager/volumes/replication/pair-reconciler.ts';
@@ -14,6 +15,7 @@ import {
   replicationProblems,
 } from '../../../../manager/volumes/replication/replication-problems.ts';
 import { volumeAdviser } from '../../../../manager/volumes/volume-advice.ts';
+import { whatIf } from '../../../../manager/what-if/what-if.ts';
 import { copiesText } from '../../../../proto/api/volumes.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { MemberImage } from '../../../../proto/objects/node.ts';
@@ -24,6 +26,7 @@ import { remedyLine } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
+import { seededRandom } from '../../../simulation/effects/random.ts';
 import { makeNode, makeSpec } from '../../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
@@ -341,5 +344,95 @@ describe('the headroom of a replicated volume', () => {
     assert.equal(world.label('4000g').decide().pair.Headroom, 1024 * gibibyte);
     accept('4000g');
     assert.throws(() => accept('4001g'), /at most 1024g/);
+  });
+});
+
+describe('a replicated volume on a host that can’t start containers', () => {
+  const full = { FreeBytes: 0 };
+  const roomy = { FreeBytes: 9 * gibibyte };
+  const ofOlderRelease = { Description: { Engine: { Labels: { [capabilitiesLabel]: 'mirrors,drbd' } } } };
+  const stocked = () => new PairWorld().stock(n1, { IsPresent: true }).stock(n2, { IsPresent: true });
+  const withWorkingApp = () =>
+    stocked()
+      .add('app', [mount('data')])
+      .run();
+
+  /** Lets three tasks of db fail at their start, and returns whether a handover begins. */
+  function leaves(world: PairWorld): boolean {
+    for (let count = 0; count < 3; count += 1) {
+      const { ID: id, Status } = world.settle().schedule().active('db')[0]!;
+      const failed = { ...Status, State: 'failed', IsStartFailure: true } as const;
+      world.apply([{ op: 'merge', kind: 'task', id, fields: { Status: failed } }]);
+      world.settle().pass(6_000);
+    }
+    return world.schedule().mirrors().decide().decide().pair.IsHandover === true;
+  }
+
+  function finishHandover(world: PairWorld): void {
+    world.run().mirrors({ Role: 'idle' }).decide().mirrors().decide();
+  }
+
+  it('moves once for a service that fails everywhere, and again after the service has run', () => {
+    const world = stocked();
+    assert.ok(leaves(world));
+    finishHandover(world);
+    assert.deepEqual([leaves(world), leaves(world), world.pair.Primary], [false, false, n2]);
+    assert.ok(leaves(world.run().decide()));
+  });
+
+  it('moves back if the new disk is full and the former has room', () => {
+    const world = stocked().node(n1, full);
+    assert.ok(leaves(world));
+    finishHandover(world);
+    assert.equal(leaves(world.node(n2, full)), false);
+    assert.ok(leaves(world.node(n1, roomy)));
+  });
+
+  it('stops working tasks only for a full disk, and only if all services can run on the secondary', () => {
+    const onFullDisk = () => withWorkingApp().node(n1, full);
+    assert.equal(onFullDisk().decide().decide().pair.IsHandover, undefined);
+    assert.equal(leaves(withWorkingApp()), false);
+    assert.equal(leaves(onFullDisk().node(n2, full)), false);
+    assert.equal(leaves(onFullDisk().stock(n2, { IsPresent: false })), false);
+    assert.equal(leaves(onFullDisk().setNode(n1, ofOlderRelease)), false);
+    assert.ok(leaves(onFullDisk()));
+  });
+
+  it('gives up a handover that does not end, and does not repeat it', () => {
+    const world = stocked().node(n1, full);
+    assert.ok(leaves(world));
+    assert.equal(world.run().pass(121_000).mirrors().decide().decide().pair.IsHandover, undefined);
+    assert.equal(leaves(world), false);
+  });
+
+  it('is not protected by a full secondary, which takes over only from a lost primary', () => {
+    const world = stocked().node(n2, full);
+    assert.equal(world.copies(), "n1, n2 (can't take over)");
+    assert.match(world.problems(), /the disk of node n2 is full\nfree some space/);
+    assert.equal(world.setNode(n1, { Spec: { Availability: 'drain' } }).decide().pair.IsHandover, undefined);
+    assert.equal(world.setNode(n1, { Status: { State: 'down' } }).decide().pair.Survivor, n2);
+  });
+
+  it('has the full disk as an obstacle in what-if, unless a primary only has to continue alone', async () => {
+    const probes = { hasImage: async () => true } as unknown as HostProbes;
+    const findings = async ({ store }: PairWorld, lost: NodeId) => {
+      const question = { nodeIds: [lost], isShown: () => true, probes, signal: new AbortController().signal };
+      const { Losses } = await whatIf(store, question, {
+        clock: new VirtualClock(),
+        random: seededRandom(1),
+      });
+      return Losses[0]!.Services.flatMap(({ Outcome, Obstacles, Notes }) => [
+        Outcome,
+        ...Obstacles.map(({ Cause }) => Cause),
+        ...Notes,
+      ]).join();
+    };
+    assert.equal(await findings(stocked().run(), n1), 'moves');
+    assert.equal(await findings(stocked().run().node(n2, full), n1), 'down,disk');
+    const world = stocked().run().node(n1, full);
+    assert.equal(await findings(world, n2), '');
+    assert.equal(await findings(stocked().run().node(n1, full).setNode(n1, ofOlderRelease), n2), 'down,disk');
+    for (const id of [n1, n2, n3]) world.node(id, { ManagerStatus: { Reachability: 'reachable', Addr: id } });
+    assert.match(await findings(world, n2), /may have no quorum, because the disk is full on n1/);
   });
 });
