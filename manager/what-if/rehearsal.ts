@@ -77,8 +77,15 @@ export class Rehearsal {
       if (next === undefined || isRecovered()) return;
       this.now = Math.max(this.now, next);
       for (const { reconciler, key } of this.#wakeTimes.takeDue(this.now))
-        this.#reconcilers[reconciler]!.keys.add(key);
+        if (!this.#hasNewSecondary(key)) this.#reconcilers[reconciler]!.keys.add(key);
     }
+  }
+
+  /** Whether the key names a volume whose lost copy was replaced. No node fills the new copy here, so the pair would try other nodes without end. */
+  #hasNewSecondary(key: string): boolean {
+    const original = this.#pairs.find(({ Spec }) => Spec.Name === key);
+    const pair = this.view.get('volume', original?.ID)?.Pair;
+    return pair !== undefined && !membersOf(pair).includes(this.#options.lost.ID);
   }
 
   async #reconcile(): Promise<void> {
