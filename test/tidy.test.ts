@@ -195,7 +195,7 @@ function startsFunction(lines: readonly string[], start: number, indent: string)
 const readersOfText = [
   /^agent\/(engine\/(docker\/docker-(engine|volumes)|network-refusals|pull-failures)|images\/images)\.ts$/,
   /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
-  /^agent\/(maintenance\/firewall-listings|volumes\/transfer\/tar)\.ts$/,
+  /^agent\/(maintenance\/firewall-listings|volumes\/(transfer\/tar|backup\/paused-copy))\.ts$/,
   /^cli\/(client\/local-docker|commands\/volume\/local-archive|daemon\/daemon-flags)\.ts$/,
   /^proto\/(api\/http-errors|backup\/restic.*|rpc\/grpc-server|objects\/older-sentences)\.ts$/,
 ];

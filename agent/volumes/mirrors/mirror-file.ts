@@ -1,8 +1,8 @@
 /** Reads and writes mirrors.json. Like the markers of volumes, this file is kept when the node leaves its cluster. */
 import { join } from 'node:path';
+import { removeReservedFile, writeReservedFile } from '../../../proto/runtime/durable-file.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { readJsonFileSync } from '../../../proto/runtime/json-file.ts';
-import { removeReservedFile, writeReservedFile } from '../../../proto/runtime/reserved-file.ts';
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import type { MirrorEntry } from './devices.ts';
 
