@@ -1,21 +1,8 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
-import { selectJobs } from './selection.ts';
 
 describe('the queue of test files', () => {
-  it('never lets two files whose hosts have their own kernels run at once', () => {
-    const paths = ['power/replication', 'power/engine-crash', 'nodes/agent'].map(
-      (name) => `dist/test/lab/${name}.test.js`,
-    );
-    const jobs = selectJobs(paths, { stages: [], only: [], all: true, campaigns: false });
-    const [first, second, other] = jobs;
-    const queue = new JobQueue(jobs);
-    assert.deepEqual([queue.take(3), queue.take(3), queue.take(3)], [first, other, undefined]);
-    queue.end(first!);
-    assert.equal(queue.take(3), second);
-  });
-
   it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', () => {
     const limits = fc.infiniteStream(fc.integer({ min: 1, max: 4 }));
     fc.assert(

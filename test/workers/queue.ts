@@ -18,7 +18,7 @@ export interface Job {
   readonly mayBeRepeated?: boolean;
   /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
-  /** Whether the file's hosts have their own kernels. No two such files run at once. */
+  /** Whether the file's hosts have their own kernels. */
   readonly needsKernel?: boolean;
   /** Whether the file gets only the processor time that other files leave unused. */
   readonly isBackground?: boolean;
@@ -52,9 +52,7 @@ export class JobQueue {
 
   #next(limit: number): Job | undefined {
     const { size } = this.#running;
-    const hasKernels = [...this.#running].some((job) => job.needsKernel);
-    const index = this.#shared.findIndex((job) => !(hasKernels && job.needsKernel));
-    if (this.foreground < limit && index >= 0) return this.#shared.splice(index, 1)[0];
+    if (this.foreground < limit && this.#shared.length > 0) return this.#shared.shift();
     if (this.#background.length > 0 && (size === this.foreground || size < limit))
       return this.#background.shift();
     return size === 0 ? this.#alone.shift() : undefined;

@@ -79,6 +79,10 @@ describe('the list of test files', () => {
     );
   });
 
+  it('never lets two files whose hosts have their own kernels run at once', () => {
+    assert.ok(files.filter(({ needsKernel, needsQuiet }) => needsKernel && !needsQuiet).length <= 1);
+  });
+
   it('has one lab file for each main feature', () => {
     const features = files.flatMap(({ feature }) => feature ?? []);
     assert.equal(new Set(features).size, features.length);

@@ -17,7 +17,7 @@ export interface TestFile {
   readonly isBackground?: true;
   /**
    * The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run.
-   * All labs pin these kernels to the same cores, so only one such file runs at a time.
+   * All labs pin these kernels to the same cores, so all such files but one must have `needsQuiet`.
    */
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
