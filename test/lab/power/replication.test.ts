@@ -11,6 +11,7 @@ const usual = [
   'a failed disk of the secondary',
   'a crash of the primary’s daemon',
   'a primary without daemon and engine',
+  'a full disk of the primary',
   'a power cut of the primary',
 ];
 

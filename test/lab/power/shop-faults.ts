@@ -1,8 +1,9 @@
 /** The faults that a replicated volume must survive. Each returns when its cause is gone. */
 import assert from 'node:assert/strict';
+import { mirrorTunnelPort } from '../../../proto/options/ports.ts';
 import { nodesSeenBy } from '../cluster.ts';
 import { type LabHost, waitClosely, waitFor } from '../lab.ts';
-import { patienceMs, type Shop } from './shop.ts';
+import { dataVolume, patienceMs, type Shop } from './shop.ts';
 import { runAsService, shutDownCommand } from './shutdown.ts';
 
 type Victim = 'primary' | 'secondary' | 'leader';
@@ -109,11 +110,31 @@ async function deadDaemonAndEngine(shop: Shop): Promise<void> {
   shop.away.delete(host);
 }
 
+/** The primary must record that it continues alone, and later that it hands over, because its next container can't start. */
+async function fullDisk(shop: Shop): Promise<void> {
+  const [host] = await shop.roles();
+  const filler = `${host.dataDir}/../docker/filler`;
+  const fill = () => host.exec('sh', '-c', `fallocate -l 1T ${filler}; cat /dev/zero >>${filler}.rest; true`);
+  shop.away.add(host);
+  await fill();
+  await host.exec('sh', '-c', `iptables -t raw -I PREROUTING -p udp --dport ${mirrorTunnelPort} -j DROP`);
+  await continuesAlone(shop);
+  await shop.lab.script('heal');
+  await shop.bothCurrent();
+  await fill();
+  const pid = `docker inspect -f '{{.State.Pid}}' $(docker ps -q --filter volume=${dataVolume})`;
+  await host.exec('sh', '-c', `kill -9 $(${pid})`);
+  await writesWithout(shop, host);
+  await host.exec('rm', '-f', filler, `${filler}.rest`);
+  shop.away.delete(host);
+}
+
 /** The primary can still flush, so these faults must not even lose what the application has not flushed. */
 export const orderlyFaults = {
   'a crash of the primary’s engine': silentEngine('KILL'),
   'a hung engine of the primary': silentEngine('STOP'),
   'a crash of the primary’s daemon': daemonCrash,
+  'a full disk of the primary': fullDisk,
 };
 
 const firstFaults = {
