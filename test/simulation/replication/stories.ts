@@ -288,6 +288,7 @@ export const stories: Readonly<Record<string, Story>> = {
   },
   async 'unreported-disk'(stage, primary, secondary) {
     primary.killAgent(() => false);
+    await delay(stage.tools.cluster.clock, silentHostMs);
     await stage.wait(1_500);
     await unreportedDisk(stage, primary, secondary);
   },
