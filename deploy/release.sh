@@ -24,7 +24,10 @@ is_unchanged || fail 'commit or remove the changes that git status shows'
 [[ -z $(git tag --list "v$version") ]] || fail "v$version is already tagged: raise the version in package.json"
 grep -qxF "## $version" CHANGELOG.md || fail "CHANGELOG.md has no heading \"## $version\": write that section, or remove \"(unreleased)\""
 due=$(node dist/test/verify.js --list)
-[[ -z $due ]] || fail $'these checks have no pass with the present files. Run npm run verify, and commit its record.\n'"$due"
+if [[ -n $due ]]; then
+  echo "$due" >&2
+  fail 'the checks above have no pass with the present files. Run "npm run verify -- --ci" and "npm run verify", and commit test/verify/passes.txt'
+fi
 
 export CI=true # With CI, a skipped test fails its step.
 for step in build_packages install_packages .ci/run; do

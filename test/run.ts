@@ -52,7 +52,8 @@ function runCommands(stage: string): Report[] {
   console.log(`\n== ${stage}`);
   return commandStages[stage]!.map(([program, ...args]) => {
     const { status } = spawnSync(join(root, program), args, { cwd: root, stdio: 'inherit' });
-    return reportOf(stage, basename(program), status === 0 ? undefined : 'see above', `npm test -- ${stage}`);
+    const advice = program.endsWith('biome') ? 'see above; npm run format corrects the format' : 'see above';
+    return reportOf(stage, basename(program), status === 0 ? undefined : advice, `npm test -- ${stage}`);
   });
 }
 
@@ -64,7 +65,8 @@ function testFiles(): string[] {
 }
 
 function prepareSlowFiles(jobs: readonly Job[], { all, only }: Selection): void {
-  if (all) spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
+  if (all && jobs.some(({ isQuick }) => !isQuick))
+    spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
   if (jobs.some(({ needsKernel }) => needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });

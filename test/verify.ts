@@ -11,7 +11,7 @@ Runs the checks that are due, the shortest first, and stops at the first failure
 
   --list       only prints the checks that would run, with their expected seconds
   --minutes N  starts only checks that are expected to end within N minutes from now
-  CHECK…       runs these checks, also if they are not due
+  CHECK…       runs these checks, also if they are not due; for example lint, manager/raft or lab/setup/nat
   --ci         runs .ci/run instead, and records a pass for each check that CI runs completely`;
 
 const { values, positionals } = commandLine(usage, {
@@ -37,9 +37,9 @@ function readChecks(): Check[] {
   return checksOf(files, benches);
 }
 
-function fail(message: string): never {
+function fail(message: string, status = 1): never {
   console.error(`verify: ${message}`);
-  process.exit(1);
+  process.exit(status);
 }
 
 /** Runs the command that performs `checks`, and records the result. A failure cancels their earlier passes. */
@@ -62,29 +62,40 @@ function run(name: string, command: string, checks: readonly Check[]): void {
     else console.log(`verify: ${name} stays due, because its files have changed since the build`);
   }
   writeFileSync(recordPath, formatRecord(current, passes));
-  if (status !== 0) fail(`${name} failed. Again: npm run verify -- ${name}`);
+  if (status !== 0) fail(`${name} failed. To run it again and record a pass: npm run verify -- ${name}`);
 }
 
 const checks = readChecks();
 const named = positionals.map(
   (name) =>
     checks.find((check) => check.name === name) ??
-    fail(`${name} is not a check: see --list and ${recordPath}`),
+    fail(
+      `${name} is not a check. A check's name is a path below test/, without .test.ts: see --list and ${recordPath}`,
+      2,
+    ),
 );
 const chosen = named.length > 0 ? named : dueChecks(checks, readRecord());
 const inCi = checks.filter(({ isInCi }) => isInCi);
+const total = (some: readonly Check[]) =>
+  `${some.length} (about ${Math.ceil(some.reduce((sum, { seconds }) => sum + seconds, 0) / 60)} min)`;
+const tooLong: Check[] = [];
 if (values.list) {
   let endSeconds = 0;
-  for (const { name, seconds } of values.ci ? inCi : chosen) {
-    endSeconds += seconds;
-    if (endSeconds <= budgetSeconds) console.log(`${String(seconds).padStart(5)} s  ${name}`);
+  for (const check of values.ci ? inCi : chosen) {
+    endSeconds += check.seconds;
+    if (endSeconds > budgetSeconds) tooLong.push(check);
+    else console.log(`${String(check.seconds).padStart(5)} s  ${check.name}`);
   }
-} else {
-  if (values.ci) run('--ci', '.ci/run', inCi);
-  else
-    for (const check of chosen)
-      if (process.uptime() + check.seconds <= budgetSeconds) run(check.name, check.command, [check]);
-  console.log(
-    `\nverify: nothing failed. Checks that are still due: ${dueChecks(readChecks(), readRecord()).length}`,
-  );
+} else if (values.ci) run('--ci', '.ci/run', inCi);
+else {
+  for (const check of chosen) {
+    if (process.uptime() + check.seconds > budgetSeconds) tooLong.push(check);
+    else run(check.name, check.command, [check]);
+  }
+  console.log(`\nverify: checks that have passed now: ${chosen.length - tooLong.length}`);
 }
+// The release reads the list from the standard output.
+if (tooLong.length > 0) console.error(`verify: checks that don't fit into --minutes: ${total(tooLong)}`);
+console.error(
+  `verify: checks that are due: ${total(dueChecks(values.list ? checks : readChecks(), readRecord()))}`,
+);

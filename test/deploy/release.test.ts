@@ -96,7 +96,7 @@ describe('the checks before a release', () => {
   it('a release refuses a stale pass, until the checks that cover the change have passed again', () => {
     write('agent/routes/new.ts', '');
     commit('1.0.0');
-    assertRefused(/no pass with the present files.*bench\/routes/s);
+    assertRefused(/bench\/routes.*no pass with the present files/s);
     const { calls } = verify();
     assert.deepEqual([calls.includes(benchmark), calls.includes('npm run mutants')], [true, false]);
     commit('1.0.0');
