@@ -214,6 +214,7 @@ step_mount() {
   mountpoint -q mount || mount -t ext4 -o noatime,commit=1 "$DEVICE" mount
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
   # Only this step's process group is killed at its end. The flusher must not inherit its lock either.
+  # shellcheck disable=SC2016 # The inner shell expands it.
   setsid -w sh -c 'sh -c "$FLUSHER" flusher.sh &' </dev/null >/dev/null 2>&1 8>&-
 }
 

@@ -410,6 +410,7 @@ describe('a replicated volume on a host that can’t start containers', () => {
     assert.equal(world.copies(), "n1, n2 (can't take over)");
     assert.match(world.problems(), /the disk of node n2 is full\nfree some space/);
     assert.equal(world.setNode(n1, { Spec: { Availability: 'drain' } }).decide().pair.IsHandover, undefined);
+    world.mirrors({}, { Link: 'connecting' });
     assert.equal(world.setNode(n1, { Status: { State: 'down' } }).decide().pair.Survivor, n2);
   });
 
