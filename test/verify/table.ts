@@ -114,10 +114,8 @@ export const table: readonly Row[] = [
     covers: cluster,
   },
   { checks: below('lab', '* benches dashboard debian docker monitoring packages upgrade'), covers: product },
-  {
-    checks: ['agent', 'bench', 'cli', 'conformance', 'manager', 'proto', 'campaign/properties'],
-    covers: product,
-  },
+  { checks: ['agent', 'manager', 'proto'], covers: [...projects, ...monitoring] },
+  { checks: ['bench', 'cli', 'conformance', 'campaign/properties'], covers: product },
 ];
 
 /** The campaigns that are not test files, each with the program in `test/` that runs it. The seconds are guesses, which a pass replaces. */
