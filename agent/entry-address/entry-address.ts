@@ -15,7 +15,7 @@ import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { bindError } from '../routes/host-checks.ts';
 import { StepQueue } from '../routes/step-queue.ts';
-import { keepalivedConfig } from './keepalived-config.ts';
+import { configForRestart, keepalivedConfig } from './keepalived-config.ts';
 import { KeepalivedProcess } from './keepalived-process.ts';
 
 const checkMs = 1_000;
@@ -69,8 +69,12 @@ export class EntryAddress {
   /** Stops managing keepalived. It keeps running, unless `handsOver` is set. */
   async stop(handsOver: boolean): Promise<void> {
     await this.#steps.stop();
-    if (handsOver || this.#options.isInContainer)
-      await this.#keepalived.end().catch((error: unknown) => this.#onFailure(error));
+    try {
+      if (handsOver || this.#options.isInContainer) await this.#keepalived.end();
+      else await this.#announceRestart();
+    } catch (error) {
+      this.#onFailure(error);
+    }
   }
 
   async leave(): Promise<void> {
@@ -117,16 +121,21 @@ export class EntryAddress {
       if (!(await bindError(one.source ?? '', 0))) addresses.push(one);
     if (addresses.length === 0) return this.#keepalived.end();
     const setting = { ...wanted, addresses };
-    const fitness = { lacksRoutes: this.#options.lacksRoutes(), daemonPid: process.pid };
-    const config = keepalivedConfig(setting, fitness);
+    const { heartbeatFile } = this.#keepalived;
+    const config = keepalivedConfig(setting, { lacksRoutes: this.#options.lacksRoutes(), heartbeatFile });
     const running = await this.#keepalived.runningConfig();
-    if (running === config) return;
+    if (running === config) return this.#keepalived.sendHeartbeat();
     if (running === undefined) await this.#keepalived.end();
     await this.#expectPeers(setting);
     if (running !== undefined) return this.#keepalived.reload(config);
     const program = this.#program;
     if (program === undefined) throw new Error('keepalived is not installed');
     await this.#keepalived.start(program, config);
+  }
+
+  async #announceRestart(): Promise<void> {
+    const running = await this.#keepalived.runningConfig();
+    if (running !== undefined) await this.#keepalived.reload(configForRestart(running));
   }
 
   /**

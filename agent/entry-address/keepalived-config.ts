@@ -11,10 +11,18 @@ import { parseAddress } from '../../proto/syntax/ip-address.ts';
 export interface Fitness {
   /** Whether there are routes that this node doesn't answer. */
   readonly lacksRoutes: boolean;
-  readonly daemonPid: number;
+  /** shoald keeps creating this file, and keepalived's check removes it. Unlike a file's age, that doesn't depend on the clock. */
+  readonly heartbeatFile: string;
 }
 
-export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, daemonPid }: Fitness): string {
+const checkSeconds = 5;
+/**
+ * After this time without shoald, the node's list of tasks may be outdated. The managers have replaced the tasks of a dead or hung daemon by then,
+ * but they wait for a restart.
+ */
+const toleratedSeconds = { silence: 15, restart: 60 };
+
+export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, heartbeatFile }: Fitness): string {
   // An unfit node only lowers its priority, because it is better than no holder.
   const priority = 200 - (setting.is_drained ? 20 : 0) - (lacksRoutes ? 100 : 0);
   const instances = (setting.addresses ?? []).map(({ address = '', device, source, peers = [] }) => {
@@ -55,14 +63,18 @@ export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, daemonPid
   vrrp_garp_lower_prio_delay 1
   vrrp_garp_master_refresh 30
 }
-# After a minute without shoald, this node's list of tasks may be outdated.
 vrrp_script shoald {
-  script "/usr/bin/test -d /proc/${daemonPid}"
-  interval 5
-  fall 12
+  script "/bin/rm '${heartbeatFile}'"
+  interval ${checkSeconds}
+  fall ${toleratedSeconds.silence / checkSeconds}
   weight -50
 }
 ${instances.join('')}`;
+}
+
+/** Returns the configuration for the time in which shoald restarts in order. */
+export function configForRestart(config: string): string {
+  return config.replace(/^ {2}fall \d+$/m, `  fall ${toleratedSeconds.restart / checkSeconds}`);
 }
 
 /** Returns the addresses of a configuration as `ip address` takes them, such as `192.0.2.10/32 dev eth0`. */

@@ -17,6 +17,7 @@ const stopTimeoutMs = 3_000;
 const pollMs = 20;
 
 export class KeepalivedProcess {
+  readonly heartbeatFile: string;
   readonly #folder: string;
   readonly #config: string;
   readonly #clock: Clock;
@@ -24,6 +25,7 @@ export class KeepalivedProcess {
   constructor(runDir: string, clock: Clock) {
     this.#folder = join(runDir, 'entry-address');
     this.#config = join(this.#folder, 'keepalived.conf');
+    this.heartbeatFile = join(this.#folder, 'heartbeat');
     this.#clock = clock;
   }
 
@@ -49,6 +51,10 @@ export class KeepalivedProcess {
       (reason) => new Error(`keepalived ${reason}`),
     );
     await moveToOwnScope('shoal-entry-address', "keepalived for Shoal's entry address", [pid!, child]);
+  }
+
+  async sendHeartbeat(): Promise<void> {
+    if (!existsSync(this.heartbeatFile)) await replaceFile(this.heartbeatFile, '', { flush: false });
   }
 
   /** A holder keeps its address during the reload. */
@@ -77,6 +83,7 @@ export class KeepalivedProcess {
 
   async #write(config: string): Promise<void> {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await this.sendHeartbeat();
     await replaceFile(this.#config, config, { flush: false });
   }
 

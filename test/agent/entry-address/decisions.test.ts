@@ -89,7 +89,7 @@ describe('entry addresses', () => {
   it('prefers a drained node that answers routes to an active node that does not', () => {
     const setting = settingsOf([a, b]).get(a.ID)!;
     const config = (is_drained: boolean, lacksRoutes: boolean) =>
-      keepalivedConfig({ ...setting, is_drained }, { lacksRoutes, daemonPid: 7 });
+      keepalivedConfig({ ...setting, is_drained }, { lacksRoutes, heartbeatFile: '/run/heartbeat' });
     const configs = [config(false, false), config(true, false), config(false, true), config(true, true)];
     assert.deepEqual(
       configs.map((text) => /priority (\d+)/.exec(text)![1]),

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { ownAddresses } from '../../../proto/networks/nat.ts';
 import { healthPath } from '../../../proto/routes/settings.ts';
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
-import { formCluster, nodesSeenBy } from '../cluster.ts';
+import { formCluster, isReady, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, waitForRunning, webServer } from '../requests.ts';
 
@@ -105,6 +105,7 @@ describe('lab: an entry address', () => {
     await sh(holder, 'ip -o monitor address >/run/changes 2>&1 & echo $! >/run/monitor.pid');
     await holder.killShoald('SIGTERM');
     await answersAt(`${ipv4}:80`, `${ipv4}:8080`);
+    assert.match(await sh(holder, 'cat $(find /run/shoal -name keepalived.conf)'), /interval 5\s+fall 12/);
     await holder.startShoald();
     await waitFor(
       'doctor to check the holder',
@@ -132,6 +133,16 @@ describe('lab: an entry address', () => {
     await oneHolder(ipv4, lab.hosts, holder);
     await allAnswer();
     await sh(holder, 'umount /usr/sbin/haproxy');
+  });
+
+  it('hands the address over when the holder’s shoald hangs', async () => {
+    const holder = await oneHolder(ipv4);
+    const pid = holder.shoaldPids()[0]!;
+    process.kill(pid, 'SIGSTOP');
+    await oneHolder(ipv4, lab.hosts, holder).finally(() => process.kill(pid, 'SIGCONT'));
+    await waitFor('all nodes', boundMs, async () => (await nodesSeenBy(first)).every(isReady));
+    await waitForRunning(first, 'web', 3);
+    await allAnswer();
   });
 
   it('removes the address of a killed keepalived, and doctor reports that no node can start another', async () => {
