@@ -17,8 +17,9 @@ import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { asShoalError, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { LoopTime } from '../../proto/runtime/loop-time.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
 import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
+import { isPinnedEndpoint } from '../model/pinned-tasks.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { timeoutFactorOf } from '../model/timeout-factor.ts';
 import { AssignmentStream } from './assignment-stream.ts';
@@ -53,6 +54,8 @@ const nanosPerMillisecond = 1_000_000;
  */
 const stockReturnMs = 15_000;
 const retryDownMs = 1_000;
+/** A host answers within one round trip. The wait for a dead host delays the replacement of its tasks, so it is short. */
+const lastProbeMs = 300;
 
 export interface DispatcherOptions extends ComponentOptions<WatchedView> {
   readonly random: Random;
@@ -72,6 +75,7 @@ export class Dispatcher {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #log: Log;
+  readonly #isHostUp: DispatcherOptions['isHostUp'];
   readonly #batch: StatusBatch;
   readonly #loopTime: LoopTime;
   readonly #table: SessionTable;
@@ -89,6 +93,7 @@ export class Dispatcher {
     this.#clock = options.clock;
     this.#random = options.random;
     this.#log = options.log;
+    this.#isHostUp = options.isHostUp;
     this.#batch = new StatusBatch(options.propose);
     this.#registrar = new Registrar(this.#batch, options.clock, options.log);
     this.endpoints = new EndpointPublisher({
@@ -320,16 +325,28 @@ export class Dispatcher {
 
   /** Marks the node as down. Does nothing when it has a session. */
   markDown(nodeId: NodeId, reason: string): void {
+    const store = this.#store;
+    const hasPinnedTask = store.find('task', 'node', nodeId).some((task) => isPinnedEndpoint(store, task));
+    if (this.#isHostUp && hasPinnedTask) {
+      // The task would be replaced before down-hosts.ts has probed its host.
+      const silence = delay(this.#clock, lastProbeMs).then(() => false);
+      void Promise.race([this.#isHostUp(nodeId), silence]).then((isHostUp) =>
+        this.#recordDown(nodeId, { Message: reason, ...(isHostUp && { IsHostUp: isHostUp }) }),
+      );
+    } else this.#recordDown(nodeId, { Message: reason });
+  }
+
+  #recordDown(nodeId: NodeId, details: { Message: string; IsHostUp?: true }): void {
     if (this.#unsubscribe === undefined || this.#table.isRegistered(nodeId)) return;
     const node = this.#store.get('node', nodeId);
     if (node === undefined || node.Status.State === 'down') return;
-    const fields = { Status: { State: 'down', Message: reason, Addr: node.Status.Addr } as const };
+    const fields = { Status: { State: 'down', ...details, Addr: node.Status.Addr } as const };
     this.#batch.add({ op: 'merge', kind: 'node', id: nodeId, fields }).catch((error: unknown) => {
       this.#log.warn(
         { node: nodeId, error: messageOf(error) },
         "can't record that the node is down; trying again",
       );
-      this.#clock.after(retryDownMs, () => this.markDown(nodeId, reason));
+      this.#clock.after(retryDownMs, () => this.markDown(nodeId, details.Message));
     });
   }
 

@@ -7,6 +7,7 @@ import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
+import { isPinnedEndpoint } from '../model/pinned-tasks.ts';
 import { mayStillWork } from '../model/services/kept-tasks.ts';
 import type { View } from '../model/view.ts';
 import { volumeOnNodeOf } from '../model/volumes/location.ts';
@@ -89,5 +90,5 @@ function isAwaited(view: View, nodeId: NodeId): boolean {
 
 function waits(view: View, task: Task): boolean {
   const { afterMs } = serviceOption(view.get('service', task.ServiceID)?.Spec.Labels ?? {}, 'partition');
-  return afterMs > 0 || volumeOnNodeOf(view, task) !== undefined;
+  return afterMs > 0 || volumeOnNodeOf(view, task) !== undefined || isPinnedEndpoint(view, task);
 }

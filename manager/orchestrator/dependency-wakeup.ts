@@ -32,7 +32,8 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
       const isBack = isResponsive(object) && !(previous && isResponsive(previous));
       // Moved tasks wait until their dependencies on drained nodes have moved too, or until those nodes are no longer drained.
       const stays = previous?.Spec.Availability === 'drain' && object.Spec.Availability !== 'drain';
-      if (!isBack && !stays) return [];
+      const hostAnswers = object.Status.IsHostUp && !previous?.Status.IsHostUp;
+      if (!isBack && !stays && !hostAnswers) return [];
       const ids = new Set(view.find('task', 'node', object.ID).map((task) => task.ServiceID));
       return [...ids].flatMap((id) => {
         const service = view.get('service', id);

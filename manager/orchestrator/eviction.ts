@@ -15,6 +15,7 @@ import { isActive, isAssigned, isLive, isStopping } from '../../proto/objects/ta
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Change, markTask } from '../model/change.ts';
+import { mayRunElsewhere } from '../model/pinned-tasks.ts';
 import {
   earlier,
   nothing,
@@ -22,14 +23,12 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
-import { isResponsive, unmetDependencies } from '../model/services/dependencies.ts';
+import { unmetDependencies } from '../model/services/dependencies.ts';
 import { lookAgainMs, mayStillWork, silentHostMs } from '../model/services/kept-tasks.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { placedSpec } from '../model/volumes/directories.ts';
 import { volumeOnNodeOf } from '../model/volumes/location.ts';
-import { constraintProblem } from './slot/service-context.ts';
 import { createdAtMs } from './slot/slot.ts';
 
 /** This is longer than an engine restart or upgrade takes. If the agent is gone too, the node is marked down within seconds. */
@@ -111,12 +110,7 @@ function awaitsEngine(task: Task): boolean {
 function canBeReplaced(view: View, task: Task): boolean {
   const service = view.get('service', task.ServiceID)!;
   if (volumeOnNodeOf(view, task) || unmetDependencies(view, service, 'start').length > 0) return false;
-  const spec = placedSpec(view, service.ID, service.Spec);
-  return view
-    .list('node')
-    .some(
-      (node) => isResponsive(node) && node.Spec.Availability === 'active' && !constraintProblem(node, spec),
-    );
+  return mayRunElsewhere(view, service, task);
 }
 
 /** Returns the active tasks that are assigned to the node, oldest first. */

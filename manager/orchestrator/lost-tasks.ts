@@ -10,6 +10,7 @@ import { isActive, startupStates } from '../../proto/objects/task-state.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciler, reconciliation } from '../model/reconciler-interface.ts';
+import { lookAgainMs } from '../model/services/kept-tasks.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { modeName, slotKey } from '../model/tables.ts';
@@ -48,6 +49,8 @@ export const lostTasks: Reconciler = {
     const reserve = count > unlimitedReplacements ? limitReplacements(view, now) : () => true;
     const changes: Change[] = [];
     let wakeAt = quietAt > now ? quietAt : undefined;
+    // A task that stays for lack of another node must be replaced when such a node appears.
+    if (view.list('node').some(({ Status }) => Status.IsHostUp)) wakeAt = earlier(wakeAt, now + lookAgainMs);
     for (const [service, slots] of lost) {
       const context = makeContext(view, service, now, newId, steadySince);
       for (const key of slots) {

@@ -8,8 +8,9 @@
  * - service_healthy: one of its tasks runs; a task with a health check runs only once the check has passed
  * - service_completed_successfully: as many tasks completed as the service asks for; for a job, only the current run counts
  *
- * A running task counts only if its node and that node's engine respond, because its status may be outdated otherwise. A task
- * that is meant to stop doesn't count, because a lost node that returns reports its own status before the status of its tasks.
+ * A running task counts only if its node and that node's engine respond, because its status may be outdated otherwise, or if it keeps its
+ * traffic on a host that has lost only its daemon. A task that is meant to stop doesn't count, because a lost node that returns reports its own status before
+ * the status of its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isPaused } from '../../../proto/objects/service.ts';
@@ -26,6 +27,7 @@ import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
+import { mayStillWork } from './kept-tasks.ts';
 
 /**
  * Why dependencies are checked: to start a task, to start a version that doesn't run yet, to update a service, or to move a task to another node.
@@ -179,7 +181,9 @@ function isHealthy(task: Task): boolean {
 function isStatusValid(view: View, task: Task): boolean {
   if (task.Status.State === 'complete') return true;
   const node = view.get('node', task.NodeID);
-  return task.DesiredState === 'running' && node !== undefined && isResponsive(node);
+  if (task.DesiredState !== 'running' || node === undefined) return false;
+  const lacksOnlyDaemon = node.Status.IsHostUp === true && node.Private.EngineDownSince === undefined;
+  return isResponsive(node) || (lacksOnlyDaemon && mayStillWork(view, task));
 }
 
 /**

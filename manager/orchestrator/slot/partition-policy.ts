@@ -13,6 +13,7 @@ import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { Change } from '../../model/change.ts';
+import { isPinnedEndpoint } from '../../model/pinned-tasks.ts';
 import { endedByItself } from '../../model/services/failures.ts';
 import { isFenced } from '../../model/services/kept-tasks.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
@@ -39,12 +40,17 @@ function keepingVolume({ view }: ServiceContext, task: Task, { Status }: Cluster
   return hasEnded || task.Private.Eviction ? undefined : volumeOnNodeOf(view, task);
 }
 
+function keepsServing({ view }: ServiceContext, task: Task, { Status, Spec }: ClusterNode): boolean {
+  return Status.IsHostUp === true && Spec.Availability !== 'drain' && isPinnedEndpoint(view, task);
+}
+
 /**
  * Returns when (ms since the epoch) a task on a down node is replaced; Infinity means not while the node is down. The time
  * depends on the service's current settings, and on the settings that the agent received with the task.
  */
 function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): number {
   if (keepingVolume(context, task, node) !== undefined) return Number.POSITIVE_INFINITY;
+  if (keepsServing(context, task, node)) return Number.POSITIVE_INFINITY;
   // The task was evicted because the user has chosen another copy of its volume.
   if (task.Private.Eviction?.isForVolume) return stoppedByAgentAt(context, task, node) ?? 0;
   const { afterMs } = serviceOption(context.service.Spec.Labels, 'partition');
@@ -113,6 +119,8 @@ export function explainToleration(
 }
 
 function explainWait(context: ServiceContext, task: Task, node: ClusterNode, until: number): string {
+  if (keepsServing(context, task, node))
+    return ', but its host answers: the task stays, because no other node satisfies its constraints; restart shoald on that host';
   if (Number.isFinite(until)) {
     const waitMs = until - downSince(context, node);
     if (waitMs === repeatedLossMs(context, task)) {

@@ -1,10 +1,13 @@
 /** Tests which tasks and volumes stay on n1 while its host runs, but its engine or its daemon is silent. */
 import assert from 'node:assert/strict';
+import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
 import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
+import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
+import { seededRandom } from '../../simulation/effects/random.ts';
 import { n1 } from './replication/pair-examples.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -12,6 +15,7 @@ type Service = Parameters<VolumeWorld['add']>;
 
 const db: Service = ['db', [mount('data')]];
 const needsDb = { Labels: { 'shoal.depends-on': 'db' } };
+const pinned = { TaskTemplate: { Placement: { Constraints: ['node.hostname!=n2', 'node.hostname!=n3'] } } };
 const fenced = { Labels: { 'shoal.partition.stop-on-isolation': 'true' } };
 
 function onFirstNode(...services: Service[]): VolumeWorld {
@@ -31,7 +35,6 @@ function withSilentEngine(...services: Service[]): VolumeWorld {
 }
 
 describe('a host with a silent engine', () => {
-  const pinned = { TaskTemplate: { Placement: { Constraints: ['node.hostname==n1'] } } };
   const tasks: [title: string, services: Service[], desired: string][] = [
     ['keeps a task with a volume', [['app', [mount('data')]]], 'running'],
     ['keeps a task that no other node may run', [['app', [], pinned]], 'running'],
@@ -83,6 +86,62 @@ describe('a host with a silent engine', () => {
       assert.deepEqual([leavesIn(19_999), leavesIn(20_000)], [false, leaves]);
     });
   }
+});
+
+describe('a host that has lost only its daemon', () => {
+  const down = (IsHostUp?: true) => ({ Status: { State: 'down' as const, ...(IsHostUp && { IsHostUp }) } });
+
+  /** Returns a task on an overlay network, which only n1 may run. */
+  function pinnedEndpoint() {
+    const world = onFirstNode(['app', [], pinned]);
+    const { ID } = world.running('app')[0]!;
+    const NetworksAttachments = [{ NetworkID: 'overlay' as NetworkId, Addresses: ['10.0.1.2/24'] }];
+    world.apply([{ op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } }]);
+    return { world, desired: () => world.runFor(5_000).task(ID).DesiredState };
+  }
+
+  for (const [isUp, outcome] of [
+    [true, 'running'],
+    [false, 'shutdown'],
+  ] as const) {
+    it(`${isUp ? 'keeps' : 'loses'} a task that no other node may run, if it ${isUp ? 'answers' : 'is silent'}`, async () => {
+      const { world, desired } = pinnedEndpoint();
+      const clock = new VirtualClock();
+      const dispatcher = new Dispatcher({
+        ...{ store: world.store, clock, log: silentLog, random: seededRandom(1) },
+        propose: async (changes) => world.apply(changes) as never,
+        isHostUp: () => (isUp ? Promise.resolve(true) : new Promise(() => {})),
+      });
+      dispatcher.start();
+      dispatcher.markDown(n1, 'heartbeat failure');
+      await clock.run(400);
+      dispatcher.stop();
+      assert.equal(world.store.get('node', n1)!.Status.State, 'down');
+      assert.equal(desired(), outcome);
+    });
+  }
+
+  it('says why that task stays, and loses it when another node may run it', () => {
+    const { world, desired } = pinnedEndpoint();
+    world.setNode('n1', down(true));
+    assert.equal(desired(), 'running');
+    assert.match(world.wait('app'), /n1 is down, but its host answers: .* restart shoald/);
+    world.setNode('n2', { Description: { Hostname: 'spare' } });
+    assert.equal(desired(), 'shutdown');
+  });
+
+  it('lets a replacement start whose dependency stays on that host', () => {
+    const world = onFirstNode(db, ['app', [], needsDb]);
+    const runsElsewhere = () =>
+      world
+        .runFor(5_000)
+        .nodes('app')
+        .some((node) => node !== n1);
+    world.setNode('n1', down());
+    assert.equal(runsElsewhere(), false);
+    world.setNode('n1', down(true));
+    assert.equal(runsElsewhere(), true);
+  });
 });
 
 describe('the host of a down node', () => {

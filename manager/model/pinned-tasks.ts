@@ -1,0 +1,25 @@
+/** Finds the tasks that their constraints allow on no other node. Replacing such a task on a silent host would only end its traffic. Pure. */
+import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
+import { isResponsive } from './services/dependencies.ts';
+import { mayStillWork } from './services/kept-tasks.ts';
+import type { View } from './view.ts';
+import { placedSpec } from './volumes/directories.ts';
+
+export function mayRunElsewhere(view: View, service: Service, task: Task): boolean {
+  const { Placement } = placedSpec(view, service.ID, service.Spec).TaskTemplate;
+  const constraints = parseConstraints(Placement?.Constraints);
+  const takesTasks = (node: ClusterNode) => isResponsive(node) && node.Spec.Availability === 'active';
+  return view
+    .list('node')
+    .some((node) => node.ID !== task.NodeID && takesTasks(node) && matchesConstraints(constraints, node));
+}
+
+/** Whether the task is a working replica that gets traffic from other nodes, and that can't be replaced because of its constraints. */
+export function isPinnedEndpoint(view: View, task: Task): boolean {
+  if (!task.NetworksAttachments?.length || !mayStillWork(view, task)) return false;
+  const service = view.get('service', task.ServiceID)!;
+  const { Mode, TaskTemplate } = service.Spec;
+  if (!Mode.Replicated || !TaskTemplate.Placement?.Constraints?.length) return false;
+  return !mayRunElsewhere(view, service, task);
+}
