@@ -30,6 +30,7 @@ import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import type { View } from './model/view.ts';
+import { inquiries } from './model/volumes/pairs.ts';
 import type { Post } from './notifications/http-post.ts';
 import { Notifier } from './notifications/notifications.ts';
 import { ProblemList } from './problems/problem-list.ts';
@@ -121,7 +122,6 @@ export class Manager {
       propose,
       sealedBackup,
       selfNodeId: this.nodeId,
-      recovery: { isPending: options.start.kind === 'force-new-cluster' },
     });
     this.notifier =
       options.post &&
@@ -160,6 +160,11 @@ export class Manager {
     const raft = await createRaftNode({
       ...options,
       stateMachine: store,
+      entryAfterForce() {
+        const now = options.clock.now();
+        const changes = inquiries(store, now);
+        return changes.length > 0 ? encodeEntry({ now, changes }) : undefined;
+      },
       ...raftOptionsOf(store, options.tuning, options.mayLeave),
       onCommit: options.observeCommit,
       ...options.tuning,

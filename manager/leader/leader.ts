@@ -25,7 +25,6 @@ import { imageExpiry } from '../model/images/image-changes.ts';
 import { projectImages } from '../model/images/project-images.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
-import { inquiries } from '../model/volumes/pairs.ts';
 import { autoscaler } from '../orchestrator/autoscale.ts';
 import { reconcilers } from '../orchestrator/orchestrator.ts';
 import type { RaftNode } from '../raft/raft-node.ts';
@@ -73,8 +72,6 @@ export interface LeaderOptions extends Runtime {
   readonly isBehind?: (() => boolean) | undefined;
   /** Whether a demoted manager may leave, which requires that the other managers have all its data. Polled until it returns true. */
   readonly mayLeave?: (nodeId: string) => boolean;
-  /** `isPending` is set after a forced recovery, until a leader has recorded that entries may have been lost. */
-  readonly recovery?: { isPending: boolean };
   /** Creates the reconcilers. Defaults to `decisions`. */
   readonly decide?: (usage: UsageOf) => Decisions;
 }
@@ -155,8 +152,7 @@ export class Leader {
     this.#add(new VolumeCleanup(operations));
     this.#add(new RepositoryChecks(operations));
     this.#add(new ImageKeeper(operations));
-    const { recovery = { isPending: false } } = options;
-    const orders = this.#add(new PairOrders({ ...operations, mayLackEntries: () => recovery.isPending }));
+    this.#add(new PairOrders(operations));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({
@@ -164,10 +160,6 @@ export class Leader {
       // Entries are applied in order, so once an empty entry is applied, all earlier entries are applied too.
       async settle() {
         await propose([]);
-        if (!recovery.isPending) return;
-        await propose(inquiries(store, clock.now()));
-        recovery.isPending = false;
-        orders.start();
       },
       ...(options.decide ?? decisions)(this.usage.usageOf),
     });

@@ -18,6 +18,11 @@ export function payloadOf(data: Uint8Array): Uint8Array {
   return data.subarray(idBytes);
 }
 
+/** Returns the data of a normal entry for which no proposal waits. */
+export function withoutProposal(payload: Uint8Array): Uint8Array {
+  return Buffer.concat([Buffer.alloc(idBytes), payload]);
+}
+
 interface Pending {
   readonly startedMs: number;
   deadlineMs: number;

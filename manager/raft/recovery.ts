@@ -8,7 +8,7 @@
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { decodeConfChange } from './core/core.ts';
 import { nobody } from './core/membership.ts';
-import type { ConfState, HardState, Snapshot } from './core/types.ts';
+import type { ConfState, Entry, HardState, Snapshot } from './core/types.ts';
 import type { SnapshotMark } from './log/log-record.ts';
 import { headArrival } from './log/sealed-file-reader.ts';
 import { damageRecoverySteps } from './log/segment.ts';
@@ -22,7 +22,7 @@ import {
   encodeSnapshotData,
   onlyMember,
 } from './membership/member-directory.ts';
-import { payloadOf } from './proposals.ts';
+import { payloadOf, withoutProposal } from './proposals.ts';
 import type { Member, RaftStart } from './raft-node.ts';
 import type { RaftNodeOptions } from './settings.ts';
 import { loadSnapshot, restoreInSlices, saveSnapshot } from './snapshot/snapshot.ts';
@@ -174,12 +174,17 @@ async function forceNewGroup(options: RecoveryOptions, from: Recovered, self: Me
     data: encodeSnapshotData(directory, stateMachine.snapshot()),
   };
   await saveSnapshot(options.disk, options.sealer, snapshot, options.clock);
-  const { term } = storage.initialState().hardState;
   // The term is raised, so that the new group rejects the old group's messages.
-  const hardState = { term: Math.max(term, mark.term) + 1, vote: 0, commit: index };
-  await wal.append({ hardState, mark, entries: [] }, self);
+  const term = Math.max(storage.initialState().hardState.term, mark.term) + 1;
+  const payload = options.entryAfterForce?.();
+  const first: Entry[] = payload
+    ? [{ type: 'normal', index: index + 1, term, data: withoutProposal(payload) }]
+    : [];
+  const hardState = { term, vote: 0, commit: index + first.length };
+  await wal.append({ hardState, mark, entries: first }, self);
   const alone = new StableLog();
   alone.applySnapshot(snapshot);
+  alone.append(first);
   alone.setHardState(hardState);
   return { self, storage: alone, wal, directory, confState, marks: [mark] };
 }

@@ -14,6 +14,11 @@ export interface CompactionPolicy {
 
 export interface RaftNodeOptions extends Runtime {
   readonly start: RaftStart;
+  /**
+   * Returns the first entry of a forced group, if it needs one. The state machine has the old log by then. The entry is stored in the same write as the
+   * new group, so no crash can leave the group without it.
+   */
+  readonly entryAfterForce?: () => Uint8Array | undefined;
   readonly disk: Disk;
   /** The keys returned by createKeyFile or openKeyFile. */
   readonly dataKeys: DataKeys;

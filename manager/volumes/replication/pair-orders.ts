@@ -18,10 +18,7 @@ const unreachableRetryMs = 500;
 const refusedRetryMs = 30_000;
 const inquiryRetryMs = 5_000;
 
-type Context = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'> & {
-  /** Whether the pairs may be outdated and are not marked as such yet. */
-  readonly mayLackEntries: () => boolean;
-};
+type Context = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'>;
 
 export class PairOrders {
   readonly #context: Context;
@@ -57,9 +54,9 @@ export class PairOrders {
   }
 
   #check(name: string): void {
-    const { store, hosts, mayLackEntries } = this.#context;
+    const { store, hosts } = this.#context;
     const volume = volumeNamed(store, name);
-    if (!volume || volume.Operation?.Kind === 'remove' || mayLackEntries()) return;
+    if (!volume || volume.Operation?.Kind === 'remove') return;
     const { ID, Generation, Spec, Pair: pair } = volume;
     const holders = store.find('node', 'volume', name).filter((node) => copyOn(node, name)?.Mirror);
     for (const nodeId of new Set([...holders.map((node) => node.ID), ...(pair ? membersOf(pair) : [])])) {

@@ -27,6 +27,14 @@ export class Bed {
   #starts = 0;
 
   async start(start: RaftStart, options: Partial<ManagerOptions> = {}): Promise<Manager> {
+    await this.open(start, options);
+    await this.clock.runUntil(() => this.manager.isLeader(), 10_000, 'it leads');
+    await this.clock.runFor(this.manager.readBarrier(), 10_000);
+    return this.manager;
+  }
+
+  /** Starts the manager, and doesn't wait until it leads. */
+  async open(start: RaftStart, options: Partial<ManagerOptions> = {}): Promise<void> {
     this.#starts += 1;
     const alone = () => Promise.reject(new Error('there is nobody else'));
     const starting = Manager.start({
@@ -52,9 +60,6 @@ export class Bed {
       ...options,
     });
     this.manager = await this.clock.runFor(starting, 10_000);
-    await this.clock.runUntil(() => this.manager.isLeader(), 10_000, 'it leads');
-    await this.clock.runFor(this.manager.readBarrier(), 10_000);
-    return this.manager;
   }
 
   async untilUpgraded(): Promise<void> {
