@@ -44,9 +44,13 @@ export function observe(
   problems: readonly Problem[],
   { now, monotonicMs: atMs }: { readonly now: number; readonly monotonicMs: number },
 ): Observation {
-  const dueOf = ({ ID, Since, IsPlanned }: Problem): number | undefined => {
+  const wasSilent = silentNodes([...(before?.present.values() ?? [])].map(({ problem }) => problem));
+  const isSilent = silentNodes(problems);
+  const dueOf = ({ ID, Object: object, Since, IsPlanned }: Problem): number | undefined => {
     if (IsPlanned) return undefined;
-    const ageMs = now - beganAt(Date.parse(Since) || now, { now });
+    // A node's last reports are hidden while it is silent, and are outdated when they appear again.
+    const hasReturned = wasSilent.has(object.ID) && !isSilent.has(object.ID);
+    const ageMs = hasReturned ? 0 : now - beganAt(Date.parse(Since) || now, { now });
     return before?.present.get(ID)?.dueMs ?? atMs + Math.max(confirmMs, announceAfterMs - ageMs);
   };
   const present = new Map(problems.map((problem) => [problem.ID, { problem, dueMs: dueOf(problem) }]));
@@ -56,6 +60,11 @@ export function observe(
   ];
   const goneMs = new Map(gone.filter(([id]) => !present.has(id)));
   return { startedMs: before?.startedMs ?? atMs, atMs, present, goneMs };
+}
+
+function silentNodes(problems: readonly Problem[]): Set<string> {
+  const silences = problems.filter(({ Kind }) => Kind === 'engine' || Kind === 'node-down');
+  return new Set(silences.map((problem) => problem.Object.ID));
 }
 
 /** Returns the message that is due for a webhook, given the problems already `announced` to it, or undefined when none is due. */

@@ -136,6 +136,21 @@ describe('notifications: the notifier on real managers', function () {
     assert.deepEqual(news().join(' '), '-disk -down');
   });
 
+  for (const Kind of ['engine', 'node-down'] as const) {
+    it(`gives a node a minute to withdraw the old problems that its problem "${Kind}" has hidden`, async () => {
+      await form(1, 'ops');
+      const node = { Object: { Type: 'node', ID: 'n1', Name: 'n1' }, Since: since() } as const;
+      begin('silent', { ...node, Kind });
+      await pass(80);
+      problems = [];
+      for (const name of ['lasting', 'outdated']) begin(name, { ...node, Kind: 'network' });
+      await pass(30);
+      problems.pop();
+      await pass(40);
+      assert.deepEqual(news(), ['+silent', '-silent', '+lasting']);
+    });
+  }
+
   it('keeps working after an error in computing the list of problems', async () => {
     await form(1, 'ops');
     const { store, problems: list } = group.leader();
