@@ -18,7 +18,7 @@ import { idle } from './scale/idle.ts';
 import { scheduler } from './scheduler.ts';
 import { soak } from './soak/soak.ts';
 import { startup } from './startup.ts';
-import { survival } from './volumes/survival/survival.ts';
+import { survival } from './volumes/survival.ts';
 import { volumes } from './volumes/volumes.ts';
 
 export const benches: readonly Bench[] = [

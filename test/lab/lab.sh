@@ -36,6 +36,7 @@
 # Profiles: LAB_NET and LAB_PREFIX (24; the length of the LAN's prefix), LAB_SECOND_NET (e.g. 192.168.77: an eth1 in this /24 on a
 #   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd (or for some hosts only:
 #   LAB_CONTAINERD_HOSTS="h2 h4"), LAB_USERNS_REMAP=1 (root of containers is user 231072 and group 296608),
+#   LAB_OWN_CONTAINERD=1 (containerd is a service of its own, as with Docker's packages, so dockerd doesn't restart it),
 #   LAB_FIREWALL=off (for hosts that get another firewall), LAB_KERNEL with LAB_SSHD and LAB_NODE (each host
 #   runs in User-mode Linux, and "kill" also loses its unflushed writes; see power/guest.sh. There is no "crash" or "stop").
 # Environment: LAB_NAME (shoal-lab), LAB_DATA (/var/lib/$LAB_NAME), LAB_NET (10.77.0),
@@ -149,6 +150,10 @@ load_firewall() { # load_firewall H, in H's network namespace: like "ufw default
       for port in $(cat "$LAB_DATA/$1/allowed-ports" 2>/dev/null || true); do
         echo "-A lab-input -p ${port#*/} --dport ${port%/*} -j ACCEPT"; done
       echo COMMIT; } | $tool-restore -w --noflush; done; }
+as_containerd() { # start containerd in the background, unless it runs
+  ! pgrep -x containerd >/dev/null || return 0
+  printf 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n' >/run/containerd.toml
+  setsid containerd --config /run/containerd.toml --root "$LAB_DATA/$1/docker/containerd" </dev/null >>"$LAB_DATA/$1/engine.log" 2>&1 9>&- & }
 as_engine() { # start the engine in the background; also entered by nsenter for "lab start" on a live host
   local h=$1; rm -f "$(sock "$h")"; ln -sfn "$(sock "$h")" /run/docker.sock
   export LAB_HOST=$h LAB_IP; LAB_IP=$(ip_of "$h"); export LAB_SOCK; LAB_SOCK=$(sock "$h")
@@ -159,6 +164,7 @@ as_engine() { # start the engine in the background; also entered by nsenter for 
     if [[ ${LAB_IMAGE_STORE:-} == containerd || " ${LAB_CONTAINERD_HOSTS:-} " == *" $h "* ]]; then
       profile=(--feature containerd-snapshotter=true); fi
     [[ -z ${LAB_USERNS_REMAP:-} ]] || profile+=(--userns-remap nobody:nogroup)
+    if [[ -n ${LAB_OWN_CONTAINERD:-} ]]; then as_containerd "$h"; profile+=(--containerd /run/containerd/containerd.sock); fi
     # shellcheck disable=SC2086
     setsid dockerd -H "unix://$LAB_SOCK" --data-root "$LAB_DATA/$h/docker" --exec-root /run/docker --pidfile /run/docker.pid \
       --cgroup-parent "/$LAB_NAME/$h" "${profile[@]}" --exec-opt native.cgroupdriver=cgroupfs --label "lab.host=$h" \
@@ -351,6 +357,7 @@ cmd=${1:-help}; (( $# )) && shift
 [[ -z ${LAB_KERNEL:-} && $cmd != __guest ]] || source "${SELF%/*}/power/guest.sh"
 case $cmd in
   __host) as_host "$@";;  __guest) as_guest;;  __engine) as_engine "$@"; disown -a;;  __firewall) load_firewall "$@";;
+  __containerd) as_containerd "$@"; disown -a;;
   up|down|ls|exec|all|image|busybox|name|allow|firewall|partition|cut|heal|kill|crash|stop|freeze|thaw|start|log|env) "c_$cmd" "$@";;
   help|-h|--help) sed -n '2,/^set /{/^#/s/^# \{0,1\}//p}' "$SELF";;
   *) die "unknown command: $cmd (lab help)";;

@@ -201,6 +201,13 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     needsKernel: true,
     hasSpeedLimits: true,
   },
+  'lab/power/sequences': {
+    seconds: 1800,
+    needsQuiet: true,
+    isCampaign: true,
+    needsKernel: true,
+    hasFreshSeed: true,
+  },
   'lab/power/tutorial': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, hasSpeedLimits: true, isCampaign: true },

@@ -13,9 +13,14 @@ export function ownKernelsMissing(): string | undefined {
 }
 
 /** Like `Lab.up`. Builds the kernel first, unless it is cached. */
-export async function labWithOwnKernels(count: number, name: string): Promise<Lab> {
+export async function labWithOwnKernels(
+  count: number,
+  name: string,
+  environment: NodeJS.ProcessEnv = {},
+): Promise<Lab> {
   const [kernel, ssh] = await Promise.all([promisify(execFile)(kernelScript), sshServerPackages()]);
   return Lab.up(count, name, {
+    ...environment,
     LAB_KERNEL: kernel.stdout.trim(),
     LAB_SSHD: ssh,
     LAB_NODE: process.execPath,

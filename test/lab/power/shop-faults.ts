@@ -1,8 +1,7 @@
 /** The faults that a replicated volume must survive. Each returns when its cause is gone. */
 import assert from 'node:assert/strict';
-import { mirrorTunnelPort } from '../../../proto/options/ports.ts';
-import { nodesSeenBy } from '../cluster.ts';
 import { type LabHost, waitClosely, waitFor } from '../lab.ts';
+import { cutReplication, fillDisk, freeDisk, signal } from './host-faults.ts';
 import { dataVolume, patienceMs, type Shop } from './shop.ts';
 import { runAsService, shutDownCommand } from './shutdown.ts';
 
@@ -11,9 +10,7 @@ type Victim = 'primary' | 'secondary' | 'leader';
 type Fault = (shop: Shop, whileBroken: () => Promise<unknown>) => Promise<void>;
 
 async function hostOf(shop: Shop, victim: Victim): Promise<LabHost> {
-  if (victim !== 'leader') return (await shop.roles())[victim === 'primary' ? 0 : 1];
-  const leader = (await nodesSeenBy(shop.manager)).find((node) => node.ManagerStatus?.Leader);
-  return shop.hostNamed(leader!.Description.Hostname);
+  return victim === 'leader' ? shop.leader() : (await shop.roles())[victim === 'primary' ? 0 : 1];
 }
 
 const powerCut =
@@ -68,28 +65,24 @@ const shutdownOfSecondary: Fault = async (shop, whileBroken) => {
   await shop.powerOn(host);
 };
 
-const signalEngine = (host: LabHost, signal: string) =>
-  host.exec('sh', '-c', `kill -${signal} "$(cat /run/docker.pid)"`);
-const killDaemon = (host: LabHost) => host.exec('pkill', '-9', '-f', '[d]ist/cli/shoald');
-
 async function writesWithout(shop: Shop, host: LabHost): Promise<void> {
   await waitFor('the volume to move', patienceMs, async () => (await shop.roles())[0] !== host);
   await shop.writesSucceed();
 }
 
-const silentEngine = (signal: 'KILL' | 'STOP') => async (shop: Shop) => {
+const silentEngine = (name: 'KILL' | 'STOP') => async (shop: Shop) => {
   const [host] = await shop.roles();
-  await signalEngine(host, signal);
+  await signal(host, 'dockerd', name);
   // A 0.5.0 on this host can't stop the old container, so its engine starts again while that container hangs on the frozen volume.
   await writesWithout(shop, host);
-  await (signal === 'KILL' ? shop.lab.script('start', host.name) : signalEngine(host, 'CONT'));
+  await (name === 'KILL' ? shop.lab.script('start', host.name) : signal(host, 'dockerd', 'CONT'));
 };
 
 async function daemonCrash(shop: Shop): Promise<void> {
   const [host] = await shop.roles();
   const startTime = () => shop.sql('select pg_postmaster_start_time()');
   const before = await startTime();
-  await killDaemon(host);
+  await signal(host, 'shoald', 'KILL');
   await host.startShoald();
   await shop.bothCurrent();
   assert.equal(await startTime(), before, 'the database was restarted');
@@ -99,8 +92,8 @@ async function daemonCrash(shop: Shop): Promise<void> {
 async function deadDaemonAndEngine(shop: Shop): Promise<void> {
   const [host] = await shop.roles();
   shop.away.add(host);
-  await killDaemon(host);
-  await signalEngine(host, 'KILL');
+  await signal(host, 'shoald', 'KILL');
+  await signal(host, 'dockerd', 'KILL');
   await writesWithout(shop, host);
   await host.startShoald();
   await waitFor('the old primary to give up its role', patienceMs, () =>
@@ -113,19 +106,17 @@ async function deadDaemonAndEngine(shop: Shop): Promise<void> {
 /** The primary must record that it continues alone, and later that it hands over, because its next container can't start. */
 async function fullDisk(shop: Shop): Promise<void> {
   const [host] = await shop.roles();
-  const filler = `${host.dataDir}/../docker/filler`;
-  const fill = () => host.exec('sh', '-c', `fallocate -l 1T ${filler}; cat /dev/zero >>${filler}.rest; true`);
   shop.away.add(host);
-  await fill();
-  await host.exec('sh', '-c', `iptables -t raw -I PREROUTING -p udp --dport ${mirrorTunnelPort} -j DROP`);
+  await fillDisk(host);
+  await cutReplication(host);
   await continuesAlone(shop);
   await shop.lab.script('heal');
   await shop.bothCurrent();
-  await fill();
+  await fillDisk(host);
   const pid = `docker inspect -f '{{.State.Pid}}' $(docker ps -q --filter volume=${dataVolume})`;
   await host.exec('sh', '-c', `kill -9 $(${pid})`);
   await writesWithout(shop, host);
-  await host.exec('rm', '-f', filler, `${filler}.rest`);
+  await freeDisk(host);
   shop.away.delete(host);
 }
 

@@ -46,6 +46,7 @@ export class Shop {
   readonly acknowledged = new Map<number, number>();
   /** The hosts that are off or cut off. */
   readonly away = new Set<LabHost>();
+  readonly off = new Set<LabHost>();
   #writer: ChildProcess | undefined;
   #renames = 0;
   #uploadsCheckedAtMs = 0;
@@ -55,8 +56,12 @@ export class Shop {
   }
 
   /** Boots the hosts and forms the cluster. `prepare` runs for each host before its daemon starts. */
-  static async up(name: string, prepare: (host: LabHost) => Promise<unknown> = installDrbd): Promise<Shop> {
-    const [lab, image] = await Promise.all([labWithOwnKernels(3, name), realImage('postgres')]);
+  static async up(
+    name: string,
+    prepare: (host: LabHost) => Promise<unknown> = installDrbd,
+    environment: NodeJS.ProcessEnv = {},
+  ): Promise<Shop> {
+    const [lab, image] = await Promise.all([labWithOwnKernels(3, name, environment), realImage('postgres')]);
     await Promise.all([lab.script('image', 'postgres:lab', image), ...lab.hosts.map(prepare)]);
     await formCluster(lab, 3);
     return new Shop(lab);
@@ -103,6 +108,13 @@ export class Shop {
     const { Node, Mirrors = [] } = await this.volume();
     const copies = [Node, ...Mirrors.map((one) => one.Node)].map((name) => this.hostNamed(name));
     return [...new Set([...copies, ...this.lab.hosts])] as [LabHost, LabHost, LabHost];
+  }
+
+  leader(): Promise<LabHost> {
+    return waitFor('a leader', patienceMs, async () => {
+      const leader = (await nodesSeenBy(this.manager)).find((node) => node.ManagerStatus?.Leader);
+      return leader && this.hostNamed(leader.Description.Hostname);
+    });
   }
 
   /** Runs a command in the database's container, and repeats it until it succeeds. */
@@ -195,18 +207,24 @@ export class Shop {
   }
 
   async powerOff(...hosts: LabHost[]): Promise<void> {
-    for (const host of hosts) this.away.add(host);
+    for (const host of hosts) {
+      this.away.add(host);
+      this.off.add(host);
+    }
     await this.lab.script('kill', ...hosts.map(({ name }) => name));
   }
 
   async powerOn(...hosts: LabHost[]): Promise<void> {
     await this.lab.script('start', ...hosts.map(({ name }) => name));
     await Promise.all(hosts.map((host) => host.startShoald()));
-    for (const host of hosts) this.away.delete(host);
+    for (const host of hosts) {
+      this.away.delete(host);
+      this.off.delete(host);
+    }
   }
 
   async printStates(): Promise<void> {
-    for (const host of this.lab.hosts.filter((one) => !this.away.has(one))) {
+    for (const host of this.lab.hosts.filter((one) => !this.off.has(one))) {
       // drbdsetup would hang if a step hangs in the kernel.
       const script = `cat /proc/drbd; dmesg | grep drbd | tail -60; grep volume ${host.logPath} | tail -20`;
       console.log(`${host.name}:\n${(await host.exec('sh', '-c', script)).stdout}`);

@@ -2,11 +2,16 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import type { Lab } from '../../../lab/lab.ts';
+import type { Lab } from '../../lab.ts';
 import type { Result } from './visitor.ts';
 
 /** A client works once this many numbers in a row have succeeded. That is more than the pool has connections, each of which may be broken. */
 const numbersInRow = 6;
+/** The whole application works for a number that has all of these results in time. Booking and listing each wait up to 0.5 s, and a request may take 3 s. */
+const allResults: readonly Result[] = ['saved', 'booked', 'done', 'echoed', 'echoed-by-host'];
+const inTimeMs = 5_000;
+
+const runFrom = (first: number) => Array.from({ length: numbersInRow }, (_, offset) => first + offset);
 
 export class Visit {
   readonly #visitor: ChildProcess;
@@ -34,11 +39,46 @@ export class Visit {
   /** Returns the time of the first result in a run of successful numbers that were sent after `sinceMs`; Infinity while there is no such run. */
   worksAgainAtMs(result: Result, sinceMs: number): number {
     const seen = this.seen(result);
-    for (const [first, sentMs] of this.seen('sent')) {
-      const run = Array.from({ length: numbersInRow }, (_, offset) => first + offset);
-      if (sentMs > sinceMs && run.every((number) => seen.has(number))) return seen.get(first)!;
-    }
+    for (const [first] of this.#sentSince(sinceMs))
+      if (runFrom(first).every((number) => seen.has(number))) return seen.get(first)!;
     return Infinity;
+  }
+
+  hasWorkedSince(sinceMs: number): boolean {
+    return this.#sentSince(sinceMs).some(([number]) => this.#worksFrom(number));
+  }
+
+  /** Returns the durations of the outages that have ended. An outage lasts while any client fails. */
+  outagesMs(sinceMs: number): number[] {
+    const outages: number[] = [];
+    let downSinceMs: number | undefined;
+    for (const [number, sentMs] of this.#sentSince(sinceMs)) {
+      if (this.#lateResults(number).length > 0) downSinceMs ??= sentMs;
+      else if (downSinceMs !== undefined && this.#worksFrom(number)) {
+        outages.push(sentMs - downSinceMs);
+        downSinceMs = undefined;
+      }
+    }
+    return outages;
+  }
+
+  /** Returns the results that a recent number has not had in time. */
+  failingResults(): Result[] {
+    const [recent] = this.#sentSince(performance.now() - inTimeMs);
+    return recent ? this.#lateResults(recent[0]) : ['sent'];
+  }
+
+  #sentSince(sinceMs: number): [number: number, sentMs: number][] {
+    return [...this.seen('sent')].filter(([, sentMs]) => sentMs > sinceMs);
+  }
+
+  #worksFrom(first: number): boolean {
+    return runFrom(first).every((number) => this.#lateResults(number).length === 0);
+  }
+
+  #lateResults(number: number): Result[] {
+    const dueMs = (this.seen('sent').get(number) ?? 0) + inTimeMs;
+    return allResults.filter((result) => (this.seen(result).get(number) ?? Infinity) > dueMs);
   }
 
   /** Returns the acknowledged jobs that are not done, apart from the newest, which may still be on their way. */

@@ -3,28 +3,26 @@
  * how long each kind of client fails. The hosts run User-mode Linux, and share this machine's processors.
  */
 import assert from 'node:assert/strict';
-import { copyFileSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { nodesSeenBy, runningTasks } from '../../../lab/cluster.ts';
-import { realImage, serverImage } from '../../../lab/images/real-images.ts';
-import { type LabHost, repositoryRoot, waitFor } from '../../../lab/lab.ts';
-import { patienceMs, Shop, shopMissing } from '../../../lab/power/shop.ts';
-import { type Bench, type BenchOptions, sized } from '../../bench-options.ts';
-import { type Metric, ownMetric } from '../../report.ts';
-import { Visit } from './visit.ts';
-import type { Result } from './visitor.ts';
+import { type LabHost, waitFor } from '../../lab/lab.ts';
+import {
+  allCurrent,
+  deployApplication,
+  entryAddress,
+  hostOf,
+  type Part,
+  parts,
+} from '../../lab/power/application/application.ts';
+import { Visit } from '../../lab/power/application/visit.ts';
+import type { Result } from '../../lab/power/application/visitor.ts';
+import { patienceMs, Shop, shopMissing } from '../../lab/power/shop.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
+import { type Metric, ownMetric } from '../report.ts';
 
-const entryAddress = '10.77.0.100';
-const queueVolume = 'shop_queue';
 const limitSeconds = 30;
 /** A client that still fails after this time counts as failing forever. */
 const giveUpMs = 90_000;
 const pgbenchSeconds = sized(15, 2);
 const defaultRuns = 3;
-
-/** The project's services, and the holder of the entry address. */
-const parts = ['web', 'worker', 'clerk', 'db', 'queue', 'entry'] as const;
-type Part = (typeof parts)[number];
 
 interface Client {
   readonly name: string;
@@ -55,7 +53,7 @@ export const survival: Bench = {
 async function measure({ runs = defaultRuns, withPeer, progress }: BenchOptions): Promise<Metric[]> {
   const shop = await Shop.up('shoal-bench');
   try {
-    await deploy(shop);
+    await deployApplication(shop);
     const cuts: Cut[] = [];
     const notHit = () => clients.filter((client) => !cuts.some(({ hit }) => hit.includes(client)));
     for (const host of shop.lab.hosts) {
@@ -65,7 +63,7 @@ async function measure({ runs = defaultRuns, withPeer, progress }: BenchOptions)
     }
     await shop.compose('stop', 'web', 'worker', 'clerk');
     await allCurrent(shop);
-    const rates = await transactionRates(shop, runs, withPeer);
+    const { ours, peer, withoutFlusher } = await transactionRates(shop, runs, withPeer);
     const each = (figure: (one: Cut) => number) => cuts.map(figure);
     return [
       ...clients.map(({ name }, at) =>
@@ -89,44 +87,12 @@ async function measure({ runs = defaultRuns, withPeer, progress }: BenchOptions)
         each(({ lostJobs }) => lostJobs),
         0,
       ),
-      { name: 'pgbench', unit: '1/s', ...rates, target: { kind: 'ratio-least', atLeast: 0.6 } },
+      { name: 'pgbench', unit: '1/s', ours, peer, target: { kind: 'ratio-least', atLeast: 0.6 } },
+      ownMetric('pgbench-without-flusher', '1/s', withoutFlusher),
     ];
   } finally {
     await shop.down();
   }
-}
-
-async function deploy(shop: Shop): Promise<void> {
-  await shop.lab.script('image', 'redis:lab', await realImage('redis'));
-  await shop.lab.script('image', 'python:lab', await serverImage('python'));
-  await shop.lab.allow(80);
-  mkdirSync(shop.folder, { recursive: true });
-  for (const file of ['app.py', 'compose.override.yaml'])
-    copyFileSync(join(repositoryRoot, 'test/bench/volumes/survival', file), join(shop.folder, file));
-  await shop.manager.shoal('swarm', 'update', '--entry-address', entryAddress);
-  // Two steps keep each command within its time limit on a busy machine.
-  await shop.deploy('--volume-copies', '2', 'db', 'queue');
-  await shop.sql('create table booked (id bigint primary key); create table ledger as select 1');
-  await shop.compose('up', '-d', '--no-resolve-image', '--volume-copies', '2');
-}
-
-async function allCurrent(shop: Shop): Promise<void> {
-  await shop.bothCurrent();
-  await shop.bothCurrent(queueVolume);
-}
-
-/** Waits until the part runs on one host, and returns that host. */
-function hostOf(shop: Shop, part: Part): Promise<LabHost> {
-  return waitFor(`${part} to run`, patienceMs, async () => {
-    if (part === 'entry') {
-      const outputs = await Promise.all(shop.lab.hosts.map((host) => host.exec('ip', '-br', 'address')));
-      const holders = shop.lab.hosts.filter((_, at) => outputs[at]!.stdout.includes(`${entryAddress}/`));
-      return holders.length === 1 && holders[0];
-    }
-    const [task] = await runningTasks(shop.manager, `shop_${part}`);
-    const node = (await nodesSeenBy(shop.manager)).find(({ ID }) => ID === task?.NodeID);
-    return node && shop.hostNamed(node.Description.Hostname);
-  });
 }
 
 /** Moves a service off these hosts, and then allows it on every host again. */
@@ -203,7 +169,7 @@ async function cut(shop: Shop, victim: LabHost, progress: BenchOptions['progress
   }
 }
 
-/** Runs pgbench in turns on the project's database, and on a database with a plain volume on the same host. */
+/** Runs pgbench in turns on the project's database with and without Shoal's regular flushes, and on a database with a plain volume on the same host. */
 async function transactionRates(shop: Shop, runs: number, withPeer: boolean) {
   const [primary] = await shop.roles();
   const inPlain = (...command: string[]) =>
@@ -226,12 +192,16 @@ async function transactionRates(shop: Shop, runs: number, withPeer: boolean) {
     );
   for (const name of names) await sides[name]('pgbench', '-h', '127.0.0.1', '-i', '-s', '2');
   await shop.bothCurrent();
-  const rates = { ours: [] as number[], peer: [] as number[] };
+  const rateOf = async (name: keyof typeof sides) => {
+    const output = await sides[name]('pgbench', '-c', '4', '-T', String(pgbenchSeconds));
+    return Number(/tps = ([\d.]+)/.exec(output)?.[1]);
+  };
+  const rates = { ours: [] as number[], peer: [] as number[], withoutFlusher: [] as number[] };
   for (let run = 1; run <= runs; run += 1) {
-    for (const name of names) {
-      const output = await sides[name]('pgbench', '-c', '4', '-T', String(pgbenchSeconds));
-      rates[name].push(Number(/tps = ([\d.]+)/.exec(output)?.[1]));
-    }
+    for (const name of names) rates[name].push(await rateOf(name));
+    await primary.exec('pkill', '-STOP', '-f', ' [f]lusher.sh$');
+    rates.withoutFlusher.push(await rateOf('ours'));
+    await primary.exec('pkill', '-CONT', '-f', ' [f]lusher.sh$');
   }
   return rates;
 }

@@ -18,7 +18,7 @@ def worker():
     """Blocks on the queue. A job stays in the list `taken` until it is done, so that an error can't lose it."""
     while True:
         job = queue.lindex('taken', 0) or queue.blmove('jobs', 'taken', 0)
-        queue.pipeline().sadd('done', job).lrem('taken', 1, job).execute()
+        queue.pipeline().zadd('done', {job: int(job)}).lrem('taken', 1, job).execute()
 
 
 def clerk():
@@ -41,6 +41,7 @@ def web():
     import asyncio
     from concurrent.futures import ThreadPoolExecutor
 
+    import psycopg2.errors
     import psycopg2.pool
     import tornado.web
     import tornado.websocket
@@ -55,6 +56,13 @@ def web():
                 return [row[0] for row in cursor]
         finally:
             pool.putconn(connection)
+
+    def booked(first):
+        """An empty database gives an empty list, so that a visitor can tell it from an outage."""
+        try:
+            return sql('select id from booked where id >= %s', first)
+        except psycopg2.errors.UndefinedTable:
+            return []
 
     def handler(threads, read, write):
         class Numbers(tornado.web.RequestHandler):
@@ -74,12 +82,12 @@ def web():
 
     rows = handler(
         ThreadPoolExecutor(POOL_SIZE),
-        lambda first: sql('select id from booked where id >= %s', first),
+        booked,
         lambda number: sql('insert into rows values (%s) returning id', number),
     )
     jobs = handler(
         ThreadPoolExecutor(POOL_SIZE),
-        lambda first: [job for job in map(int, queue.smembers('done')) if job >= first],
+        lambda first: [int(job) for job in queue.zrangebyscore('done', first, '+inf')],
         lambda number: queue.rpush('jobs', number),
     )
 

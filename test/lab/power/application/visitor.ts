@@ -6,27 +6,39 @@ import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { WebSocket } from 'ws';
 
-export type Result = 'sent' | 'saved' | 'booked' | 'queued' | 'done' | 'echoed' | 'echoed-by-host';
+export type Result =
+  | 'sent'
+  | 'saved'
+  | 'booked'
+  | 'queued'
+  | 'done'
+  | 'echoed'
+  | 'echoed-by-host'
+  | 'missing';
 
 const pauseMs = 500;
 /** Each request stands for another person, who gives up after this time. The websockets have no time limit. */
 const requestLimitMs = 3_000;
 const headers = { Host: 'shop.lab.test' };
 const [first, entryAddress, hostAddress] = process.argv.slice(2);
-const printed = new Set<string>();
+const printed = new Map<Result, Set<number>>();
 
 function print(result: Result, number: number): void {
-  const line = `${result} ${number}`;
-  if (!printed.has(line)) console.log(line);
-  printed.add(line);
+  const numbers = printed.get(result) ?? new Set();
+  if (!numbers.has(number)) console.log(`${result} ${number}`);
+  printed.set(result, numbers.add(number));
 }
 
-/** Prints the numbers of a successful response. */
+/** Prints the numbers of a successful response. A number is `missing` if a list lacks it that was requested after another list had it. */
 function ask(method: 'GET' | 'POST', path: string, result: Result): void {
   const options = { method, headers, agent: false, signal: AbortSignal.timeout(requestLimitMs) };
+  const expected = method === 'GET' ? [...(printed.get(result) ?? [])] : [];
   request(`http://${entryAddress}${path}`, options, async (response) => {
     const body = (await json(response).catch(() => undefined)) as { numbers: number[] } | undefined;
-    if (response.statusCode === 200) for (const number of body?.numbers ?? []) print(result, number);
+    if (response.statusCode !== 200 || !body) return;
+    const numbers = new Set(body.numbers);
+    for (const number of numbers) print(result, number);
+    for (const number of expected) if (!numbers.has(number)) print('missing', number);
   })
     .on('error', () => {})
     .end();

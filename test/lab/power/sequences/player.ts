@@ -1,0 +1,136 @@
+/** Plays rounds of faults under the application's clients. In: the rounds. Out: the outages. Lost or older data is a violation of safety. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type LabHost, waitFor } from '../../lab.ts';
+import { isSafetyViolation, safety } from '../../safety.ts';
+import { allCurrent, doneJobs, entryAddress, hostOf, queueVolume } from '../application/application.ts';
+import { Visit } from '../application/visit.ts';
+import { type FaultName, hostFaults, repair } from '../host-faults.ts';
+import { dataVolume, patienceMs, type Shop } from '../shop.ts';
+import type { Round } from './plan.ts';
+
+/** A lasting fault is repaired after this time even if the application doesn't work. It is above the limit for an outage. */
+const giveUpMs = 60_000;
+
+export interface Outcome {
+  readonly outagesMs: readonly number[];
+  /** Whether a host had to be reset, because DRBD had lost a flush. */
+  readonly hasLostFlush: boolean;
+}
+
+export class Player {
+  readonly #shop: Shop;
+  /** The acknowledged jobs of all rounds. */
+  readonly jobs = new Set<number>();
+
+  constructor(shop: Shop) {
+    this.#shop = shop;
+  }
+
+  async play(round: Round): Promise<Outcome> {
+    const shop = this.#shop;
+    const { hosts } = shop.lab;
+    const first = await this.#hostWith(round.role);
+    const second = hosts[(hosts.indexOf(first) + (round.second?.hostOffset ?? 0)) % hosts.length]!;
+    const unaffected = hosts.find((host) => host !== first && host !== second)!;
+    const visit = new Visit(shop.lab, entryAddress, unaffected.address);
+    try {
+      await clientsWork(visit, patienceMs);
+      const beganMs = performance.now();
+      await this.#begin(round.fault, first);
+      if (round.second) {
+        await sleep(round.second.afterSeconds * 1000);
+        await this.#begin(round.second.fault, second);
+      }
+      await sleep(round.seconds * 1000);
+      if (round.isLasting) await clientsWork(visit, giveUpMs).catch(throwIfViolation);
+
+      note('repair');
+      await shop.lab.script('heal');
+      await Promise.all([...shop.away].map((host) => repair(host, shop)));
+      const hasLostFlush = await this.#recover(visit);
+      await this.#checkWrites(visit);
+      return { outagesMs: visit.outagesMs(beganMs), hasLostFlush };
+    } finally {
+      visit.end();
+      shop.away.clear();
+    }
+  }
+
+  async #hostWith(role: Round['role']): Promise<LabHost> {
+    if (role === 'leader') return this.#shop.leader();
+    return role === 'secondary' ? (await this.#shop.roles())[1] : hostOf(this.#shop, role);
+  }
+
+  async #begin(fault: FaultName, host: LabHost): Promise<void> {
+    note(`${host.name}: ${fault}`);
+    this.#shop.away.add(host);
+    await hostFaults[fault].begin(host, this.#shop);
+  }
+
+  /** Waits until the application works and is protected. Resolves with whether that needed the manual's remedy for a lost flush. */
+  async #recover(visit: Visit): Promise<boolean> {
+    const shop = this.#shop;
+    const recovery = async () => {
+      await clientsWork(visit, patienceMs);
+      await allCurrent(shop);
+      for (const name of [dataVolume, queueVolume])
+        await waitFor(
+          `${name} to be protected`,
+          patienceMs,
+          async () => !(await shop.volume(name)).Unprotected,
+        );
+    };
+    try {
+      await recovery();
+      return false;
+    } catch (error) {
+      throwIfViolation(error);
+      const host = await this.#hostWithLostFlush();
+      if (!host) throw error;
+      note(`${host.name}: reset after a lost flush`);
+      await shop.powerOff(host);
+      await shop.powerOn(host);
+      await recovery();
+      return true;
+    }
+  }
+
+  /** Such a host has a DRBD that is not frozen, but whose only open requests wait neither for the disk nor for the peer. */
+  async #hostWithLostFlush(): Promise<LabHost | undefined> {
+    for (const host of this.#shop.lab.hosts) {
+      const { stdout } = await host.exec('cat', '/proc/drbd');
+      if (/ C r\S+\n.* lo:0 pe:0 ua:0 ap:[1-9]/.test(stdout)) return host;
+    }
+    return undefined;
+  }
+
+  async #checkWrites(visit: Visit): Promise<void> {
+    const shop = this.#shop;
+    for (const [row, atMs] of visit.seen('saved')) shop.acknowledged.set(row, atMs);
+    for (const job of visit.seen('queued').keys()) this.jobs.add(job);
+    // The worker takes the jobs in order, so these are done once later jobs are.
+    await clientsWork(visit, patienceMs);
+    const done = await doneJobs(shop);
+    const lost = { rows: await shop.lostRows(), jobs: [...this.jobs].filter((job) => !done.has(job)) };
+    safety.deepEqual(lost, { rows: [], jobs: [] });
+  }
+}
+
+/** The time lets a reader find the event in the hosts' logs. */
+function note(event: string): void {
+  console.log(`      ${new Date().toISOString().slice(11, 19)} ${event}`);
+}
+
+function throwIfViolation(error: unknown): void {
+  if (isSafetyViolation(error)) throw error;
+}
+
+async function clientsWork(visit: Visit, boundMs: number): Promise<void> {
+  const sinceMs = performance.now();
+  await waitFor('all clients to work', boundMs, () => {
+    const missing = visit.seen('missing').size;
+    safety.equal(missing, 0, `the application has read empty or older data, which lacked ${missing} numbers`);
+    if (visit.hasWorkedSince(sinceMs)) return true;
+    throw new Error(`no result: ${visit.failingResults().join(', ')}`);
+  });
+}
