@@ -17,8 +17,10 @@ export type Result =
   | 'missing';
 
 const pauseMs = 500;
-/** Each request stands for another person, who gives up after this time. The websockets have no time limit. */
+/** Each request stands for another person, who gives up after this time. An open websocket has no time limit. */
 const requestLimitMs = 3_000;
+/** This is Firefox's limit. If the entry address moves while a client only waits for a response, no host can end that connection. */
+const handshakeTimeout = 20_000;
 const headers = { Host: 'shop.lab.test' };
 const [first, entryAddress, hostAddress] = process.argv.slice(2);
 const printed = new Map<Result, Set<number>>();
@@ -49,7 +51,7 @@ function websocketTo(address: string, result: Result): (number: number) => void 
   let socket: WebSocket | undefined;
   return (number) => {
     if (socket?.readyState === WebSocket.OPEN) socket.send(String(number));
-    socket ??= new WebSocket(`ws://${address}/echo`, { headers })
+    socket ??= new WebSocket(`ws://${address}/echo`, { headers, handshakeTimeout })
       .on('message', (message) => print(result, Number(message)))
       .on('error', () => {})
       .on('close', () => {
