@@ -43,8 +43,8 @@ export const recoveries: readonly Mutant[] = [
   manager(
     'a forced new group has the term of the old one',
     'raft/recovery',
-    'Math.max(term, mark.term) + 1',
-    'Math.max(term, mark.term)',
+    'hardState.term, mark.term) + 1',
+    'hardState.term, mark.term)',
   ),
   manager(
     'a forced new group keeps lost members',
