@@ -38,8 +38,8 @@ const diskTuning = {
   'resync-rate': '50M',
   // DRBD plans one second ahead, which is many round trips in a LAN.
   'c-plan-ahead': 10,
-  // This much data is in flight: enough to fill a fast link, and little enough not to hold up the application's writes for long.
-  'c-fill-target': '8M',
+  // This much data is in flight, and each of the application's writes waits behind it: 0.1 s at 100 Mbit/s.
+  'c-fill-target': '1M',
   // Catching up yields to a busy application only down to this rate, so that the volume is protected again in a known time.
   'c-min-rate': '20M',
   // The limit leaves room on a link of 10 Gbit/s.
