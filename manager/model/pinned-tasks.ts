@@ -1,4 +1,5 @@
 /** Finds the tasks that their constraints allow on no other node. Replacing such a task on a silent host would only end its traffic. Pure. */
+import { hasDataPlane } from '../../proto/networks/data-plane.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { isResponsive } from './services/dependencies.ts';
@@ -21,5 +22,7 @@ export function isPinnedEndpoint(view: View, task: Task): boolean {
   const service = view.get('service', task.ServiceID)!;
   const { Mode, TaskTemplate } = service.Spec;
   if (!Mode.Replicated || !TaskTemplate.Placement?.Constraints?.length) return false;
-  return !mayRunElsewhere(view, service, task);
+  // A stock engine that goes down has usually stopped its containers.
+  const node = view.get('node', task.NodeID);
+  return node !== undefined && hasDataPlane(node) && !mayRunElsewhere(view, service, task);
 }

@@ -8,9 +8,9 @@
  * - service_healthy: one of its tasks runs; a task with a health check runs only once the check has passed
  * - service_completed_successfully: as many tasks completed as the service asks for; for a job, only the current run counts
  *
- * A running task counts only if its node and that node's engine respond, because its status may be outdated otherwise, or if it keeps its
- * traffic on a host that has lost only its daemon. A task that is meant to stop doesn't count, because a lost node that returns reports its own status before
- * the status of its tasks.
+ * A running task counts only if its node and that node's engine respond, because its status may be outdated otherwise. The exception is a
+ * task that keeps its traffic on a host that has lost only its daemon. A task that is meant to stop doesn't count, because a lost
+ * node that returns reports its own status before the status of its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isPaused } from '../../../proto/objects/service.ts';

@@ -4,7 +4,7 @@ import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
 import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
-import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
+import { dataPlaneLabel, engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -92,8 +92,10 @@ describe('a host that has lost only its daemon', () => {
   const down = (IsHostUp?: true) => ({ Status: { State: 'down' as const, ...(IsHostUp && { IsHostUp }) } });
 
   /** Returns a task on an overlay network, which only n1 may run. */
-  function pinnedEndpoint() {
-    const world = onFirstNode(['app', [], pinned]);
+  function pinnedEndpoint(
+    Labels: Record<string, string> = { [engineIdLabel]: 'e', [dataPlaneLabel]: 'vxlan' },
+  ) {
+    const world = onFirstNode(['app', [], pinned]).setNode('n1', { Description: { Engine: { Labels } } });
     const { ID } = world.running('app')[0]!;
     const NetworksAttachments = [{ NetworkID: 'overlay' as NetworkId, Addresses: ['10.0.1.2/24'] }];
     world.apply([{ op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } }]);
@@ -127,6 +129,12 @@ describe('a host that has lost only its daemon', () => {
     assert.equal(desired(), 'running');
     assert.match(world.wait('app'), /n1 is down, but its host answers: .* restart shoald/);
     world.setNode('n2', { Description: { Hostname: 'spare' } });
+    assert.equal(desired(), 'shutdown');
+  });
+
+  it('loses that task if the node is a stock engine', () => {
+    const { world, desired } = pinnedEndpoint({});
+    world.setNode('n1', down(true));
     assert.equal(desired(), 'shutdown');
   });
 
