@@ -235,7 +235,11 @@ describe('the steps of a mirror on the host', () => {
       );
     const before = settings();
     await run('attach');
-    assert.equal(settings(), before);
+    // The two hosts of a pair need not agree on this setting.
+    assert.equal(
+      settings(),
+      before.replace(/(c-fill-target\s+)8M/, (_, name) => `${name}1M`),
+    );
     // This is how the kernel asks whether the peer is outdated.
     const fence = () =>
       spawnSync(drbdadm, ['-c', `${entry.folder}/config`, 'fence-peer', `minor-${minorOf(entry)}`]).status;
