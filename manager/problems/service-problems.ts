@@ -11,6 +11,7 @@ import { isDnsHookJob } from '../model/dns-hook.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
+import { mayStillWork } from '../model/services/kept-tasks.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
@@ -96,9 +97,17 @@ function sceneOf(view: View, service: Service, now: number): Scene {
   };
 }
 
-function countOf({ service, filled, wanted }: Scene): string {
+function countOf({ view, service, empty, filled, wanted }: Scene): string {
   if (service.JobStatus) return `${wanted - filled} of its ${wanted} tasks can’t run`;
-  return `${filled} of ${wanted} replicas ${plural(filled, 'runs', 'run')}`;
+  const mayWork = ({ task }: SlotState) => {
+    const { State, IsHostUp } = view.get('node', task.NodeID)?.Status ?? {};
+    // A ready node's running task leaves its slot empty only while the engine is silent.
+    return (State === 'ready' || IsHostUp) && mayStillWork(view, task);
+  };
+  const verb = empty.some(mayWork)
+    ? `${plural(filled, 'is', 'are')} known to run`
+    : plural(filled, 'runs', 'run');
+  return `${filled} of ${wanted} replicas ${verb}`;
 }
 
 function earliest(slots: readonly SlotState[], timeOf: (slot: SlotState) => number): SlotState | undefined {

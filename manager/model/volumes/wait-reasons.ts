@@ -28,7 +28,10 @@ export function ownerDown(view: View, name: string, node: ClusterNode): string {
   const ways = volumeNamed(view, name)
     ? waysFor(name)
     : `start without the data with "shoal volume assign ${name} NODE --empty"`;
-  return `${whereabouts(name, nodeName(node))}, which is down. The task continues when the node is back. If the node is lost, ${ways}`;
+  const state = node.Status.IsHostUp
+    ? 'is down, but its host answers, so its containers may still work. Restart shoald there'
+    : 'is down. The task continues when the node is back';
+  return `${whereabouts(name, nodeName(node))}, which ${state}. If the node is lost, ${ways}`;
 }
 
 /** Explains that the volume's node is up but can't run the task. `refusal` gives the reason. */

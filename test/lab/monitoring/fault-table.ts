@@ -160,7 +160,11 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       begin: () => lab.script('crash', 'h4'),
       repair: () => lab.script('start', 'h4'),
     },
-    { where: 'service files', kind: 'missing-replicas', cause: /^0 of 1 replicas run: .*engine/ },
+    {
+      where: 'service files',
+      kind: 'missing-replicas',
+      cause: /^0 of 1 replicas are known to run: .*engine/,
+    },
     {
       where: 'h2',
       kind: 'disk-full',

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
+import { serviceProblems } from '../../../manager/problems/service-problems.ts';
 import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
@@ -130,6 +131,19 @@ describe('a host that has lost only its daemon', () => {
     assert.match(world.wait('app'), /n1 is down, but its host answers: .* restart shoald/);
     world.setNode('n2', { Description: { Hostname: 'spare' } });
     assert.equal(desired(), 'shutdown');
+  });
+
+  it('does not call a task stopped that may still serve its volume', () => {
+    const world = onFirstNode(db);
+    const causeAfter = (change: ReturnType<typeof down>) => {
+      const { store, now } = world.setNode('n1', change).runFor(15_000);
+      return serviceProblems(store, store.list('service')[0]!, now, true)[0]!.Cause;
+    };
+    assert.match(causeAfter(down()), /^0 of 1 replicas run: .* If the node is lost/);
+    assert.match(
+      causeAfter(down(true)),
+      /^0 of 1 replicas are known to run: .* its host answers.*Restart shoald/,
+    );
   });
 
   it('loses that task if the node is a stock engine', () => {
