@@ -285,7 +285,7 @@ export class Agent {
     ) {
       this.#network.intruders?.checkSoon();
     }
-    this.#describer.onEngineEvent(event);
+    this.#describer.onEngineEvent(event, event.kind === 'engine-lost' && this.#worker.haveAllExited);
     for (const listener of this.#engineListeners) listener(event);
   }
 

@@ -14,6 +14,7 @@ import {
   engineDiskFullLabel,
   engineDiskLabel,
   engineIdLabel,
+  engineStoppedLabel,
   engineUnavailableLabel,
   engineUnsupportedLabel,
 } from '../proto/objects/node-labels.ts';
@@ -45,6 +46,7 @@ export class NodeDescriber {
   #fullDisk: string | undefined;
   #lacksRoom = false;
   #unavailableBecause: string | undefined;
+  #hasStoppedTasks = false;
   #sentDescription = '';
   /** Whether the disks are being watched. Undefined until watching starts, and false once it has stopped. */
   #watchesDisks: boolean | undefined;
@@ -133,6 +135,7 @@ export class NodeDescriber {
       [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
       [bootIdLabel]: this.#options.rebootableHost?.bootId,
       [engineUnavailableLabel]: this.#unavailableBecause,
+      [engineStoppedLabel]: this.#unavailableBecause && this.#hasStoppedTasks ? 'true' : undefined,
       [engineUnsupportedLabel]: this.#engine?.unsupported,
       [engineDiskLabel]: this.#fullDisk,
       [engineDiskFullLabel]: this.#lacksRoom ? 'true' : undefined,
@@ -150,14 +153,16 @@ export class NodeDescriber {
     return labels;
   }
 
-  onEngineEvent(event: EngineEvent): void {
+  onEngineEvent(event: EngineEvent, hasStoppedTasks: boolean): void {
     if (event.kind === 'engine-back') {
+      this.#hasStoppedTasks = false;
       this.#unavailableTimer?.cancel();
       this.#unavailableTimer = undefined;
       // Wait until the task statuses are acknowledged, because managers trust the statuses as soon as the engine is reported as available.
       const acknowledged = within(this.#options.clock, describeTimeoutMs, this.#reporter.acknowledged());
       void Promise.all([this.describeEngine(), acknowledged]).then(() => this.#sendChanges());
     } else if (event.kind === 'engine-lost') {
+      this.#hasStoppedTasks = hasStoppedTasks;
       this.#unavailableTimer ??= this.#options.clock.after(reportUnavailableMs, () => {
         this.#unavailableTimer = undefined;
         this.#unavailableBecause = event.reason;

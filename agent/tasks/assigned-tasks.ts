@@ -289,6 +289,14 @@ export class Worker {
     for (const listener of [...this.#taskListeners]) listener();
   }
 
+  /** Whether the tasks that count as started have all lost their containers. */
+  get haveAllExited(): boolean {
+    const started = [...this.#tasks.values()].filter(
+      ({ status }) => status.state === 'starting' || status.state === 'running',
+    );
+    return started.length > 0 && started.every((controller) => controller.hasContainerEnded);
+  }
+
   #onEngineEvent(event: EngineEvent): void {
     if (event.kind === 'engine-lost') {
       this.#log.warn({ reason: event.reason }, 'the container engine does not answer');

@@ -131,6 +131,11 @@ export class TaskController {
     return (this.#desired === 'ready' || this.#desired === 'running') && !isTerminal(this.status.state);
   }
 
+  /** Whether an event has reported the container's exit. The status follows only when the engine answers. */
+  get hasContainerEnded(): boolean {
+    return this.#hasContainerEnded;
+  }
+
   start(): void {
     this.#wake();
   }

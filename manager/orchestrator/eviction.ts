@@ -24,7 +24,7 @@ import {
   reconciliation,
 } from '../model/reconciler-interface.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { lookAgainMs, mayStillWork, silentHostMs } from '../model/services/kept-tasks.ts';
+import { engineWaitMs, lookAgainMs, mayStillWork } from '../model/services/kept-tasks.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -64,10 +64,9 @@ function nodesWithoutEngine(view: View, service: Service): NodeId[] {
   return [...ids].filter((id) => view.get('node', id)?.Private.EngineDownSince !== undefined);
 }
 
-/** Returns how long (ms) an engine may be unresponsive before this service's tasks are replaced; Infinity means never. */
+/** Returns how long (ms) the service's policy leaves unreachable tasks alone; Infinity means never. */
 function toleranceMs(service: Service | undefined): number {
-  const { afterMs } = serviceOption(service?.Spec.Labels ?? {}, 'partition');
-  return Math.max(engineLostAfterMs, afterMs);
+  return serviceOption(service?.Spec.Labels ?? {}, 'partition').afterMs;
 }
 
 /** Whether a node may have fewer resources than before, or lost its engine. */
@@ -75,7 +74,12 @@ function mayHaveLess({ op, object, previous }: Extract<StoreEvent, { kind: 'node
   if (op === 'remove') return false;
   if (op === 'create' || !previous) return true;
   const facts = (node: ClusterNode) =>
-    JSON.stringify([node.Status.State, node.Description.Resources, node.Private.EngineDownSince]);
+    JSON.stringify([
+      node.Status.State,
+      node.Description.Resources,
+      node.Private.EngineDownSince,
+      engineWaitMs(node),
+    ]);
   return facts(object) !== facts(previous);
 }
 
@@ -85,7 +89,9 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
   let wakeAt: number | undefined;
   for (const task of view.find('task', 'node', node.ID).filter(awaitsEngine)) {
     const { Eviction } = task.Private;
-    const waitMs = Eviction?.isForVolume ? silentHostMs : toleranceMs(view.get('service', task.ServiceID));
+    const waitMs = Eviction?.isForVolume
+      ? engineWaitMs(node)
+      : Math.max(engineWaitMs(node, engineLostAfterMs), toleranceMs(view.get('service', task.ServiceID)));
     const dueAt = sinceMs + waitMs;
     if (dueAt > now) {
       if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);

@@ -11,7 +11,7 @@ import { isDnsHookJob } from '../model/dns-hook.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
-import { mayStillWork } from '../model/services/kept-tasks.ts';
+import { worksUnobserved } from '../model/services/kept-tasks.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
@@ -99,12 +99,7 @@ function sceneOf(view: View, service: Service, now: number): Scene {
 
 function countOf({ view, service, empty, filled, wanted }: Scene): string {
   if (service.JobStatus) return `${wanted - filled} of its ${wanted} tasks can’t run`;
-  const mayWork = ({ task }: SlotState) => {
-    const { State, IsHostUp } = view.get('node', task.NodeID)?.Status ?? {};
-    // A ready node's running task leaves its slot empty only while the engine is silent.
-    return (State === 'ready' || IsHostUp) && mayStillWork(view, task);
-  };
-  const verb = empty.some(mayWork)
+  const verb = empty.some(({ task }) => worksUnobserved(view, task))
     ? `${plural(filled, 'is', 'are')} known to run`
     : plural(filled, 'runs', 'run');
   return `${filled} of ${wanted} replicas ${verb}`;

@@ -43,6 +43,9 @@ export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 /** The agent label with the reason why the engine doesn't answer. It is set only during the outage. */
 export const engineUnavailableLabel = 'shoal.engine.unavailable';
 
+/** The agent label that is set during such an outage if the engine has stopped the containers of all tasks, as it does in a shutdown. */
+export const engineStoppedLabel = 'shoal.engine.stopped';
+
 /** The agent label with the name of an engine that Shoal does not support, such as Podman. */
 export const engineUnsupportedLabel = 'shoal.engine.unsupported';
 

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
 import type { MirrorDevices } from '../../agent/volumes/mirrors/devices.ts';
-import { engineIdLabel, engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
+import {
+  engineIdLabel,
+  engineStoppedLabel,
+  engineUnavailableLabel,
+} from '../../proto/objects/node-labels.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { nodeId, startNode, type TestNode, wireTask } from './node.ts';
 
@@ -369,6 +374,25 @@ describe('agent: an outage of the engine', () => {
     await node.until(() => told() === undefined);
     assert.equal(node.managers.last('t1')!.state, 'FAILED');
   });
+
+  for (const [exited, label] of [
+    [['t1'], undefined],
+    [['t1', 't2'], 'true'],
+  ] as const) {
+    it(`the agent reports a stopped engine only if all containers have exited: ${exited.length} of 2`, async () => {
+      const node = await startNode();
+      for (const id of ['t1', 't2']) node.managers.assign(wireTask(id));
+      for (const id of ['t1', 't2']) await node.untilState(id, 'RUNNING');
+      const labels = () => node.managers.descriptions.at(-1)?.engine?.labels ?? {};
+      // As in Docker's shutdown, the events still arrive while requests fail.
+      node.engine.inspect = () => Promise.reject(new ShoalError('unavailable', 'no socket'));
+      for (const id of exited) node.engine.exit(node.managers.last(id)!.container!.container_id!, 0);
+      await node.clock.run(100);
+      node.engine.crash();
+      await node.until(() => engineUnavailableLabel in labels());
+      assert.equal(labels()[engineStoppedLabel], label);
+    });
+  }
 
   it('the agent loses no task when the containers survive', async () => {
     const node = await startNode();

@@ -3,14 +3,21 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import { unmetDependencies } from '../../model/services/dependencies.ts';
-import { isFenced, lookAgainMs, mayStillWork, silentHostMs } from '../../model/services/kept-tasks.ts';
+import {
+  engineWaitMs,
+  isFenced,
+  lookAgainMs,
+  mayStillWork,
+  silentHostMs,
+} from '../../model/services/kept-tasks.ts';
 import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
 import { servicesWith } from '../../model/volumes/pairs.ts';
 import { liveTasksOf, volumesPlacedWith } from '../../model/volumes/users.ts';
 
 export function lacksEngine(view: View, nodeId: NodeId | undefined, now: number): boolean {
-  return !isRecent(view.get('node', nodeId)?.Private.EngineDownSince ?? now, silentHostMs, now);
+  const node = view.get('node', nodeId);
+  return !isRecent(node?.Private.EngineDownSince ?? now, engineWaitMs(node), now);
 }
 
 export function mayDaemonReturn(view: View, { Primary }: Pair, now: number): boolean {

@@ -5,7 +5,12 @@ import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
 import { serviceProblems } from '../../../manager/problems/service-problems.ts';
 import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
-import { dataPlaneLabel, engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
+import {
+  dataPlaneLabel,
+  engineIdLabel,
+  engineStoppedLabel,
+  engineUnavailableLabel,
+} from '../../../proto/objects/node-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -87,6 +92,28 @@ describe('a host with a silent engine', () => {
       assert.deepEqual([leavesIn(19_999), leavesIn(20_000)], [false, leaves]);
     });
   }
+});
+
+describe('a host whose engine has stopped the tasks', () => {
+  function stopped(service: Service): VolumeWorld {
+    const Labels = { [engineUnavailableLabel]: 'closed', [engineStoppedLabel]: 'true' };
+    return onFirstNode(service).setNode('n1', { Description: { Engine: { Labels } } });
+  }
+
+  it('hands a volume over after 2 s', () => {
+    const world = stopped(db);
+    const leavesIn = (ms: number) => mustLeaveEngine(world.store, world.volume('data')!, world.now + ms);
+    assert.deepEqual([leavesIn(1_999), leavesIn(2_000)], [false, true]);
+  });
+
+  it('loses a task after 2 s, unless the partition policy keeps it', () => {
+    const desired = (Labels: Record<string, string>) => {
+      const world = stopped(['app', [], { Labels }]);
+      const { ID } = world.running('app')[0]!;
+      return world.runFor(2_100).task(ID).DesiredState;
+    };
+    assert.deepEqual([desired({}), desired({ 'shoal.partition': 'never' })], ['shutdown', 'running']);
+  });
 });
 
 describe('a host that has lost only its daemon', () => {
