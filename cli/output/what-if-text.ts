@@ -1,6 +1,12 @@
 /** Writes the answer of `shoal node what-if`: first the outcomes for each node, then each reason once. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
-import { type NodeLoss, outcomeTexts, staysDown, type WhatIf } from '../../proto/api/what-if.ts';
+import {
+  type AffectedService,
+  type NodeLoss,
+  outcomeTexts,
+  staysDown,
+  type WhatIf,
+} from '../../proto/api/what-if.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
@@ -12,6 +18,7 @@ const mostRunning = 6;
 /** How a sentence says what happens to one service, and to several. Reasons are printed in this order. */
 const verbs = {
   stopped: ['does not run now', 'do not run now'],
+  unknown: ['may still run', 'may still run'],
   down: ['stays down', 'stay down'],
   lacking: ['lacks replicas', 'lack replicas'],
 } as const;
@@ -63,7 +70,7 @@ function reasonLines({ AlreadyDown, Losses }: WhatIf): string[] {
       one.Obstacles.map(
         ({ Cause, Reason: text, Advice }): Statement => ({
           ...{ node, service: one.Name, text },
-          state: node === '' ? 'stopped' : staysDown(one) ? 'down' : 'lacking',
+          state: stateOf(node, one),
           // The dependency has its own lines, with the same remedies.
           advice: Cause === 'dependency' ? [] : Advice,
         }),
@@ -86,6 +93,11 @@ function reasonLines({ AlreadyDown, Losses }: WhatIf): string[] {
       ...new Set(group.flatMap(({ advice }) => advice.map((line) => `  ${line}`))),
     ])
     .map(oneLine);
+}
+
+function stateOf(lostNode: string, service: AffectedService): keyof typeof verbs {
+  if (lostNode === '') return service.MayWork ? 'unknown' : 'stopped';
+  return staysDown(service) ? 'down' : 'lacking';
 }
 
 function noteLines(losses: readonly NodeLoss[]): string[] {

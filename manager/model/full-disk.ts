@@ -24,6 +24,9 @@ export function refusalOfDisk(node: ClusterNode): string | undefined {
   return hasFullDisk(node) ? `the disk of node ${nodeName(node)} is full` : undefined;
 }
 
+/** `docker system df` alone would miss the copies of replicated volumes, logs, and all files that are not Docker's. */
+export const diskUseCommand = `docker system df; du -xah -d 4 "$(stat -c %m "$(docker info -f '{{.DockerRootDir}}')")" | sort -h | tail`;
+
 export function fullDiskRemedy(node: ClusterNode): Remedy {
-  return readOnly('free some space; to see what uses the disk', 'docker system df', nodeName(node));
+  return readOnly('free some space; to see what uses the disk', diskUseCommand, nodeName(node));
 }

@@ -15,6 +15,7 @@ import {
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
+import { worksUnobserved } from './services/kept-tasks.ts';
 import { graceMsOf } from './services/stop-grace.ts';
 import { isRecent, timestamp } from './stored-time.ts';
 import { slotKey } from './tables.ts';
@@ -181,7 +182,7 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   const wish = isActive(task) ? 'to answer' : 'to confirm that the task has stopped';
   const state = RestartingUntil
     ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
-    : `it is ${State}${words}`;
+    : `it is ${State}${words}${worksUnobserved(view, task) ? ', but its host answers, so the task stays' : ''}`;
   return `waiting for node ${nodeName(node)} ${wish}: ${state}`;
 }
 

@@ -15,6 +15,7 @@ import {
 import { pendingReboot } from '../../proto/options/reboot.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { diskUseCommand } from '../model/full-disk.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
 
@@ -55,12 +56,24 @@ function down({ node, reference }: NamedNode): Found {
       [{ Text: 'to remove it', Command: remove }],
       since,
     ];
-  const remedies = [
-    startRemedy(node),
-    { Text: 'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)' },
-    { Text: 'if it is gone', Command: remove },
+  const cause = `it is down${Status.Message ? `: ${Status.Message}` : ''}`;
+  const check = {
+    Text: 'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)',
+  };
+  if (!Status.IsHostUp)
+    return [
+      'node-down',
+      cause,
+      [startRemedy(node), check, { Text: 'if it is gone', Command: remove }],
+      since,
+    ];
+  const start = { ...startRemedy(node), Text: 'to start its daemon' };
+  return [
+    'node-down',
+    `${cause}. Its host answers, so the tasks that wait for it may still work`,
+    [start, check],
+    since,
   ];
-  return ['node-down', `it is down${Status.Message ? `: ${Status.Message}` : ''}`, remedies, since];
 }
 
 function reachability({ node }: NamedNode): Found[] {
@@ -104,10 +117,13 @@ function host({ node, reference }: NamedNode): Found[] {
   if (silence) {
     const since = { sinceMs: Private.EngineDownSince ?? changedAtMs(node) };
     const remedy = { Text: 'to restart the engine', Command: 'systemctl restart docker', Host };
-    found.push(['engine', `its container engine does not answer: ${silence}`, [remedy], since]);
+    const wait = {
+      Text: 'otherwise the tasks and replicated volumes that can move leave this node after at most 30 s, by default',
+    };
+    found.push(['engine', `its container engine does not answer: ${silence}`, [remedy, wait], since]);
   }
   if (disk) {
-    const remedies = [readOnly('to see what uses the disk', 'docker system df', Host), pruneRemedy];
+    const remedies = [readOnly('to see what uses the disk', diskUseCommand, Host), pruneRemedy];
     found.push(['disk-full', disk, remedies, { Fix: { action: 'prune-images', nodeId: node.ID } }]);
   }
   const unsupported = Labels[engineUnsupportedLabel];

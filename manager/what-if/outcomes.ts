@@ -8,7 +8,7 @@ import { namesOfDependency, serviceOption } from '../../proto/options/service-op
 import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { lostSince } from '../model/services/failures.ts';
-import { isFenced } from '../model/services/kept-tasks.ts';
+import { isFenced, worksUnobserved } from '../model/services/kept-tasks.ts';
 import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, mayBeRecorded, volumeNamed } from '../model/volumes/claims.ts';
@@ -51,7 +51,20 @@ export function alreadyDown(view: View, service: Service, now: number): Affected
   if (!slot) return [];
   const { Name } = service.Spec;
   const Obstacles = [notRunning(view, service, slot.task, now)];
-  return [{ Name, Outcome: 'down', Before: 0, After: 0, To: [], DelayMs: 0, Obstacles, Notes: [] }];
+  const MayWork = view.find('task', 'service', service.ID).some((task) => worksUnobserved(view, task));
+  return [
+    {
+      Name,
+      Outcome: 'down',
+      Before: 0,
+      After: 0,
+      To: [],
+      DelayMs: 0,
+      Obstacles,
+      Notes: [],
+      ...(MayWork && { MayWork }),
+    },
+  ];
 }
 
 /** Returns the services that the loss affects. `running` has the working tasks before the loss. */

@@ -36,6 +36,8 @@ export interface AffectedService {
   readonly Obstacles: readonly Obstacle[];
   /** What can't be told beforehand, and what may keep a running service from being useful. */
   readonly Notes: readonly string[];
+  /** Set in `AlreadyDown` if a task may still work on a host whose daemon or engine is silent. */
+  readonly MayWork?: true;
 }
 
 export interface Obstacle {

@@ -75,5 +75,5 @@ export function intruderMessage(recorded: readonly Intruder[]): string | undefin
   if (connected.length > 0)
     return `this node can't disconnect ${subject}, ${cause}, so a task may lose its traffic: on the node, run ${remove}`;
   const connect = `"docker -H unix:///run/shoal/shoal.sock network connect ${first.networkName} ${first.name}"`;
-  return `this node disconnected ${subject}, ${cause}: on the node, run ${connect} if the network is attachable, or ${remove}`;
+  return `this node disconnected ${subject}, ${cause}: on the node, run ${connect} if the network is attachable, or ${remove}. Only containers that are created through shoald's socket resolve the names of services`;
 }

@@ -127,6 +127,8 @@ function refusalOfEntry(entry: NodeEntry, services: ServiceFilters): string | un
   const node = `node ${nodeName(entry.node)}`;
   if (Spec.Availability !== 'active')
     return `${node} is ${Spec.Availability === 'drain' ? 'drained' : 'paused'}`;
+  if (Status.State === 'ready' && entry.node.Private.EngineDownSince !== undefined)
+    return `the engine of ${node} does not answer`;
   if (!isAvailable(entry)) return `${node} is ${Status.State === 'down' ? 'down' : 'not ready'}`;
   for (const [service, filters] of services) {
     const failed = filters.find((filter) => !filter.passes(entry));

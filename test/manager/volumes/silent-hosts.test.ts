@@ -1,9 +1,12 @@
 /** Tests which tasks and volumes stay on n1 while its host runs, but its engine or its daemon is silent. */
 import assert from 'node:assert/strict';
+import { whatIfText } from '../../../cli/output/what-if-text.ts';
 import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { DownHosts } from '../../../manager/dispatcher/down-hosts.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
 import { serviceProblems } from '../../../manager/problems/service-problems.ts';
 import { mustLeaveEngine } from '../../../manager/volumes/replication/silent-hosts.ts';
+import { alreadyDown } from '../../../manager/what-if/outcomes.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import {
   dataPlaneLabel,
@@ -170,6 +173,22 @@ describe('a host that has lost only its daemon', () => {
     assert.match(
       causeAfter(down(true)),
       /^0 of 1 replicas are known to run: .* its host answers.*Restart shoald/,
+    );
+  });
+
+  it('is not offered for removal, and what-if says that its task may work', () => {
+    const { world } = pinnedEndpoint();
+    const { store, now } = world.setNode('n1', down(true)).runFor(15_000);
+    const { Cause, Advice } = problemsOf(store, now).find(({ Kind }) => Kind === 'node-down')!;
+    assert.match(Cause, /Its host answers/);
+    assert.deepEqual(
+      Advice.flatMap(({ Command }) => Command ?? []),
+      ['systemctl start shoald'],
+    );
+    const AlreadyDown = alreadyDown(store, store.list('service')[0]!, now);
+    assert.match(
+      whatIfText({ Services: [], AlreadyDown, Losses: [] }),
+      /^app may still run: .* its host answers/,
     );
   });
 

@@ -60,7 +60,7 @@ describe('containers with addresses that the managers did not assign', () => {
     }));
     assert.equal(
       intruderMessage(recorded),
-      'this node disconnected container plain (10.60.1.3 on front), whose address the managers did not assign: on the node, run "docker -H unix:///run/shoal/shoal.sock network connect front plain" if the network is attachable, or "docker rm -f plain"',
+      'this node disconnected container plain (10.60.1.3 on front), whose address the managers did not assign: on the node, run "docker -H unix:///run/shoal/shoal.sock network connect front plain" if the network is attachable, or "docker rm -f plain". Only containers that are created through shoald\'s socket resolve the names of services',
     );
     assert.deepEqual(stillDisconnected(recorded, [{ ...plain, connections: [] }]), recorded);
     assert.deepEqual(stillDisconnected(recorded, [plain]), []);
