@@ -159,7 +159,7 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
     Command: 'shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
   };
   const fix = { action: 'prune-images', nodeId: node.ID } as const;
-  const advice = remedies(...ofLog, pruneRemedy, hasPolicy ? search : policy);
+  const advice = remedies(...ofLog, pruneRemedy, ...(hasPolicy ? [] : [policy]), search);
   return [{ where, what, kind: 'disk-full', ...advice, fix }];
 }
 

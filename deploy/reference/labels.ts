@@ -56,7 +56,8 @@ const engineLabels = {
   'shoal.drbd.kernel-fault':
     "why the node's kernel can't keep copies of replicated volumes, with its release and distribution",
   'shoal.engine.disk-full': 'set while a disk of the engine has no room for new containers',
-  'shoal.engine.stopped': 'set while the engine does not answer, if it has stopped the containers of all tasks',
+  'shoal.engine.stopped':
+    'set while the engine does not answer, if it has stopped the containers of all tasks',
   'shoal.engine.disk': "the engine's directory whose disk is filling up, and how full it is",
   'shoal.engine.id': 'the ID of the container engine',
   'shoal.engine.unavailable': "why the engine doesn't respond",

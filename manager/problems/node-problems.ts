@@ -118,7 +118,7 @@ function host({ node, reference }: NamedNode): Found[] {
     const since = { sinceMs: Private.EngineDownSince ?? changedAtMs(node) };
     const remedy = { Text: 'to restart the engine', Command: 'systemctl restart docker', Host };
     const wait = {
-      Text: 'otherwise the tasks and replicated volumes that can move leave this node after at most 30 s, by default',
+      Text: 'by default, the tasks and replicated volumes that can move leave this node in the first 30 s of this problem',
     };
     found.push(['engine', `its container engine does not answer: ${silence}`, [remedy, wait], since]);
   }

@@ -225,7 +225,7 @@ describe('shoal doctor', () => {
       [[clock(0), clock(-5000)], /^m2: its clock is 5s behind.*\n.* systemd-timesyncd$/],
       [[clock(0), clock(0), clock(3000, 2500)], /^$/],
       [[disk(0.85, 0.85, true), daysLeft(18)], /^$/],
-      [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after/],
+      [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after.*\n.*du -xh/],
       [[disk(0.1, 0.99, false)], /99 % of its inodes → .*du -xh --inodes.*$/],
       [
         [withLog(0.9, 0, 'web')],
