@@ -89,10 +89,13 @@ engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:r
 test_packages="$engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc make:make flex:flex bison:bison bc:bc xz:xz-utils /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev systemd-nspawn:systemd-container pgrep:procps promtool:prometheus shellcheck:shellcheck mkfs.btrfs:btrfs-progs restic:restic zsh:zsh fish:fish tcsh:tcsh rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy keepalived:keepalived pebble:pebble knotd:knot knsupdate:knot-dnsutils python3:python3 etcd:etcd-server wrk:wrk h2load:nghttp2-client $client_packages"
 
 # shellcheck disable=SC2086
-need_test_programs() {
+need_test_programs() (
   install_packages lenient $test_packages
   # Without its recommended packages, qemu-user does not register itself with the kernel.
   install_packages lenient qemu-aarch64:qemu-user /usr/aarch64-linux-gnu/lib/libstdc++.so.6:libstdc++6-arm64-cross
+  PACKAGE_LISTS=$(mktemp -d)
+  export PACKAGE_LISTS
+  trap 'rm -rf "$PACKAGE_LISTS"' EXIT
   deploy/newer-engine.sh || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/compose forky docker-compose || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
@@ -103,7 +106,7 @@ need_test_programs() {
   for suite in trixie forky; do
     deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."
   done
-}
+)
 
 # Debian replaces its packages, so two runs of one commit may differ in these. A missing program is left out.
 print_versions() {
