@@ -1,6 +1,7 @@
 /** `npm run verify` runs the checks whose files have changed since their last pass, and records each pass. It works in the current directory. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { lstatSync, readFileSync, writeFileSync } from 'node:fs';
+import { closestKey } from '../cli/compose/schema-check.ts';
 import { commandLine, numberAbove0 } from './command-line.ts';
 import { type Check, checksOf } from './verify/checks.ts';
 import { dueChecks, formatRecord, parseRecord, recordPath } from './verify/record.ts';
@@ -42,6 +43,17 @@ function fail(message: string, status = 1): never {
   process.exit(status);
 }
 
+function checkNamed(checks: readonly Check[], name: string): Check {
+  const found = checks.find((check) => check.name === name);
+  if (found) return found;
+  const names = checks.map((check) => check.name);
+  const meant = closestKey(name.replace(/^test\/|\.test\.ts$/g, ''), names);
+  const advice = meant
+    ? `Did you mean ${meant}?`
+    : `A check's name is a path below test/, without .test.ts: see --list and ${recordPath}`;
+  return fail(`${name} is not a check. ${advice}`, 2);
+}
+
 /** Runs the command that performs `checks`, and records the result. A failure cancels their earlier passes. */
 function run(name: string, command: string, checks: readonly Check[]): void {
   console.log(`\n==== ${name}`);
@@ -66,14 +78,7 @@ function run(name: string, command: string, checks: readonly Check[]): void {
 }
 
 const checks = readChecks();
-const named = positionals.map(
-  (name) =>
-    checks.find((check) => check.name === name) ??
-    fail(
-      `${name} is not a check. A check's name is a path below test/, without .test.ts: see --list and ${recordPath}`,
-      2,
-    ),
-);
+const named = positionals.map((name) => checkNamed(checks, name));
 const chosen = named.length > 0 ? named : dueChecks(checks, readRecord());
 const inCi = checks.filter(({ isInCi }) => isInCi);
 const total = (some: readonly Check[]) =>

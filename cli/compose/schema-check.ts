@@ -128,7 +128,7 @@ function sectionOf(path: Path, isService: boolean): keyof typeof knownKeys | und
   return within !== '' && within in knownKeys ? (within as keyof typeof knownKeys) : undefined;
 }
 
-function closestKey(key: string, candidates: readonly string[]): string | undefined {
+export function closestKey(key: string, candidates: readonly string[]): string | undefined {
   const maximumDistance = key.length <= 4 ? 1 : 2;
   let best: { name: string; distance: number } | undefined;
   for (const name of candidates) {

@@ -122,7 +122,11 @@ describe('the checks before a release', () => {
   it('verify stops at a failure, which cancels the earlier pass', () => {
     const { status, calls } = verify(['bench/routes', 'campaign/mutants'], { FAILING: benchmark });
     assert.deepEqual([status, calls, due()], [1, [benchmark], ['bench/routes']]);
-    assert.match(verify(['typo']).stderr, /typo is not a check/);
+  });
+
+  it('verify refuses an unknown check, and suggests a similar name', () => {
+    assert.match(verify(['typo']).stderr, /typo is not a check\. A check's name/);
+    assert.match(verify(['bench/route']).stderr, /Did you mean bench\/routes\?/);
   });
 
   it('verify records no pass if a covered file changes during the check', () => {
