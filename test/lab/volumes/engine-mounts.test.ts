@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { UnreplicatedData } from '../../../proto/objects/pair.ts';
-import { Lab, labMissing, waitFor } from '../lab.ts';
+import { Lab, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { safety } from '../safety.ts';
 
 describe('lab: the engine’s mount of a replicated volume', function () {
@@ -118,6 +118,31 @@ describe('lab: the engine’s mount of a replicated volume', function () {
     await sh(`rm -r ${kept}`);
     assert.equal(await agent('check'), null);
   });
+
+  for (const step of ['terminate', 'kill']) {
+    it(`step ${step} ends the volume’s containers, but not one that mounts the engine’s whole directory`, async () => {
+      const user = await create('sleep', '--init');
+      await agent('start', user);
+      const monitor = await docker(
+        'run',
+        '-d',
+        '--init',
+        '--network=none',
+        '-v',
+        `${root}:/engine:ro`,
+        'busybox:lab',
+        'sleep',
+        '1000',
+      );
+      assert.equal(await docker('exec', monitor, 'ls', `/engine/volumes/${name}/_data`), 'rows');
+      const [major, minor] = deviceNumber.split(':');
+      const variables = `NAME=${name} RESOURCE=${name} MAJOR=${major} MINOR=${minor} LOCKS=/run/locks GRACE_SECONDS=10`;
+      await sh(`${variables} sh ${repositoryRoot}/agent/volumes/mirrors/drbd.sh ${step}`);
+      assert.equal(await docker('wait', user), step === 'kill' ? '137' : '143');
+      assert.equal(await docker('exec', monitor, 'echo', 'alive'), 'alive');
+      await docker('rm', '-f', monitor);
+    });
+  }
 
   it('replaces a volume that has lost its options, and keeps its files', async () => {
     await agent('remove');
