@@ -68,10 +68,15 @@ function down({ node, reference }: NamedNode): Found {
       since,
     ];
   const start = { ...startRemedy(node), Text: 'to start its daemon' };
+  // A host also answers after it was reinstalled, and so does another machine that has got its address.
+  const giveUp = {
+    Text: 'only if the node will never return, for example after a reinstallation',
+    Command: remove,
+  };
   return [
     'node-down',
     `${cause}. Its host answers, so the tasks that wait for it may still work`,
-    [start, check],
+    [start, check, giveUp],
     since,
   ];
 }

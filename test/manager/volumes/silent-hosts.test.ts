@@ -176,15 +176,16 @@ describe('a host that has lost only its daemon', () => {
     );
   });
 
-  it('is not offered for removal, and what-if says that its task may work', () => {
+  it('is offered for removal only as a last resort, and what-if says that its task may work', () => {
     const { world } = pinnedEndpoint();
     const { store, now } = world.setNode('n1', down(true)).runFor(15_000);
     const { Cause, Advice } = problemsOf(store, now).find(({ Kind }) => Kind === 'node-down')!;
     assert.match(Cause, /Its host answers/);
     assert.deepEqual(
       Advice.flatMap(({ Command }) => Command ?? []),
-      ['systemctl start shoald'],
+      ['systemctl start shoald', 'shoal node rm n1'],
     );
+    assert.match(Advice.at(-1)!.Text, /^only if the node will never return/);
     const AlreadyDown = alreadyDown(store, store.list('service')[0]!, now);
     assert.match(
       whatIfText({ Services: [], AlreadyDown, Losses: [] }),
