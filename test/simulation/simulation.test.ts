@@ -62,6 +62,11 @@ describe('simulation', () => {
     }
   });
 
+  it('volumes that are mounted together follow the one whose primary has lost its disk', async () => {
+    const report = await runSeed({ seed: 323394534, replicated: true });
+    assert.equal(report.violation, undefined, explain(report, ' --replicated'));
+  });
+
   it('the same seed gives the same events', async () => {
     for (const [seed, whole] of [
       [3, true],

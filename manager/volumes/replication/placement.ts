@@ -64,14 +64,23 @@ export function spareFor(view: View, volume: Volume, needsNew: boolean): NodeId 
 
 /**
  * Returns the primary of the group's first volume if that is another node, or else the first secondary with room for the whole group. The order is by
- * name and not by state, so that two volumes never follow each other.
+ * name and not by state, so that two volumes never follow each other. Only a secondary that has a volume's last copy comes first, because it can't be
+ * replaced.
  */
 function sharedNode(view: View, volume: Volume): NodeId | undefined {
   const group = groupOf(view, volume).filter(({ Pair }) => Pair);
   if (group[0]?.NodeID !== volume.NodeID) return group[0]?.NodeID;
+  const withLastCopy = group.filter((one) => isServedBySecondary(view, one));
   const isFull = (node: ClusterNode | undefined) =>
     node && refusalOfSpace(node, bytesNeededOn(view, node, group));
-  return group.map(({ Pair }) => Pair?.Secondary).find((id) => !isFull(view.get('node', id)));
+  return [...withLastCopy, ...group]
+    .map(({ Pair }) => Pair?.Secondary)
+    .find((id) => !isFull(view.get('node', id)));
+}
+
+/** A primary whose disk has failed reads and writes the secondary's copy until the volume can fail over. */
+function isServedBySecondary(view: View, volume: Volume): boolean {
+  return volume.Pair?.State === 'current' && mirrorOn(view, volume.NodeID, volume)?.Disk === 'failed';
 }
 
 /** Returns why the volume's services could not run on its secondary, or undefined if they could. */
