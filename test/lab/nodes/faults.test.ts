@@ -67,8 +67,8 @@ describe('lab: engines, hosts and networks that fail', () => {
       /container engine does not answer/.test((await nodeNamed(first, host.name)).Status.Message ?? ''),
     );
 
-  /** Checks that the node's tasks move after its engine has not responded for half a minute, and that the old tasks show the reason. */
-  async function movedFrom(host: LabHost): Promise<void> {
+  /** Checks that the tasks of these containers move after the engine has not responded for half a minute, and that they show the reason. */
+  async function movedFrom(host: LabHost, containerIds: readonly string[]): Promise<void> {
     assert.match((await first.shoal('node', 'ls')).stdout, new RegExp(`${host.name} .*unavailable`));
     assert.match((await first.docker('node', 'inspect', '--pretty', host.name)).stdout, /does not answer/);
     await create(first, 'later', '--constraint', `node.hostname==${host.name}`, ...idle);
@@ -78,13 +78,14 @@ describe('lab: engines, hosts and networks that fail', () => {
       const running = await runningTasks(first, 'web', host.name);
       return new Set(running.map((task) => task.Slot)).size === replicas;
     });
-    const { ID } = await nodeNamed(first, host.name);
-    // Ignores failed tasks. They ended when an earlier test stopped the engine.
-    const left = (await tasksOf(first, 'web')).filter(
-      (task) => task.NodeID === ID && task.Status.State !== 'failed',
+    const left = (await tasksOf(first, 'web')).filter(({ Status }) =>
+      containerIds.includes(Status.ContainerStatus?.ContainerID ?? ''),
     );
-    assert.deepEqual(new Set(left.map((task) => task.DesiredState)), new Set(['shutdown']));
-    assert.ok(left.every((task) => /engine unavailable/.test(task.Status.Err ?? '')));
+    assert.deepEqual(
+      left.map((task) => task.DesiredState),
+      containerIds.map(() => 'shutdown'),
+    );
+    for (const { Status } of left) assert.match(Status.Err ?? '', /engine unavailable/);
     assert.match((await first.docker('service', 'ps', '--no-trunc', 'web')).stdout, /engine unavailable/);
   }
 
@@ -154,10 +155,11 @@ describe('lab: engines, hosts and networks that fail', () => {
 
     it('when an engine is killed, its tasks move and the node reports the fault; no slot has two tasks after the engine returns', async () => {
       await giveTasksTo(worker);
+      const containerIds = await containersOn(worker);
       await lab.script('crash', worker.name);
       try {
         await saysSo(worker);
-        await movedFrom(worker);
+        await movedFrom(worker, containerIds);
       } finally {
         await lab.script('start', worker.name);
       }
