@@ -39,6 +39,18 @@ async function waitFor(condition: () => boolean, what: string): Promise<void> {
   }
 }
 
+/** A read barrier gives up after 5 s, which is too short for a snapshot on a busy machine. */
+async function catchUp(node: RaftNode): Promise<void> {
+  const endMs = realClock.monotonicMs() + boundMs;
+  for (;;) {
+    try {
+      return await node.readBarrier();
+    } catch (error) {
+      if (!isShoalError(error, 'timeout') || realClock.monotonicMs() > endMs) throw error;
+    }
+  }
+}
+
 function decodeMessages(bytes: Uint8Array): readonly Message[] {
   const frame = decodeFrame(bytes);
   assert.ok(frame.kind === 'messages');
@@ -237,7 +249,7 @@ describe('managers over gRPC', function () {
     const [lines = []] = await Promise.all(
       via.map(async ({ node, journal }) => {
         await waitFor(() => leader() !== undefined, 'someone leads');
-        await node.readBarrier();
+        await catchUp(node);
         return journal.lines;
       }),
     );
@@ -265,7 +277,7 @@ describe('managers over gRPC', function () {
       assert.equal(manager.journal.lines.at(-1), text);
       assert.deepEqual(result, { position: manager.journal.lines.length });
     }
-    await Promise.all([...managers.values()].map(({ node }) => node.readBarrier()));
+    await Promise.all([...managers.values()].map(({ node }) => catchUp(node)));
     for (const { journal } of managers.values()) assert.equal(journal.lines.length, 3);
     assert.ok(
       managers
@@ -279,7 +291,7 @@ describe('managers over gRPC', function () {
     const texts = Array.from({ length: 300 }, (_, number) => `many ${number}`);
     const all = [...managers.values()];
     assert.ok((await proposeAll(texts, all)) > 0);
-    await Promise.all(all.map(({ node }) => node.readBarrier()));
+    await Promise.all(all.map(({ node }) => catchUp(node)));
     for (const { journal } of all) assert.deepEqual(journal.lines, all[0]!.journal.lines);
   });
 
@@ -306,7 +318,7 @@ describe('managers over gRPC', function () {
       await proposeAll(texts, [...managers.values()]);
     }
     const back = await start(3, () => ({ kind: 'restart' }), member.address);
-    await back.node.readBarrier();
+    await catchUp(back.node);
     assert.deepEqual(back.journal.lines, managers.get(1)!.journal.lines);
     assert.ok(back.journal.restores >= 2, 'from its disk and from the leader');
   });
@@ -328,7 +340,7 @@ describe('managers over gRPC', function () {
     await waitFor(() => leader() !== undefined, 'another leads');
     await proposeAll(['after the leader'], [...managers.values()]);
     const back = await start(old.member.raftId, () => ({ kind: 'restart' }), old.member.address);
-    await back.node.readBarrier();
+    await catchUp(back.node);
     assert.deepEqual(back.journal.lines, leader()!.journal.lines);
   });
 
