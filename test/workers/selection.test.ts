@@ -80,7 +80,7 @@ describe('the list of test files', () => {
   });
 
   it('never lets two files whose hosts have their own kernels run at once', () => {
-    assert.ok(files.filter(({ needsKernel, needsQuiet }) => needsKernel && !needsQuiet).length <= 1);
+    assert.ok(files.every(({ needsKernel, needsQuiet }) => needsQuiet || !needsKernel));
   });
 
   it('has one lab file for each main feature', () => {

@@ -17,7 +17,7 @@ export interface TestFile {
   readonly isBackground?: true;
   /**
    * The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run.
-   * All labs pin these kernels to the same cores, so all such files but one must have `needsQuiet`.
+   * All labs pin these kernels to the same cores, so all such files must have `needsQuiet`.
    */
   readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
@@ -190,7 +190,12 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     seconds: 100,
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
-  'lab/power/engine-crash': { seconds: 380, needsKernel: true, campaignTests: ['that 0.5.0 has started'] },
+  'lab/power/engine-crash': {
+    seconds: 260,
+    needsQuiet: true,
+    needsKernel: true,
+    campaignTests: ['that 0.5.0 has started'],
+  },
   'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-operations': { seconds: 850, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-restore': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
