@@ -14,6 +14,7 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { countAbove0 } from './command-line.ts';
+import { debianLabMissing, rootsCache, rootsScript } from './lab/debian/debian-lab.ts';
 import { kernelScript, ownKernelsMissing } from './lab/power/own-kernels.ts';
 import { leftovers, traces } from './traces.ts';
 import { runPhases } from './workers/phases.ts';
@@ -70,6 +71,16 @@ function prepareSlowFiles(jobs: readonly Job[], { all, only }: Selection): void 
   if (jobs.some(({ needsKernel }) => needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });
+  }
+  // Otherwise the first file would build them within its own time limit, and beside the heaviest other files.
+  if (
+    jobs.some(({ path, isQuick }) => !isQuick && /\/lab\/(debian|setup)\//.test(path)) &&
+    !debianLabMissing()
+  ) {
+    console.log(
+      '\n== the file systems of the lab’s Debian hosts, which take two minutes unless they are cached',
+    );
+    spawnSync(rootsScript, [rootsCache, 'trixie'], { stdio: 'inherit' });
   }
   if (all && only.length === 0) {
     console.log('\n== outside programs');

@@ -12,6 +12,8 @@ import { labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
 const run = promisify(execFile);
 const folder = join(repositoryRoot, 'test/lab/debian');
 const labScript = join(repositoryRoot, 'test/lab/lab.sh');
+export const rootsScript = join(folder, 'build-roots.sh');
+export const rootsCache = '/var/cache/shoal-lab/debian';
 const bootTimeoutMs = 180_000;
 
 /** Returns why these hosts can't run on this machine; undefined when they can. */
@@ -123,7 +125,7 @@ export class DebianHost {
 
 /** Returns the folder with the hosts' roots and their apt repository. The first call on a machine builds them, which takes two minutes. */
 export async function buildRoots(suite: Suite): Promise<string> {
-  return (await run(join(folder, 'build-roots.sh'), ['/var/cache/shoal-lab/debian', suite])).stdout.trim();
+  return (await run(rootsScript, [rootsCache, suite])).stdout.trim();
 }
 
 export class DebianLab {
