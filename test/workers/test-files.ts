@@ -124,7 +124,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/docker/docker-cli': { seconds: 36, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 164, isCampaign: true },
   'lab/docker/docker-socket': { seconds: 90, campaignTests: ['when shoald is restarted'] },
-  'lab/docker/engine': { seconds: 19, hasTwoEngines: true },
+  'lab/docker/engine': { seconds: 60, hasTwoEngines: true },
   'lab/docker/engine-firewall': { seconds: 34 },
   'lab/docker/http-proxy': { seconds: 7 },
   'lab/docker/stock-worker': { seconds: 54 },

@@ -18,6 +18,7 @@ const hostFaults = [
 ];
 
 interface CheckResult {
+  Start?: string;
   ExitCode: number;
   Output: string;
 }
@@ -69,7 +70,14 @@ const phaseOfStatus: Readonly<Record<string, ContainerState['phase']>> = {
   dead: 'dead',
 };
 
-export function parseContainerState(answer: InspectAnswer): ContainerState {
+/** Whether the container is unhealthy after a timeout, which a hung containerd may have caused. */
+export function isUnhealthyAfterTimeout({ State }: InspectAnswer): boolean {
+  const { Status, Log } = State.Health ?? {};
+  return State.Status === 'running' && Status === 'unhealthy' && (Log ?? []).some(isTimeout);
+}
+
+/** `containerdHungAtMs` is when containerd was last found hung. A timeout of a check that began before then doesn't count. */
+export function parseContainerState(answer: InspectAnswer, containerdHungAtMs = 0): ContainerState {
   const { State } = answer;
   const lastCheck = State.Health?.Log?.at(-1);
   const healthCheck = healthCheckOf(answer.Config);
@@ -78,7 +86,9 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
     limit: answer.Config.Healthcheck?.Retries || defaultRetries,
   };
   const decidingChecks = State.Health?.Log?.slice(-failedChecks.limit) ?? [];
-  const hasFailed = failedChecks.count >= failedChecks.limit && !decidingChecks.some(isHostFault);
+  const hasFailed =
+    failedChecks.count >= failedChecks.limit &&
+    !decidingChecks.some((check) => isHostFault(check, containerdHungAtMs));
   return {
     id: answer.Id,
     name: answer.Name.replace(/^\//, ''),
@@ -104,10 +114,14 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
   };
 }
 
-function isHostFault({ ExitCode, Output }: CheckResult): boolean {
-  // The error for a timeout ends with whatever the check has printed.
-  if (ExitCode !== noExitCode || Output.startsWith('Health check exceeded timeout')) return false;
-  return hostFaults.some((pattern) => pattern.test(Output));
+function isTimeout({ ExitCode, Output }: CheckResult): boolean {
+  return ExitCode === noExitCode && Output.startsWith('Health check exceeded timeout');
+}
+
+function isHostFault(check: CheckResult, containerdHungAtMs: number): boolean {
+  // The error for a timeout ends with whatever the check has printed, so the patterns don't apply to it.
+  if (isTimeout(check)) return Date.parse(check.Start ?? '') < containerdHungAtMs;
+  return check.ExitCode === noExitCode && hostFaults.some((pattern) => pattern.test(check.Output));
 }
 
 function healthOf({ State }: InspectAnswer, hasFailed: boolean): ContainerState['health'] {

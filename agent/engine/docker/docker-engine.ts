@@ -28,7 +28,7 @@ import { ImagePuller } from '../image-puller.ts';
 import { type LogConfig, withLogLimit } from '../log-limit.ts';
 import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
-import { type InspectAnswer, parseContainerState } from './container-state.ts';
+import { type InspectAnswer, isUnhealthyAfterTimeout, parseContainerState } from './container-state.ts';
 import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
@@ -46,6 +46,7 @@ const outOfMemoryRetryMs = [50, 250, 700];
 const recentEndMs = 2_000;
 /** The exit code after SIGKILL. */
 const killedExitCode = 137;
+const containerdTimeoutMs = 2_000;
 
 interface NetworkAnswer {
   Id: string;
@@ -81,6 +82,7 @@ export class DockerEngine implements Engine {
   readonly #puller: ImagePuller;
   /** The engine's default log driver and options. They change only when the engine restarts. */
   #logDefaults: Promise<LogConfig> | undefined;
+  #containerdHungAtMs = 0;
 
   constructor(options: DockerEngineOptions) {
     this.#address = options.address;
@@ -249,7 +251,15 @@ export class DockerEngine implements Engine {
       await delay(this.#clock, waitMs);
       answer = await this.#inspect(containerId);
     }
-    return parseContainerState(answer);
+    if (isUnhealthyAfterTimeout(answer)) await this.#probeContainerd();
+    return parseContainerState(answer, this.#containerdHungAtMs);
+  }
+
+  /** The engine asks containerd for its version. */
+  async #probeContainerd(): Promise<void> {
+    await this.#api.request({ method: 'GET', path: '/version' }, containerdTimeoutMs).catch(() => {
+      this.#containerdHungAtMs = this.#clock.now();
+    });
   }
 
   /** The engine does not report its start time. It recreates the default network at each start, so that network's age is used instead. */

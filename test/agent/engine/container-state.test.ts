@@ -4,11 +4,13 @@ import { parseContainerState } from '../../../agent/engine/docker/container-stat
 
 const fullDisk = 'OCI runtime exec failed: write /tmp/runc-process1: no space left on device';
 const ofCommand = 'OCI runtime exec failed: exec failed: unable to start container process: exec:';
+const containerdHungAt = '2027-01-03T12:08:10Z';
 
-function healthAfter(...Log: { ExitCode: number; Output: string }[]) {
+function healthAfter(...Log: { ExitCode: number; Output: string; Start?: string }[]) {
   const Health = { Status: 'unhealthy', FailingStreak: 9, Log };
   const State = { Status: 'running', Pid: 1, ExitCode: 0, Health };
-  return parseContainerState({ Id: 'a', Name: 'a', Config: { Healthcheck: { Retries: 2 } }, State }).health;
+  const answer = { Id: 'a', Name: 'a', Config: { Healthcheck: { Retries: 2 } }, State };
+  return parseContainerState(answer, Date.parse(containerdHungAt)).health;
 }
 
 describe('the health of a container whose checks have no exit code', () => {
@@ -30,5 +32,19 @@ describe('the health of a container whose checks have no exit code', () => {
     const failed = { ExitCode: 1, Output: fullDisk };
     assert.equal(healthAfter(unstarted, failed), 'paused');
     assert.equal(healthAfter(unstarted, failed, failed), 'unhealthy');
+  });
+
+  it('depends only on the timeouts of checks that began after containerd was found hung', () => {
+    const timeoutAt = (Start: string) => ({
+      ExitCode: -1,
+      Output: 'Health check exceeded timeout (1s)',
+      Start,
+    });
+    const [before, after] = [
+      timeoutAt('2027-01-03T12:08:09.552916489Z'),
+      timeoutAt('2027-01-03T12:08:11.5Z'),
+    ];
+    assert.equal(healthAfter(before, after), 'paused');
+    assert.equal(healthAfter(before, after, after), 'unhealthy');
   });
 });

@@ -18,13 +18,39 @@ function engineOf(host: LabHost): DockerEngine {
   return new DockerEngine({ address: host.dockerSocket, clock: realClock, random: seededRandom(1) });
 }
 
+/** Starts a container with a volume of its name. A single failure of its health check makes it unhealthy. */
+async function startChecked(
+  engine: DockerEngine,
+  name: string,
+  command: string[],
+  timeoutSeconds = 30,
+): Promise<string> {
+  const Healthcheck = { Test: ['CMD', ...command], Interval: 5e8, Timeout: timeoutSeconds * 1e9, Retries: 1 };
+  const config = {
+    Cmd: ['sleep', '1000'],
+    Healthcheck,
+    HostConfig: { ...HostConfig, Binds: [`${name}:/data`] },
+  };
+  const { id } = await engine.create({ name, labels: {}, image, config });
+  await engine.start(id);
+  return id;
+}
+
+function becomes(engine: DockerEngine, id: string, health: string, boundMs = patienceMs): Promise<unknown> {
+  return eventually(
+    `the health to be ${health}`,
+    boundMs,
+    async () => (await engine.inspect(id)).health === health,
+  );
+}
+
 describe('lab: our agent’s client of Docker Engine', function () {
   this.timeout(60_000);
   let lab: Lab;
 
   before(async function () {
     if (labMissing()) return this.skip();
-    lab = await Lab.up(1);
+    lab = await Lab.up(1, 'shoal-lab', { LAB_OWN_CONTAINERD: '1' });
   });
   after(async () => {
     await lab?.down();
@@ -47,37 +73,20 @@ describe('lab: our agent’s client of Docker Engine', function () {
     const host = lab.host(1);
     const engine = engineOf(host);
     const root = (await engine.describe()).directories!.root;
-    const start = async (name: string, command: string) => {
-      const Healthcheck = { Test: ['CMD', command], Interval: 5e8, Retries: 1 };
-      const config = {
-        Cmd: ['sleep', '1000'],
-        Healthcheck,
-        HostConfig: { ...HostConfig, Binds: [`${name}:/data`] },
-      };
-      const { id } = await engine.create({ name, labels: {}, image, config });
-      await engine.start(id);
-      return id;
-    };
-    const becomes = (id: string, health: string) =>
-      eventually(
-        `the health to be ${health}`,
-        patienceMs,
-        async () => (await engine.inspect(id)).health === health,
-      );
     const sh = (script: string, directory: string) => host.exec('sh', '-ec', script, directory);
     const temporary = process.env.XDG_RUNTIME_DIR ?? tmpdir();
     const containers = `${root}/containers`;
 
     await sh('mount -t tmpfs -o size=1m tmpfs "$0"', containers);
-    const mistyped = await start('mistyped', '/no/such/program');
-    await becomes(mistyped, 'unhealthy');
+    const mistyped = await startChecked(engine, 'mistyped', ['/no/such/program']);
+    await becomes(engine, mistyped, 'unhealthy');
     await engine.remove(mistyped);
 
-    const working = await start('working', 'true');
+    const working = await startChecked(engine, 'working', ['true']);
     // This disk is filled before it appears, so that the runtime has no file there whose block it could free.
     await sh('mount -t tmpfs -o size=4k tmpfs /mnt; echo >/mnt/ballast; mount --bind /mnt "$0"', temporary);
-    await becomes(working, 'paused').finally(() => sh('umount -l "$0" /mnt', temporary));
-    await becomes(working, 'healthy');
+    await becomes(engine, working, 'paused').finally(() => sh('umount -l "$0" /mnt', temporary));
+    await becomes(engine, working, 'healthy');
 
     await sh('cat /dev/zero >"$0/ballast" || true', containers);
     await engine.stop(working, 0);
@@ -94,6 +103,25 @@ describe('lab: our agent’s client of Docker Engine', function () {
     );
     await engine.remove(working);
     await sh('umount -l "$0"', containers);
+  });
+
+  it('blames a container for the timeout of its health check, unless containerd hangs', async function () {
+    this.timeout(180_000);
+    const host = lab.host(1);
+    const engine = engineOf(host);
+    const slow = await startChecked(engine, 'slow', ['sleep', '1000'], 1);
+    await becomes(engine, slow, 'unhealthy');
+    await engine.remove(slow);
+
+    const working = await startChecked(engine, 'quick', ['true'], 2);
+    await becomes(engine, working, 'healthy');
+    await host.exec('pkill', '-STOP', '-x', 'containerd');
+    // Newer engines wait 30 s for the start of a check.
+    await becomes(engine, working, 'paused', 90_000).finally(() =>
+      host.exec('pkill', '-CONT', '-x', 'containerd'),
+    );
+    await becomes(engine, working, 'healthy');
+    await engine.remove(working);
   });
 
   it('limits a log unless the engine or the request has a setting, also after the engine’s setting has changed', async () => {
