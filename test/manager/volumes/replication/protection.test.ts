@@ -304,6 +304,16 @@ describe('the node for a second copy', () => {
       [n3, undefined],
     );
   });
+
+  it('is shared with a volume whose only complete copy is its secondary', () => {
+    const world = new PairWorld().addPair('log', { Secondary: n3 });
+    world.add('both', [mount('data'), mount('log')]);
+    const spares = () => ['data', 'log'].map((name) => spareFor(world.store, world.volume(name)!, false));
+    assert.deepEqual(spares(), [undefined, n2]);
+    const Mirror = testStatus(world.volume('log')!.Pair!, n1, { Disk: 'failed' });
+    world.has(n1, { ...world.marked('log'), Mirror });
+    assert.deepEqual(spares(), [n3, undefined]);
+  });
 });
 
 describe('the headroom of a replicated volume', () => {
