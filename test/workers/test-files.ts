@@ -249,7 +249,13 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/volumes/moves': { seconds: 66 },
   'lab/volumes/ownership': {
     seconds: 200,
-    campaignTests: ['a partition of 25 s', 'a freeze of 10 s', 'three forced updates', 'scaling to 0'],
+    campaignTests: [
+      'a partition of 25 s',
+      'a freeze of 10 s',
+      'its engine hangs',
+      'three forced updates',
+      'scaling to 0',
+    ],
   },
   'lab/volumes/total-loss': { seconds: 240, campaignTests: ['with a dump'] },
 };

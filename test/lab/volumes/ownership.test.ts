@@ -1,5 +1,6 @@
 /** Tests that a real PostgreSQL without labels keeps every acknowledged row, and that nodes protect volumes from other writers. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { containersOn, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
@@ -112,6 +113,15 @@ describe('lab: volumes stay with their tasks', () => {
         async () => (await nodeNamed(client, owner.name)).Status.State === state,
       );
 
+    async function newConnectionsSucceed(): Promise<void> {
+      const count = (await acknowledged()).length;
+      await waitFor(
+        'new connections to succeed',
+        60_000,
+        async () => (await acknowledged()).length > count + 20,
+      );
+    }
+
     /** Checks the rows once the client writes again. */
     async function hasAllRows(task: 'same task' | 'new task'): Promise<void> {
       const before = db;
@@ -180,16 +190,32 @@ describe('lab: volumes stay with their tasks', () => {
       await owner.killShoald();
       try {
         await waitForOwner('down');
-        const count = (await acknowledged()).length;
-        await waitFor(
-          'new connections to succeed',
-          60_000,
-          async () => (await acknowledged()).length > count + 20,
-        );
+        await newConnectionsSucceed();
       } finally {
         await owner.startShoald();
       }
       await waitForOwner('ready');
+      await hasAllRows('same task');
+    });
+
+    it('keeps its clients while its engine hangs, and its node loses the tasks without data', async () => {
+      const constraint = `node.hostname==${owner.name}`;
+      await create(client, 'stateless', '--constraint', constraint, ...idle);
+      const stateless = await running('stateless');
+      await client.shoal('service', 'update', '--detach', '--constraint-rm', constraint, 'stateless');
+      const pid = readFileSync(`/run/${lab.name}/${owner.name}/engine.pid`, 'utf8').trim();
+      await owner.exec('kill', '-STOP', pid);
+      try {
+        await waitFor('the task without data to be replaced', 120_000, async () =>
+          (await tasksOf(client, 'stateless')).some(
+            ({ ID, Status }) => ID !== stateless.ID && Status.State === 'running',
+          ),
+        );
+        await newConnectionsSucceed();
+      } finally {
+        await owner.exec('kill', '-CONT', pid);
+      }
+      await client.shoal('service', 'rm', 'stateless');
       await hasAllRows('same task');
     });
 
