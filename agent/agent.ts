@@ -90,7 +90,12 @@ export class Agent {
       onEngineEvent: (event) => this.#onEngineEvent(event),
     });
     this.#worker = worker;
-    const network = createNodeNetwork(options, { networks: worker.networks, remotes: this.#remotes, nodeId });
+    const network = createNodeNetwork(options, {
+      networks: worker.networks,
+      remotes: this.#remotes,
+      nodeId,
+      hasSession: () => this.session.kind === 'established',
+    });
     this.#network = network;
     this.#streams = agentStreams({
       ...options,

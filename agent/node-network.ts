@@ -30,9 +30,16 @@ export interface NodeNetwork {
   readonly entry?: EntryAddress | undefined;
 }
 
+interface AgentParts {
+  readonly networks: TaskNetworks;
+  readonly remotes: Remotes;
+  readonly nodeId: () => string;
+  readonly hasSession: () => boolean;
+}
+
 export function createNodeNetwork(
   options: AgentOptions,
-  { networks, remotes, nodeId }: { networks: TaskNetworks; remotes: Remotes; nodeId: () => string },
+  { networks, remotes, nodeId, hasSession }: AgentParts,
 ): NodeNetwork {
   const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
   const folder = join(dataDir, 'agent');
@@ -63,7 +70,8 @@ export function createNodeNetwork(
     haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, onSessions, clock, random, log });
   const lacksRoutes = () => routes?.lacksRoutes === true;
   const entry =
-    keepalived && new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, clock, log });
+    keepalived &&
+    new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, hasSession, clock, log });
   const intruders = new Intruders({
     ...{ engine, folder, clock, log },
     assigned: () => attachments.addresses(),

@@ -5,6 +5,7 @@
 
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
+import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import type { EntrySetting } from '../../proto/generated/shoal/v1/EntrySetting.ts';
 import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
@@ -20,6 +21,8 @@ import { KeepalivedProcess } from './keepalived-process.ts';
 
 const checkMs = 1_000;
 const retryMs = 5_000;
+/** A session counts only after this time, by which a host that has returned has heard the other holder. */
+const steadySessionMs = 3_000;
 
 export interface KeepalivedOptions {
   /** The candidate paths of the keepalived executable. */
@@ -33,6 +36,7 @@ export interface EntryAddressOptions extends KeepalivedOptions, ClockAndLog {
   readonly dataDir: string;
   readonly runDir: string;
   readonly lacksRoutes: () => boolean;
+  readonly hasSession: () => boolean;
 }
 
 export class EntryAddress {
@@ -43,6 +47,7 @@ export class EntryAddress {
   #setting: EntrySetting | undefined;
   #saved: EntrySetting | undefined;
   #failure: string | undefined;
+  #sessionSinceMs: number | undefined;
 
   constructor(options: EntryAddressOptions) {
     this.#options = options;
@@ -121,8 +126,11 @@ export class EntryAddress {
       if (!(await bindError(one.source ?? '', 0))) addresses.push(one);
     if (addresses.length === 0) return this.#keepalived.end();
     const setting = { ...wanted, addresses };
-    const { heartbeatFile } = this.#keepalived;
-    const config = keepalivedConfig(setting, { lacksRoutes: this.#options.lacksRoutes(), heartbeatFile });
+    const config = keepalivedConfig(setting, {
+      lacksRoutes: this.#options.lacksRoutes(),
+      heldInSession: this.#heldInSession(),
+      heartbeatFile: this.#keepalived.heartbeatFile,
+    });
     const running = await this.#keepalived.runningConfig();
     if (running === config) return this.#keepalived.sendHeartbeat();
     if (running === undefined) await this.#keepalived.end();
@@ -131,6 +139,13 @@ export class EntryAddress {
     const program = this.#program;
     if (program === undefined) throw new Error('keepalived is not installed');
     await this.#keepalived.start(program, config);
+  }
+
+  #heldInSession(): string[] {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#sessionSinceMs = this.#options.hasSession() ? (this.#sessionSinceMs ?? nowMs) : undefined;
+    if (nowMs - (this.#sessionSinceMs ?? nowMs) < steadySessionMs) return [];
+    return Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   }
 
   async #announceRestart(): Promise<void> {

@@ -2,7 +2,7 @@
  * Writes keepalived's configuration. Pure.
  *
  * VRRP is sent by unicast. Other routers on the LAN thus never see the packets, whatever their router ids are, and a firewall that tracks connections
- * accepts a peer's packets as replies. All nodes that are equally fit have the same priority, so the address moves only for a reason.
+ * accepts a peer's packets as replies. No node outranks a holder that is equally fit, so the address moves only for a reason.
  */
 import type { EntrySetting } from '../../proto/generated/shoal/v1/EntrySetting.ts';
 import { entryInterfaceLabel } from '../../proto/networks/entry-address.ts';
@@ -11,6 +11,8 @@ import { parseAddress } from '../../proto/syntax/ip-address.ts';
 export interface Fitness {
   /** Whether there are routes that this node doesn't answer. */
   readonly lacksRoutes: boolean;
+  /** The host's addresses while it has a session with the managers, and otherwise none. */
+  readonly heldInSession: readonly string[];
   /** shoald keeps creating this file, and keepalived's check removes it. Unlike a file's age, that doesn't depend on the clock. */
   readonly heartbeatFile: string;
 }
@@ -22,7 +24,8 @@ const checkSeconds = 5;
  */
 const toleratedSeconds = { silence: 15, restart: 60 };
 
-export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, heartbeatFile }: Fitness): string {
+export function keepalivedConfig(setting: EntrySetting, fitness: Fitness): string {
+  const { lacksRoutes, heldInSession, heartbeatFile } = fitness;
   // An unfit node only lowers its priority, because it is better than no holder.
   const priority = 200 - (setting.is_drained ? 20 : 0) - (lacksRoutes ? 100 : 0);
   const instances = (setting.addresses ?? []).map(({ address = '', device, source, peers = [] }) => {
@@ -32,12 +35,15 @@ export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, heartbeat
       family === 4
         ? `${address}/32 dev ${device} label ${entryInterfaceLabel}`
         : `${address}/128 dev ${device} noprefixroute preferred_lft 0`;
+    // A host that was cut off returns as a second holder, with an outdated list of tasks, and must lose the election.
+    // Only the holder gets the advantage, so that losing the managers moves nothing.
+    const advantage = heldInSession.includes(address) ? 5 : 0;
     // Without a peer, keepalived would use multicast. Packets to the entry address stay on the host, where keepalived doesn't receive them.
     const receivers = peers.length > 0 ? peers : [address];
     return `vrrp_instance shoal_ipv${family} {
   interface ${device}
   virtual_router_id ${1n + (value % 255n)}
-  priority ${priority}
+  priority ${priority + advantage}
   advert_int 1
   unicast_src_ip ${source}
   unicast_peer {

@@ -89,13 +89,27 @@ describe('entry addresses', () => {
   it('prefers a drained node that answers routes to an active node that does not', () => {
     const setting = settingsOf([a, b]).get(a.ID)!;
     const config = (is_drained: boolean, lacksRoutes: boolean) =>
-      keepalivedConfig({ ...setting, is_drained }, { lacksRoutes, heartbeatFile: '/run/heartbeat' });
+      keepalivedConfig(
+        { ...setting, is_drained },
+        { lacksRoutes, heldInSession: [], heartbeatFile: '/run/heartbeat' },
+      );
     const configs = [config(false, false), config(true, false), config(false, true), config(true, true)];
     assert.deepEqual(
       configs.map((text) => /priority (\d+)/.exec(text)![1]),
       ['200', '180', '100', '80'],
     );
     assert.deepEqual(addressesIn(configs[0]!), ['192.0.2.10/32 dev eth0']);
+  });
+
+  it('prefers the holder that has a session, unless it is less fit', () => {
+    const setting = settingsOf([a, b]).get(a.ID)!;
+    const priority = (heldInSession: string[], is_drained = false) => {
+      const fitness = { lacksRoutes: false, heldInSession, heartbeatFile: '/run/heartbeat' };
+      return Number(/priority (\d+)/.exec(keepalivedConfig({ ...setting, is_drained }, fitness))![1]);
+    };
+    assert.ok(priority([address]) > priority([]));
+    assert.equal(priority(['192.0.2.1']), priority([]));
+    assert.ok(priority([address], true) < priority([]));
   });
 
   const holder: HostEntry = { Held: [address], HasKeepalived: true };

@@ -185,14 +185,30 @@ describe('lab: an entry address', () => {
     for (const host of lab.hosts) await sh(host, 'nft delete table inet own');
   });
 
-  it('has a holder on each side of a partition, and one holder afterwards', async () => {
-    const holder = await oneHolder(ipv4);
-    await lab.script('partition', holder.name);
-    await oneHolder(ipv4, others(holder));
-    assert.equal(holders(ipv4).length, 2);
+  it('has a holder on each side of a partition, and afterwards keeps the one that had the managers', async () => {
+    // VRRP by itself would prefer this host, because it has the highest address.
+    const isolated = lab.host(3);
+    const isPreferred = async (host: LabHost) =>
+      /shoal_ipv4 {[^}]*priority 205/.test(
+        await sh(host, 'cat /run/shoal/nodes/*/entry-address/keepalived.conf'),
+      );
+    await lab.script('partition', isolated.name);
+    await oneHolder(ipv4, [isolated]);
+    const holder = await oneHolder(ipv4, others(isolated));
     await answersAt(`${ipv4}:80`);
+    await waitFor(
+      'both sides to know whether they have the managers',
+      boundMs,
+      async () => (await isPreferred(holder)) && !(await isPreferred(isolated)),
+    );
     await lab.script('heal');
-    await Promise.all([oneHolder(ipv4), oneHolder(ipv6)]);
+    assert.equal((await oneHolder(ipv4)).name, holder.name);
+    await oneHolder(ipv6);
+    // The next test may leave only the isolated host, which then needs a task of its own.
+    await waitFor('the isolated node to be ready', boundMs, async () =>
+      (await nodesSeenBy(holder)).every(isReady),
+    );
+    await waitForRunning(holder, 'web', 3);
     await allAnswer();
   });
 
