@@ -11,6 +11,13 @@ const numbersInRow = 6;
 const allResults: readonly Result[] = ['saved', 'booked', 'done', 'echoed', 'echoed-by-host'];
 const inTimeMs = 5_000;
 
+export interface Outage {
+  readonly beganMs: number;
+  readonly ms: number;
+  /** For each client that failed, the time from the outage's start to its last failure. */
+  readonly failedForMs: ReadonlyMap<Result, number>;
+}
+
 const runFrom = (first: number) => Array.from({ length: numbersInRow }, (_, offset) => first + offset);
 
 export class Visit {
@@ -48,16 +55,20 @@ export class Visit {
     return this.#sentSince(sinceMs).some(([number]) => this.#worksFrom(number));
   }
 
-  /** Returns the durations of the outages that have ended. An outage lasts while any client fails. */
-  outagesMs(sinceMs: number): number[] {
-    const outages: number[] = [];
-    let downSinceMs: number | undefined;
+  /** Returns the outages that have ended. An outage lasts while any client fails. */
+  outages(sinceMs: number): Outage[] {
+    const outages: Outage[] = [];
+    let beganMs: number | undefined;
+    let failedForMs = new Map<Result, number>();
     for (const [number, sentMs] of this.#sentSince(sinceMs)) {
-      if (this.#lateResults(number).length > 0) downSinceMs ??= sentMs;
-      else if (downSinceMs !== undefined && this.#worksFrom(number)) {
-        outages.push(sentMs - downSinceMs);
-        downSinceMs = undefined;
+      for (const result of this.#lateResults(number)) {
+        beganMs ??= sentMs;
+        failedForMs.set(result, sentMs - beganMs);
       }
+      if (beganMs === undefined || !this.#worksFrom(number)) continue;
+      outages.push({ beganMs, ms: sentMs - beganMs, failedForMs });
+      beganMs = undefined;
+      failedForMs = new Map();
     }
     return outages;
   }

@@ -2,8 +2,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type LabHost, waitFor } from '../../lab.ts';
 import { isSafetyViolation, safety } from '../../safety.ts';
-import { allCurrent, doneJobs, entryAddress, hostOf, queueVolume } from '../application/application.ts';
-import { Visit } from '../application/visit.ts';
+import {
+  allCurrent,
+  doneJobs,
+  entryAddress,
+  hostOf,
+  parts,
+  queueVolume,
+} from '../application/application.ts';
+import { type Outage, Visit } from '../application/visit.ts';
 import { type FaultName, hostFaults, repair } from '../host-faults.ts';
 import { dataVolume, patienceMs, type Shop } from '../shop.ts';
 import type { Round } from './plan.ts';
@@ -32,6 +39,8 @@ export class Player {
     const first = await this.#hostWith(round.role);
     const second = hosts[(hosts.indexOf(first) + (round.second?.hostOffset ?? 0)) % hosts.length]!;
     const unaffected = hosts.find((host) => host !== first && host !== second)!;
+    const places = await Promise.all(parts.map(async (part) => `${part} ${(await hostOf(shop, part)).name}`));
+    note(places.join(', '));
     const visit = new Visit(shop.lab, entryAddress, unaffected.address);
     try {
       await clientsWork(visit, patienceMs);
@@ -49,7 +58,9 @@ export class Player {
       await Promise.all([...shop.away].map((host) => repair(host, shop)));
       const hasLostFlush = await this.#recover(visit);
       await this.#checkWrites(visit);
-      return { outagesMs: visit.outagesMs(beganMs), hasLostFlush };
+      const outages = visit.outages(beganMs);
+      outages.forEach(noteOutage);
+      return { outagesMs: outages.map(({ ms }) => ms), hasLostFlush };
     } finally {
       visit.end();
       shop.away.clear();
@@ -117,8 +128,13 @@ export class Player {
 }
 
 /** The time lets a reader find the event in the hosts' logs. */
-function note(event: string): void {
-  console.log(`      ${new Date().toISOString().slice(11, 19)} ${event}`);
+function note(event: string, atMs = performance.now()): void {
+  console.log(`      ${new Date(performance.timeOrigin + atMs).toISOString().slice(11, 19)} ${event}`);
+}
+
+function noteOutage({ beganMs, failedForMs }: Outage): void {
+  const clients = [...failedForMs].map(([result, ms]) => `${result} ${(ms / 1000).toFixed(1)} s`);
+  note(`outage, with the last failures after: ${clients.join(', ')}`, beganMs);
 }
 
 function throwIfViolation(error: unknown): void {
