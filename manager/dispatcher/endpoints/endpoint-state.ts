@@ -45,7 +45,8 @@ const encryptedMtu = 1370;
 /** The headers of IPv6 and TCP. */
 const segmentHeaderBytes = 60;
 const mtuOption = 'com.docker.network.driver.mtu';
-const optionPrefix = 'shoal.';
+/** Nodes without a task of the service get its labels too, and other labels, such as a dump command, may contain passwords. */
+const dataPlaneLabels = new Set([routeLabel, optionLabel('route.wait'), optionLabel('ingress')]);
 
 /** Ids of the networks on which a node has an address. */
 export function networkIdsOf(node: ClusterNode): NetworkId[] {
@@ -195,7 +196,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       (a.task_id ?? '') < (b.task_id ?? '') ? -1 : 1,
     ),
     options: {
-      ...Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => key.startsWith(optionPrefix))),
+      ...Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => dataPlaneLabels.has(key))),
       // Requests don't wait for a service that is to have no task.
       ...(hasRoutes(Spec) && isIdle && { [optionLabel('route.wait')]: '0' }),
     },

@@ -42,6 +42,16 @@ describe('routes in endpoints', () => {
     assert.deepEqual(await routes(), { web: 'a.test=80,b.test=80', admin: 'a.test/admin=80 allow=::1' });
   });
 
+  it('a node gets only the labels that its data plane needs, because a dump command may contain a password', async () => {
+    const bed = new Harness();
+    const { ID, Spec } = bed.store.get('service', asId<ServiceId>('service1'))!;
+    const needed = { 'shoal.route': 'a.test=80', 'shoal.route.wait': '5s', 'shoal.ingress': 'local' };
+    const Labels = { ...needed, 'shoal.backup.dump': 'dump --password=example', other: 'label' };
+    bed.commit({ op: 'merge', kind: 'service', id: ID, fields: { Spec: { ...Spec, Labels } } });
+    const { sink } = await bed.watcher('n1');
+    assert.deepEqual(sink.messages[0]?.services?.[0]?.options, needed);
+  });
+
   it('requests to a route don’t wait for a service that is stopped or scaled to zero', async () => {
     const bed = new Harness();
     const { ID, Spec } = bed.store.get('service', asId<ServiceId>('service1'))!;
