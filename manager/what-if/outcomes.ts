@@ -32,6 +32,8 @@ interface Loss extends Scene {
 
 /** The tasks of a large service have the same few obstacles, so only this many are examined. */
 const mostExplained = 10;
+/** A service gets at most this many remedies from its dependencies, which may be hundreds. Each dependency lists all of its own. */
+const mostInherited = 10;
 
 /** Returns one task for each slot that works. A container that waits for its first health check counts, unless its slot has failed before. */
 export function workingTasks(view: View, service: Service): Task[] {
@@ -78,9 +80,13 @@ export async function outcomesOf(
     outcomes.set(service.Spec.Name, outcomeOf(loss, paired, service, tasks));
     await loss.pause();
   }
-  return [...outcomes.values()]
-    .map((one) => withDependencies(loss.before, outcomes, one))
-    .filter((one) => one.Outcome !== 'runs' || one.After < one.Before || one.Notes.length > 0);
+  const explain = dependencyExplainer(loss.before, outcomes);
+  const affected: AffectedService[] = [];
+  for (const outcome of outcomes.values()) {
+    affected.push(explain(outcome));
+    await loss.pause();
+  }
+  return affected.filter((one) => one.Outcome !== 'runs' || one.After < one.Before || one.Notes.length > 0);
 }
 
 /** Whether the primary's writes wait for the secondary. They don't while the secondary is being filled. */
@@ -164,28 +170,47 @@ function leftData({ after: view, lost }: Scene, { ID, Spec }: Service, task: Tas
   ];
 }
 
-/** A service that waits for a dependency gets that dependency's remedies. A service that keeps running gets a note. */
-function withDependencies(
+type Explain = (outcome: AffectedService) => AffectedService;
+
+/** Returns a function that adds the effects of dependencies to an outcome. It examines each service once, because many paths may lead to it. */
+function dependencyExplainer(view: View, outcomes: ReadonlyMap<string, AffectedService>): Explain {
+  const explained = new Map<AffectedService, AffectedService>();
+  const explain: Explain = (outcome) => {
+    if (!explained.has(outcome))
+      explained.set(outcome, withDependencies(outcome, downDependencies(view, outcomes, outcome), explain));
+    return explained.get(outcome)!;
+  };
+  return explain;
+}
+
+function downDependencies(
   view: View,
   outcomes: ReadonlyMap<string, AffectedService>,
-  outcome: AffectedService,
-): AffectedService {
-  const { Labels } = view.find('service', 'name', outcome.Name)[0]!.Spec;
+  { Name }: AffectedService,
+): AffectedService[] {
+  const { Labels } = view.find('service', 'name', Name)[0]!.Spec;
   const exists = (name: string) => view.find('service', 'name', name).length > 0;
-  const down = serviceOption(Labels, 'dependsOn')
+  return serviceOption(Labels, 'dependsOn')
     .flatMap((dependency) => outcomes.get(namesOfDependency(Labels, dependency).find(exists) ?? '') ?? [])
     .filter(({ After }) => After === 0);
+}
+
+/** A service that waits for a dependency gets that dependency's remedies. A service that keeps running gets a note. */
+function withDependencies(
+  outcome: AffectedService,
+  down: readonly AffectedService[],
+  explain: Explain,
+): AffectedService {
   if (down.length === 0) return outcome;
   const names = shortList(down.map(({ Name }) => Name));
   const Reason = `its new task waits for ${names} (depends_on)`;
   const note = `it depends on ${names}, which ${plural(down.length, 'stays', 'stay')} down`;
   if (!staysDown(outcome) && !outcome.Obstacles.some(({ Cause }) => Cause === 'dependency'))
     return { ...outcome, Notes: [...outcome.Notes, note] };
-  const Advice = down
-    .flatMap((one) => withDependencies(view, outcomes, one).Obstacles)
-    .flatMap((one) => one.Advice);
+  const remedies = new Set(down.flatMap((one) => explain(one).Obstacles).flatMap((one) => one.Advice));
+  const Advice = [...remedies].slice(0, mostInherited);
   const Obstacles = outcome.Obstacles.map((one) =>
-    one.Cause === 'dependency' ? { ...one, Reason, Advice: [...new Set(Advice)] } : one,
+    one.Cause === 'dependency' ? { ...one, Reason, Advice } : one,
   );
   return { ...outcome, Obstacles };
 }

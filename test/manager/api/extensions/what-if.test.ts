@@ -55,6 +55,32 @@ describe('api: what-if', () => {
     }
   });
 
+  it('gives services with many paths to a database the remedies of that database', async () => {
+    const cluster = new TestVolumes(await TestApi.start());
+    const { api, host } = cluster;
+    // Each service depends on the ten before it, so there are more than 2^40 paths from the last to the database.
+    const names = Array.from({ length: 45 }, (_, at) => `s${at}`);
+    try {
+      for (const [at, name] of names.entries()) {
+        const Labels = { 'shoal.depends-on': names.slice(Math.max(0, at - 10), at).join(',') };
+        const { json } = await cluster.create(name, at === 0 ? ['data'] : [], at === 0 ? {} : { Labels });
+        const object = testTask(host, json.ID, { NodeID: cluster.node('h1').ID });
+        host.apply([{ op: 'create', kind: 'task', object }]);
+      }
+      cluster.record('data', 'h1');
+      const { Losses } = (await succeeds(api.get('/swarm/what-if?nodes=h1'))).json as WhatIf;
+      const [database, ...dependents] = Losses[0]!.Services;
+      assert.equal(dependents.length, names.length - 1);
+      for (const { Obstacles } of dependents)
+        assert.deepEqual(
+          Obstacles.map(({ Cause, Advice }) => [Cause, Advice]),
+          [['dependency', database!.Obstacles[0]!.Advice]],
+        );
+    } finally {
+      await api.close();
+    }
+  });
+
   for (const stage of ['no record', 'no reported data', 'data'] as const) {
     it(`gives the same answer for a new volume that has ${stage}`, async () => {
       const cluster = new TestVolumes(await TestApi.start());
