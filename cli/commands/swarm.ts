@@ -5,6 +5,7 @@ import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
 import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
   cleanupAfterLabel,
@@ -21,6 +22,7 @@ import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
@@ -505,13 +507,20 @@ async function waitForRotation(context: Context, quiet: boolean): Promise<void> 
   for (;;) {
     const cluster = await client.get<Cluster>('/swarm');
     const nodes = await client.get<ClusterNode[]>('/nodes');
-    const renewed = nodes.filter(
-      ({ Description }) => Description.TLSInfo?.CertIssuerPublicKey === cluster.TLSInfo.CertIssuerPublicKey,
+    const behind = nodes.filter(
+      ({ Description }) => Description.TLSInfo?.CertIssuerPublicKey !== cluster.TLSInfo.CertIssuerPublicKey,
     );
-    const line = `rotated TLS certificates: ${renewed.length}/${nodes.length} nodes`;
+    const line = `rotated TLS certificates: ${nodes.length - behind.length}/${nodes.length} nodes`;
     if (!quiet && line !== printed) printNote(line);
     printed = line;
-    if (!cluster.RootRotationInProgress) return;
+    if (!cluster.RootRotationInProgress) return warnOfOldKeys(behind);
     await delay(context.clock, rotationPollMs);
   }
+}
+
+function warnOfOldKeys(nodes: readonly ClusterNode[]): void {
+  if (nodes.length === 0) return;
+  printNote(
+    `Warning: these nodes have no new certificate yet, and can still get one with their old keys: ${shortList(nodes.map(nodeName))}. If such a node was stolen, remove it with "shoal node rm --force NODE".`,
+  );
 }

@@ -8,7 +8,7 @@
 
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, NodeAvailability, NodeRole } from '../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import { requireManagerRelease } from '../model/feature-version.ts';
@@ -18,6 +18,7 @@ import {
   type CertificateReader,
   issuedAfter,
   type ReEnrolmentRequest,
+  refuseReplaced,
   x509Reader,
 } from './re-enrolment.ts';
 import { roleToCertify } from './roles.ts';
@@ -44,6 +45,8 @@ export const x509Authority: Authority = { ...x509Issuer, ...x509Reader };
 
 /** The number of possibly undelivered certificates that are remembered for each node. */
 const maxLostCertificates = 4;
+/** The number of replaced certificates that are remembered for each node. Re-enrolment refuses older ones too, as it does all that are not on record. */
+const maxReplacedCertificates = 8;
 /** Maximum signing attempts for one request. An attempt is repeated when the node was changed concurrently. */
 const maxAttempts = 10;
 
@@ -191,6 +194,39 @@ export class CertificateIssuer {
   }
 
   /**
+   * Ends a node's earlier keys if `digest` is that of its latest certificate. A node stores a certificate before it uses it, so it will not need the
+   * earlier ones again. Never rejects: the node's next session repeats a failed attempt.
+   */
+  async onCertificateUsed(nodeId: string, digest: string): Promise<void> {
+    for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
+      try {
+        const object = this.#withoutEarlierKeys(this.#member(nodeId), digest);
+        if (object) await this.#options.propose([{ op: 'update', kind: 'node', object }]);
+        return;
+      } catch (error) {
+        if (isShoalError(error, 'out-of-sequence')) continue;
+        this.#options.log.warn(
+          { nodeId, error: messageOf(error) },
+          "can't record that a node's old key has ended",
+        );
+        return;
+      }
+    }
+  }
+
+  #withoutEarlierKeys(node: ClusterNode, usedDigest: string): ClusterNode | undefined {
+    const record = node.Private.Certificate;
+    if (!record?.FormerDigests?.length || this.#authority.digest(record.Pem) !== usedDigest) return undefined;
+    const replaced = [...(record.ReplacedDigests ?? []), ...record.FormerDigests];
+    const Certificate = {
+      ...record,
+      FormerDigests: [],
+      ReplacedDigests: replaced.slice(-maxReplacedCertificates),
+    };
+    return { ...node, Private: { ...node.Private, Certificate } };
+  }
+
+  /**
    * Signs the request of a node that already has a certificate, and replaces the stored certificate. `authorize` returns the role.
    *
    * The digest of the presented certificate (`certificateDigest`) is always kept, even if many responses are lost. Older digests are dropped. If another
@@ -205,13 +241,16 @@ export class CertificateIssuer {
     for (let attempt = 1; ; attempt += 1) {
       const cluster = this.#cluster();
       const node = this.#member(nodeId);
+      refuseReplaced(node, certificateDigest);
       const role = authorize(node, cluster);
+      const { ReplacedDigests } = node.Private.Certificate ?? {};
       const certificatePem = await this.#sign(cluster, requestPem, node.ID, role);
       const Certificate = {
         State: 'issued' as const,
         Csr: requestPem,
         Pem: certificatePem,
         FormerDigests: this.#possibleDigests(node, certificateDigest),
+        ...(ReplacedDigests && { ReplacedDigests }),
         ...issuedAfter(cluster, this.#options.clock.now()),
       };
       const object = { ...node, Private: { ...node.Private, Role: role, Certificate } };

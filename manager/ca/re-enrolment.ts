@@ -7,13 +7,18 @@
  * stolen. The certificate must be in the cluster's record: either the latest certificate, or an earlier one that the node may
  * still hold because a response was lost. A newer certificate signed by the current root is accepted too, because a manager may
  * have issued it to itself, or a restored backup may have an older record. Replayed requests do no harm: a certificate is valid
- * only for the key of its request, and none is issued once the node has renewed.
+ * only for the key of its request, and none is issued once the node has used its new certificate.
  */
 
-import { createHash, verify, X509Certificate } from 'node:crypto';
+import { createHash, verify } from 'node:crypto';
 import type { Cluster, ClusterNode, Labels } from '../../proto/objects/objects.ts';
 import { returnWithinLabel } from '../../proto/options/cluster-settings.ts';
-import { leadsToRoots, type NodeCertificate, readNodeCertificate } from '../../proto/pki/certificate.ts';
+import {
+  leadsToRoots,
+  type NodeCertificate,
+  readCertificates,
+  readNodeCertificate,
+} from '../../proto/pki/certificate.ts';
 import { reEnrolmentStatement } from '../../proto/pki/credentials.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { formatDurationMs, parseDurationMs } from '../../proto/syntax/duration.ts';
@@ -40,12 +45,13 @@ export interface CertificateReader {
   isSigned(request: ReEnrolmentRequest): boolean;
 }
 
+/** All methods must use `readCertificates`, because OpenSSL may take another block of the same text for the first certificate. */
 export const x509Reader: CertificateReader = {
   read: readNodeCertificate,
-  digest: (pem) => createHash('sha256').update(new X509Certificate(pem).raw).digest('hex'),
+  digest: (pem) => createHash('sha256').update(readCertificates(pem)[0]!.raw).digest('hex'),
   leadsToRoots,
   isSigned({ certificatePem, requestPem, signature }) {
-    const { publicKey } = new X509Certificate(certificatePem);
+    const { publicKey } = readCertificates(certificatePem)[0]!;
     return verify('sha256', reEnrolmentStatement(certificatePem, requestPem), publicKey, signature);
   },
 };
@@ -143,6 +149,15 @@ function refused(node: ClusterNode, fault: string): ShoalError {
     'permission-denied',
     `the old certificate of node ${node.ID} can't be renewed: ${fault}; ${joinAgain}`,
   );
+}
+
+/** Throws 'permission-denied' for a certificate that the node has replaced. TLS may still accept such a certificate. */
+export function refuseReplaced(node: ClusterNode, digest: string): void {
+  if (node.Private.Certificate?.ReplacedDigests?.includes(digest))
+    throw refused(
+      node,
+      'the node has used a newer one since, so this host has an old copy of its data directory',
+    );
 }
 
 /** Whether this certificate (PEM) is in the cluster's record of `node`, or is newer and signed by the current root. */

@@ -6,7 +6,7 @@ import * as grpc from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';
 import { asId, type NetworkId, type NodeId } from '../../proto/objects/ids.ts';
-import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
+import { peerCertificateDigest, type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import {
   failStream,
@@ -36,6 +36,8 @@ export interface Leadership {
   managers(): readonly ManagerPeer[];
   /** The most likely next leader. */
   successor?(): ManagerPeer | undefined;
+  /** Called when a node has opened a session, with the digest of its certificate. */
+  onSession?(nodeId: NodeId, certificateDigest: string): void;
 }
 
 /** Registers docker.swarmkit.v1.Dispatcher and shoal.v1.Heartbeats for callers that `requireCaller` accepts. */
@@ -54,7 +56,9 @@ export function registerDispatcher(
         sendManagers(call, leadership);
         throw notLeader(leadership.leader()?.address);
       }
+      const certificateDigest = peerCertificateDigest(call) ?? '';
       closeWith(call, await dispatcher.session(agent, call.request, streamSink(call)));
+      leadership.onSession?.(agent.nodeId, certificateDigest);
     }),
     Heartbeat: unaryHandler((request, call) => {
       const { nodeId } = agentOf(call);

@@ -6,6 +6,7 @@ import { imageProtocol, transferProtocol } from '../../proto/rpc/link-version.ts
 import { registerCertificateServices } from '../ca/certificate-service.ts';
 import { callerAuthorization } from '../caller-authorization.ts';
 import {
+  type Leadership,
   registerDataPlanes,
   registerDispatcher,
   registerEndpoints,
@@ -40,11 +41,12 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     isLeading: () => manager.leading() !== undefined,
   });
   registerCertificateServices(server, manager.certificates, requireCaller);
-  const leadership = {
+  const leadership: Leadership = {
     dispatcher: () => manager.dispatcher(),
     leader: () => manager.leaderMember(),
     managers: () => manager.members(),
     successor: () => likelySuccessor(manager.raft.status()),
+    onSession: (nodeId, digest) => void manager.certificates.onCertificateUsed(nodeId, digest),
   };
   registerDispatcher(server, leadership, requireCaller);
   registerEndpoints(server, leadership, requireCaller);

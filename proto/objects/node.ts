@@ -177,6 +177,8 @@ export interface ClusterNode extends Meta<NodeId> {
        * re-enrol with any of them, because it may not have received the later certificates.
        */
       FormerDigests?: readonly string[];
+      /** The last of the digests that were in `FormerDigests` when the node used its latest certificate. The node gets no certificate for them. */
+      ReplacedDigests?: readonly string[];
       /** A lower bound for when the certificate was issued, in ms since the epoch. Set when the issuer's clock was behind. */
       IssuedAfter?: number;
     };

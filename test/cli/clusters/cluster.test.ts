@@ -366,6 +366,16 @@ describe('cli: a cluster of two nodes', function () {
     await first.out('node', 'rm', '--force', 'n2');
   });
 
+  it('a root rotation names the nodes that still have their old keys', async () => {
+    const token = await first.out('swarm', 'join-token', '-q', 'worker');
+    await second.out('swarm', 'join', '--token', token, first.address);
+    assert.doesNotMatch((await first.shoal('swarm', 'ca', '--rotate')).stderr, /Warning/);
+    await second.end('SIGKILL');
+    const { stderr } = await first.shoal('swarm', 'ca', '--rotate');
+    assert.match(stderr, /their old keys: n2\. .* stolen, .*"shoal node rm --force NODE"/);
+    await first.out('node', 'rm', '--force', 'n2');
+  });
+
   it('a locked manager asks for its key after a restart', async () => {
     const text = await first.out('swarm', 'update', '--autolock=true');
     const key = /SWMKEY-1-\S+/.exec(text)?.[0] ?? '';

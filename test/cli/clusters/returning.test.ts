@@ -1,6 +1,6 @@
 /** Tests daemons that were offline so long that TLS refuses their certificates, on real ports with real TLS. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { beginRotation } from '../../../manager/ca/rotation.ts';
@@ -8,6 +8,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Cluster, SwarmSpec } from '../../../proto/objects/objects.ts';
 import { returnWithinLabel } from '../../../proto/options/cluster-settings.ts';
 import { readNodeCertificate } from '../../../proto/pki/certificate.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { freePort } from './daemon.ts';
 import { clusterOf, Hosts } from './hosts.ts';
@@ -150,6 +151,29 @@ describe('a node whose certificate TLS refuses', function () {
     const described = () => leading()?.store.get('node', workerId)?.Description.TLSInfo;
     await waitFor(() => described()?.TrustRoot === TLSInfo.TrustRoot, boundMs, 'it trusts the present root');
     assert.notEqual(JoinTokens.Worker, before.JoinTokens.Worker);
+  });
+
+  it('is refused with its key from before a root rotation, once it has used its new key', async () => {
+    const certificates = join(hosts.dataDir(worker), 'certificates');
+    const [stolen, own] = [join(hosts.folder, 'stolen'), join(hosts.folder, 'own')];
+    cpSync(certificates, stolen, { recursive: true });
+    await replaceRoot();
+    const record = () => leading()?.store.get('node', workerId)?.Private.Certificate;
+    await waitFor(() => record()?.FormerDigests?.length === 0, boundMs, 'the old key has ended');
+    await hosts.stop(worker);
+    cpSync(certificates, own, { recursive: true });
+
+    cpSync(stolen, certificates, { recursive: true });
+    const warnings: string[] = [];
+    const warn = (fields: object) => void warnings.push(JSON.stringify(fields));
+    await hosts.start(worker, realClock, { ...silentLog, warn });
+    await waitFor(() => warnings.some((one) => one.includes('has used a newer one')), boundMs, 'the refusal');
+    await isDown(workerId);
+    await hosts.stop(worker);
+
+    cpSync(own, certificates, { recursive: true });
+    await hosts.start(worker);
+    await isReady(workerId);
   });
 
   it('rejoins automatically when it is a manager whose certificate expired while it was down', async () => {

@@ -184,6 +184,20 @@ describe('certificate service', () => {
       assert.equal(authority.store.count('node'), 2);
     });
 
+    it('refuses a node’s old key only once the node has used its latest certificate', async () => {
+      const use = ({ certificatePem }: NodeIdentity) =>
+        authority.service.onCertificateUsed(nodeId, x509Reader.digest(certificatePem));
+      const lost = await enrol('', { identity });
+      await use(identity);
+      const latest = await enrol('', { identity });
+      await use(latest);
+      const next = await enrol('', { identity: latest });
+      for (const old of [identity, lost])
+        await refusal(enrol('', { identity: old }), 'permission-denied', /has used a newer one/);
+      await use(next);
+      await refusal(enrol('', { identity: latest }), 'permission-denied', /has used a newer one/);
+    });
+
     it('still accepts the node’s current certificate after any number of lost renewal responses', async () => {
       const issued = [identity];
       for (const _ of [1, 2, 3]) issued.push(await enrol('', { identity }));

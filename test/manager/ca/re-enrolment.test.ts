@@ -54,6 +54,23 @@ describe('re-enrolment of a node', () => {
     assert.throws(run, (error) => isShoalError(error) && error.code === code && message.test(error.message));
   };
 
+  it('takes the name and the proof of the key from the same certificate', async () => {
+    const [victim, other] = [
+      await issue(startMs + 1_000),
+      await issue(startMs, cluster, newId<NodeId>(random)),
+    ];
+    // OpenSSL also reads a block with this older heading.
+    const olderBlock = other.identity.certificatePem.replaceAll(' CERTIFICATE', ' X509 CERTIFICATE');
+    const certificatePem = `${olderBlock}\n${victim.identity.certificatePem}`;
+    const request = bring({ ...other, identity: { ...other.identity, certificatePem } }, other.requestPem);
+    const known = knowing((await issue()).identity.certificatePem);
+    refuses(
+      () => authorizeReEnrolment(cluster, known, request, startMs),
+      'permission-denied',
+      /not signed with its key/,
+    );
+  });
+
   it('is allowed only within the time limit, and only with the node’s last or previous certificate', async () => {
     const [older, former, last] = [await issue(), await issue(startMs + 1_000), await issue(startMs + 2_000)];
     const { requestPem } = await issue();
