@@ -32,6 +32,12 @@ const minors = 900_000;
 /** The metadata needs one bit for 4 KiB of data, besides its header and activity log. Its sparse file never has to grow for volumes below 16 TiB. */
 const metadata = { dataBytesPerByte: 8 * 4096, headerBytes: 2 ** 20, fileBytes: 512 * 2 ** 20 };
 
+/**
+ * A frozen primary's containers lose their network after this time. By then, a primary that has lost only its secondary usually continues, and the
+ * program on a new primary has not yet accepted a write.
+ */
+const frozenSeconds = 3;
+
 /** DRBD's options for a copy that catches up. */
 const diskTuning = {
   // The rate at the start, from which DRBD adjusts it.
@@ -143,6 +149,7 @@ export function variablesOfHost(root: string): Record<string, string> {
     LISTENING_PORT: String(mirrorListeningPort),
     PREFIX: prefix,
     NOTICE: bareDirectoryNotice,
+    FROZEN_SECONDS: String(frozenSeconds),
     GRACE_SECONDS: String(stopGraceMs / 1000),
   };
 }

@@ -209,13 +209,18 @@ step_promote_alone() {
 
 step_resume() { adm resume-io; }
 
+# start_detached SCRIPT NAME [ARGUMENT]: only this step's process group is killed at its end. The program must not inherit the step's lock either.
+start_detached() {
+  # shellcheck disable=SC2016 # The inner shell expands it.
+  setsid -w sh -c 'sh -c "$@" &' sh "$@" </dev/null >/dev/null 2>&1 8>&-
+}
+
 step_mount() {
   create_mount_point
   mountpoint -q mount || mount -t ext4 -o noatime,commit=1 "$DEVICE" mount
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
-  # Only this step's process group is killed at its end. The flusher must not inherit its lock either.
-  # shellcheck disable=SC2016 # The inner shell expands it.
-  setsid -w sh -c 'sh -c "$FLUSHER" flusher.sh &' </dev/null >/dev/null 2>&1 8>&-
+  start_detached "$FLUSHER" flusher.sh
+  start_detached "$DRBD_SCRIPT" drbd.sh guard
 }
 
 step_unmount() {
@@ -328,8 +333,67 @@ step_kill() {
   done
 }
 
+is_frozen() { grep -q "^ *$MINOR: cs:.* s[^ ]*$" "$PROC_DRBD"; }
+
+# Prints a file for each network namespace of these containers, except the host's.
+namespaces_of() {
+  processes_of "$@" | sort -n | sed 's|.*|/proc/&/ns/net|' | xargs -r stat -L -c '%i %n' 2>/dev/null |
+    grep -v "^$(stat -L -c %i /proc/self/ns/net) " | sort -s -u -k 1,1 | cut -d ' ' -f 2
+}
+
+# nft_in_containers COMMANDS CONTAINER_ID...: tries again if it fails, because the process that named a namespace may have ended.
+nft_in_containers() {
+  commands=$1
+  shift
+  for _ in 1 2 3; do
+    if namespaces_of "$@" | xargs -r -I FILE nsenter --net=FILE nft "$commands"; then break; fi
+  done
+}
+
+block_users() {
+  table="inet shoal_frozen_$MINOR"
+  find_users >"$LOCKS/$RESOURCE.blocked"
+  # shellcheck disable=SC2046 # Each id is an argument.
+  nft_in_containers "table $table { chain shoal_output { type filter hook output priority 0; oif != lo drop; }; }" $(cat "$LOCKS/$RESOURCE.blocked")
+}
+
+unblock_users() {
+  table="inet shoal_frozen_$MINOR"
+  # shellcheck disable=SC2046 # Each id is an argument.
+  nft_in_containers "add table $table; delete table $table" $(cat "$LOCKS/$RESOURCE.blocked")
+  rm -f "$LOCKS/$RESOURCE.blocked"
+}
+
+block_users_while_frozen() {
+  sleep "$FROZEN_SECONDS"
+  is_frozen || return 0
+  block_users
+  while is_frozen; do sleep 0.3; done
+  unblock_users
+}
+
+# A frozen primary can't know whether its peer has taken over, and its programs would still answer with old data from their caches.
+# So their containers send no packets meanwhile. This step outlives shoald, whose silence may be the reason for a failover, and ends with the device.
+step_guard() {
+  cd /
+  # An earlier guard may have been killed.
+  [ ! -e "$LOCKS/$RESOURCE.blocked" ] || is_frozen || unblock_users
+  drbdsetup events2 "$RESOURCE" | {
+    while read -r event; do
+      case $event in
+        'destroy resource '*) break ;;
+        *' suspended:no'*) ;;
+        *' suspended:'*) block_users_while_frozen || true ;;
+      esac
+    done
+    # drbdsetup would notice the closed pipe only at its next event.
+    kill 0
+  }
+}
+
 case $step in
   check-reservation) ;;
+  guard) lock 7 "$RESOURCE.guard" 5 ;;
   kill | terminate) lock 7 "$RESOURCE.kill" 10 ;;
   look) lock_device ;;
   mount | unmount | grow-file-system) lock_file_system; enter_folder ;;

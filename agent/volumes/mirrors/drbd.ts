@@ -138,7 +138,8 @@ export class Drbd implements MirrorDevices {
     this.#script ??= readFileSync(new URL('./drbd.sh', import.meta.url), 'utf8');
     this.#flusher ??= readFileSync(new URL('./flusher.sh', import.meta.url), 'utf8');
     const command = ['sh', '-c', this.#script, 'drbd.sh', step, ...args];
-    const environment = { ...variablesOfHost(this.#root), ...variables, FLUSHER: this.#flusher };
+    const scripts = { FLUSHER: this.#flusher, DRBD_SCRIPT: this.#script };
+    const environment = { ...variablesOfHost(this.#root), ...variables, ...scripts };
     const options = { clock: this.#clock, environment };
     const key = `${name} ${step}`;
     const timeouts = this.#timeouts.get(key) ?? 0;

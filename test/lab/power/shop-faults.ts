@@ -88,13 +88,33 @@ async function daemonCrash(shop: Shop): Promise<void> {
   assert.equal(await startTime(), before, 'the database was restarted');
 }
 
-/** The daemon returns before the engine, and must end the frozen container by itself. */
+/** Whether the database's container on this host accepts a connection. Its kernel would do so even if PostgreSQL waited for the disk. */
+async function acceptsConnections(host: LabHost, address: string): Promise<boolean> {
+  const script = `timeout 3 bash -c ': </dev/tcp/${address}/5432' && echo accepted; true`;
+  return (await host.exec('sh', '-c', script)).stdout !== '';
+}
+
+async function addressOfDatabase(host: LabHost): Promise<string> {
+  const format = '{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}';
+  const id = (await host.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
+  const addresses = (await host.engine('inspect', '-f', format, id)).stdout.trim().split(' ');
+  for (const address of addresses) if (await acceptsConnections(host, address)) return address;
+  return assert.fail(`the host reaches none of the database's addresses ${addresses.join(', ')}`);
+}
+
+/** The old database must not answer with its old data. The daemon returns before the engine, and must end the frozen container by itself. */
 async function deadDaemonAndEngine(shop: Shop): Promise<void> {
   const [host] = await shop.roles();
+  const address = await addressOfDatabase(host);
   shop.away.add(host);
   await signal(host, 'shoald', 'KILL');
   await signal(host, 'dockerd', 'KILL');
   await writesWithout(shop, host);
+  await waitFor(
+    'the old database to be silent',
+    patienceMs,
+    async () => !(await acceptsConnections(host, address)),
+  );
   await host.startShoald();
   await waitFor('the old primary to give up its role', patienceMs, () =>
     host.exec('grep', 'ro:Secondary', '/proc/drbd'),

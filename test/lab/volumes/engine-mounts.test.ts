@@ -144,6 +144,77 @@ describe('lab: the engine’s mount of a replicated volume', function () {
     });
   }
 
+  it('the guard cuts the volume’s containers off while the device is frozen, but not their loopback or the host', async () => {
+    await docker('network', 'create', '--internal', name);
+    const startUser = async (network: string) => {
+      const id = await docker(
+        'create',
+        '--network',
+        network,
+        '-v',
+        `${name}:/data`,
+        'busybox:lab',
+        'sleep',
+        '1000',
+      );
+      await agent('start', id);
+      return id;
+    };
+    const [user, inHostNetwork] = [await startUser(name), await startUser('host')];
+    const neighbour = await docker('run', '-d', '--network', name, 'busybox:lab', 'sleep', '1000');
+    const address = await docker(
+      'inspect',
+      '-f',
+      `{{.NetworkSettings.Networks.${name}.IPAddress}}`,
+      neighbour,
+    );
+    const reaches = (id: string, target: string) =>
+      docker('exec', id, 'ping', '-c', '1', '-W', '1', target).then(
+        () => true,
+        () => false,
+      );
+    const [major, minor] = deviceNumber.split(':');
+    const setState = (flags: string, event: string) =>
+      sh(
+        `echo '${minor}: cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown C ${flags}' >${folder}/drbd; echo '${event}' >>${folder}/events`,
+      );
+    // A file stands in for DRBD's events.
+    await sh(
+      `cd ${folder}; printf '#!/bin/sh\\nexec tail -f ${folder}/events' >drbdsetup; chmod +x drbdsetup`,
+    );
+    const variables = `PATH=${folder}:$PATH NAME=${name} RESOURCE=${name} MAJOR=${major} MINOR=${minor} LOCKS=/run/locks PROC_DRBD=${folder}/drbd FROZEN_SECONDS=0`;
+    const startGuard = () =>
+      sh(
+        `${variables} setsid sh ${repositoryRoot}/agent/volumes/mirrors/drbd.sh guard </dev/null >/dev/null 2>&1 & echo $!`,
+      );
+    const becomes = (isConnected: boolean) =>
+      waitFor(
+        `the container to be ${isConnected ? 'connected' : 'cut off'}`,
+        30_000,
+        async () => (await reaches(user, address)) === isConnected,
+      );
+    const freeze = () =>
+      setState('s---F-', 'change resource name:r suspended:fencing').then(() => becomes(false));
+    const resume = () => setState('r-----', 'change resource name:r suspended:no');
+
+    await resume();
+    const guard = await startGuard();
+    await freeze();
+    assert.ok(await reaches(user, '127.0.0.1'));
+    assert.ok(await reaches(inHostNetwork, address));
+    await resume();
+    await becomes(true);
+
+    await freeze();
+    await sh(`pkill -KILL -g ${guard}`);
+    await resume();
+    const next = await startGuard();
+    await becomes(true);
+    await setState('r-----', 'destroy resource name:r');
+    await waitFor('the guard to end', 30_000, () => sh(`! pgrep -g ${next} && echo ended`));
+    await docker('rm', '-f', user, inHostNetwork, neighbour);
+  });
+
   it('replaces a volume that has lost its options, and keeps its files', async () => {
     await agent('remove');
     await docker('volume', 'create', '--label', `shoal.volume.mirror=${name}`, name);
