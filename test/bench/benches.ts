@@ -4,6 +4,7 @@ import type { Bench } from './bench-options.ts';
 import { convergence } from './convergence.ts';
 import { dashboard } from './dashboard/dashboard.ts';
 import { dataplane } from './dataplane/dataplane.ts';
+import { dependencies } from './dependencies.ts';
 import { failover } from './failover.ts';
 import { images } from './images/images.ts';
 import { lists } from './lists.ts';
@@ -28,6 +29,7 @@ export const benches: readonly Bench[] = [
   raftGrowth,
   raftScale,
   lists,
+  dependencies,
   dashboard,
   scheduler,
   recovery,

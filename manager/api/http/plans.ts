@@ -112,10 +112,21 @@ function volumeNames(view: View, { ID, Spec }: Service): string[] {
   );
 }
 
+/** The kinds of objects whose ids are in a service's spec. */
+const referencedKinds = ['network', 'secret', 'config'];
+
 function plannedServices(cluster: ManagedCluster, changes: readonly Change[]): Plan['Services'] {
   const previews = changes.length === 0 ? [] : cluster.preview(changes);
+  const specs = new Map(
+    changes.flatMap((change) =>
+      change.kind === 'service' && 'object' in change
+        ? [[change.object.Spec.Name, change.object.Spec] as const]
+        : [],
+    ),
+  );
+  const referenced = changes.filter(({ kind, op }) => op === 'create' && referencedKinds.includes(kind));
   return previews.map((one) => {
-    const fields = differences(cluster.store, one, changes);
+    const fields = differences(cluster.store, one, specs.get(one.Name), referenced);
     return { ...one, Differences: fields.map(changeLine), Changes: fields.map(shortened) };
   });
 }
@@ -137,11 +148,13 @@ function planVersion(view: View, changes: readonly Change[], shown: unknown, eff
   return versionOf(shown, effects, specs, base, contents);
 }
 
-function differences(view: View, preview: ServicePreview, changes: readonly Change[]): FieldChange[] {
-  const next = changes.find(
-    (change) => change.kind === 'service' && 'object' in change && change.object.Spec.Name === preview.Name,
-  ) as { readonly object: { readonly Spec: ServiceSpec } } | undefined;
-  const Added = routesOf(next?.object.Spec.Labels ?? {}).map((route) => formatRoutes([route]));
+function differences(
+  view: View,
+  preview: ServicePreview,
+  next: ServiceSpec | undefined,
+  changes: readonly Change[],
+): FieldChange[] {
+  const Added = routesOf(next?.Labels ?? {}).map((route) => formatRoutes([route]));
   if (preview.Action === 'create' && Added.length > 0)
     return [{ Field: `Labels.${routeLabel}`, Removed: [], Added }];
   if (preview.Action !== 'update') return [];
@@ -153,7 +166,7 @@ function differences(view: View, preview: ServicePreview, changes: readonly Chan
       : [],
   );
   if (!next || !before) return [];
-  const after = withVersions(next.object.Spec, new Map(createdIds));
+  const after = withVersions(next, new Map(createdIds));
   return fieldChanges(withNetworkNames(view, changes, before.Spec), withNetworkNames(view, changes, after));
 }
 

@@ -12,6 +12,7 @@
  * task that keeps its traffic on a host that has lost only its daemon. A task that is meant to stop doesn't count, because a lost
  * node that returns reports its own status before the status of its tasks.
  */
+import type { ServiceId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isPaused } from '../../../proto/objects/service.ts';
 import {
@@ -71,24 +72,35 @@ function describeUnmet({ service, condition }: Dependency, reason: string): stri
  * Returns one line for each dependency that must start before the service's tasks are moved off their nodes. The tasks are already running, so they wait
  * only for dependencies that are about to run. If they waited for a failed or unschedulable dependency, the drain would never finish.
  */
-export function startingDependencies(
-  view: View,
-  service: Pick<Service, 'Spec'>,
-  known = new Map<string, boolean>(),
-): string[] {
-  // Each service is examined once, because many paths may lead to it. In a cycle, it counts as not starting.
-  known.set(service.Spec.Name, false);
+export function startingDependencies(view: View, service: Pick<Service, 'Spec'>): string[] {
   return serviceOption(service.Spec.Labels, 'dependsOn').flatMap((dependency) => {
     const found = findDependency(view, service.Spec, dependency);
-    if (found && !known.has(found.Spec.Name)) known.set(found.Spec.Name, isStarting(view, found, known));
-    if (!found || !known.get(found.Spec.Name)) return [];
+    if (!found || !isKnownToStart(view, found)) return [];
     const reason = unmetReason(view, service.Spec, dependency, 'move');
     return reason === undefined ? [] : [describeUnmet(dependency, reason)];
   });
 }
 
+const startingByView = new WeakMap<
+  View,
+  { readonly index: number; readonly known: Map<ServiceId, boolean> }
+>();
+
+/** Examines each service once for each state of the view, because many paths lead to it, and a list asks for each of its tasks. */
+function isKnownToStart(view: View, service: Service): boolean {
+  if (startingByView.get(view)?.index !== view.index)
+    startingByView.set(view, { index: view.index, known: new Map() });
+  const { known } = startingByView.get(view)!;
+  if (!known.has(service.ID)) {
+    // In a cycle, a service counts as not starting.
+    known.set(service.ID, false);
+    known.set(service.ID, isStarting(view, service));
+  }
+  return known.get(service.ID)!;
+}
+
 /** Whether a service has a task that is probably about to run. */
-function isStarting(view: View, service: Service, known: Map<string, boolean>): boolean {
+function isStarting(view: View, service: Service): boolean {
   const next = relevantTasks(view, service).filter((task) => {
     const { Status, Private } = task;
     const isBefore = compareTaskStates(Status.State, 'running') < 0;
@@ -96,7 +108,7 @@ function isStarting(view: View, service: Service, known: Map<string, boolean>): 
   });
   if (next.some((task) => task.DesiredState !== 'ready')) return true;
   const isHeld = unmetDependencies(view, service).length > 0;
-  return next.length > 0 && (!isHeld || startingDependencies(view, service, known).length > 0);
+  return next.length > 0 && (!isHeld || startingDependencies(view, service).length > 0);
 }
 
 function unmetReason(
