@@ -150,7 +150,7 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const lacksInodes = UsedInodeShare > UsedShare;
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
-  const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
+  const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${shellLine([Path])})" | sort -h | tail`;
   const search = readOnly('to see what uses the disk', du, where);
   const ofLog = disk.LargestLog && !lacksInodes ? logRemedies(disk.LargestLog, where) : [];
   if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(...ofLog, search) }];
@@ -175,7 +175,9 @@ function logRemedies({ Path, Bytes, Container, Service }: LargestLog, Host: stri
 function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostCheck): Finding[] {
   if (!path) return [];
   const what = `--cleanup-min-free has no effect: shoald can’t measure the disk of ${path}`;
-  const mount = { Text: `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro` };
+  const mount = {
+    Text: `if shoald runs in a container on ${where}, start it with: -v ${shellLine([`${path}:${path}:ro`])}`,
+  };
   const Command = 'shoal swarm update --cleanup-after 168h --cleanup-min-free 0%';
   return [finding(where, what, mount, { Text: 'otherwise clean up by age only', Command })];
 }

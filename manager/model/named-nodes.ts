@@ -1,6 +1,6 @@
 /** Chooses the node names that appear in problems and their remedies. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../proto/objects/node.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -18,14 +18,9 @@ export function namedNodes(nodes: readonly ClusterNode[]): NamedNode[] {
   const byName = groupBy(nodes, nodeName);
   return nodes.map((node) => {
     const name = nodeName(node);
-    if (byName.get(name)!.length === 1) return { node, name, reference: isPlainWord(name) ? name : node.ID };
+    if (byName.get(name)!.length === 1) return { node, name, reference: nodeReference(node) };
     return { node, name: `${name} (${node.ID})`, reference: node.ID };
   });
-}
-
-/** Whether a name is safe in a shell. A node chooses its own name, and users paste the suggested commands. */
-function isPlainWord(name: string): boolean {
-  return /^\w[\w.-]*$/.test(name);
 }
 
 /** Whether the node runs shoald rather than Docker’s own agent. */

@@ -1,6 +1,6 @@
 /** The read-only interface to the replicated objects. */
 import type { NetworkId, NodeId, ServiceId } from '../../proto/objects/ids.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../proto/objects/node.ts';
 import type { Family } from '../../proto/syntax/ip-address.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
@@ -24,6 +24,12 @@ export interface View {
 export function nodeNameById(view: Pick<View, 'get'>, id = '(none)'): string {
   const node = view.get('node', id as NodeId);
   return node ? nodeName(node) : id;
+}
+
+/** Like `nodeNameById`, for a command that users paste into a shell. */
+export function nodeReferenceById(view: Pick<View, 'get'>, id: NodeId): string {
+  const node = view.get('node', id);
+  return node ? nodeReference(node) : id;
 }
 
 /** How long a released address stays unused, provided that other addresses are free. */

@@ -198,6 +198,11 @@ export function nodeName(node: { ID: string; Description: { Hostname: string } }
   return node.Description.Hostname || node.ID;
 }
 
+/** Returns the name for a command that users paste into a shell, or the id if that name is not safe there. A node chooses its own name. */
+export function nodeReference(node: Parameters<typeof nodeName>[0]): string {
+  return /^\w[\w.-]*$/.test(nodeName(node)) ? nodeName(node) : node.ID;
+}
+
 /** False for a node that got its certificate, but has never had a session. A failed join leaves such a node. */
 export function hasRegistered({ Description, Status }: Pick<ClusterNode, 'Description' | 'Status'>): boolean {
   return Status.State === 'ready' || Description.Hostname !== '';

@@ -1,9 +1,9 @@
 /** Explains to users why a task waits for a volume, and which commands end the wait. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
-import { nodeNameById, type View } from '../view.ts';
+import { nodeNameById, nodeReferenceById, type View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { ownerName } from './copies.ts';
 
@@ -43,7 +43,7 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
   const { Availability } = node.Spec;
   if (Availability === 'active')
     return `${place}, which cannot take the task (${refusal}). Correct that, or ${move}`;
-  return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeName(node)}", or ${move}`;
+  return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeReference(node)}", or ${move}`;
 }
 
 export function ownerRemoved({ Spec: { Name }, Hostname }: Volume): string {
@@ -66,7 +66,7 @@ export function choice(view: View, name: string, nodes: readonly NodeId[]): stri
 
 export function apart(view: View, one: Place, other: Place): string {
   const node = nodeNameById(view, one.nodeId);
-  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${node}"`;
+  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
 }
 
 export function operation({ Spec, Operation }: Volume): string {

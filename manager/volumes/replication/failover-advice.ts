@@ -2,15 +2,14 @@
 
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { isClusterImage } from '../../../proto/images/cluster-images.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { restartRemedy } from '../../../proto/problems/remedies.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { fullDiskRemedy, hasFullDisk } from '../../model/full-disk.ts';
-import type { View } from '../../model/view.ts';
-import { ownerName } from '../../model/volumes/copies.ts';
+import { nodeReferenceById, type View } from '../../model/view.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
 import { failedPullOn, startedServices, wantedTasks } from '../../model/volumes/member-images.ts';
 import { volumesPlacedWith } from '../../model/volumes/users.ts';
@@ -25,7 +24,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
   if (node.Spec.Availability !== 'active')
     remedies.push({
       Text: 'to make the node active again',
-      Command: `shoal node update --availability active ${nodeName(node)}`,
+      Command: `shoal node update --availability active ${nodeReference(node)}`,
     });
   for (const service of startedServices(view, volume)) {
     const { Name } = service.Spec;
@@ -61,7 +60,7 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
   const { Name, Labels } = directory.Spec;
   const name = Name.replace(/\.at-[0-9a-f]+$/, '');
   const key = name.replace(`${Labels[stackLabel]}_`, '');
-  const copy = `shoal volume export ${Name} - | shoal volume import --node ${ownerName(view, directory)} ${name} -`;
+  const copy = `shoal volume export ${Name} - | shoal volume import --node ${nodeReferenceById(view, directory.NodeID)} ${name} -`;
   return {
     Text: `to replicate ${directory.Path}, mount the volume ${key} in its place in the compose file, and add it to the file's "volumes". Then stop the project, copy the data and deploy`,
     Command: `shoal compose down && ${copy} && shoal compose up -d --volume-copies 2`,

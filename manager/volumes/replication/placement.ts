@@ -1,7 +1,7 @@
 /** Decides where a replicated volume's second copy goes, and whether its services can follow a change of roles. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
@@ -41,7 +41,7 @@ export function secondaryCandidates(view: View, volume: Volume): MoveTarget[] {
       const hasOther =
         mayHoldData(copyOn(node, Name)) &&
         !(volume.Pair && mirrorOn(view, node.ID, volume)?.Pair?.ID === volume.Pair.ID);
-      const other = `node ${nodeName(node)} has another volume ${Name}: if you don't need it, run "shoal volume rm --node ${nodeName(node)} ${Name}"`;
+      const other = `node ${nodeName(node)} has another volume ${Name}: if you don't need it, run "shoal volume rm --node ${nodeReference(node)} ${Name}"`;
       return {
         node,
         refusal: refusal ?? refusalOfMirrors(node) ?? (hasOther ? other : refusalOfSpace(node, needed(node))),

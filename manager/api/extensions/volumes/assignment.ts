@@ -2,7 +2,7 @@
 
 import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, VolumeCopy } from '../../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../../proto/options/service-options.ts';
@@ -117,7 +117,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     );
   if (volume && isSwap([volume], node.ID) && owner?.Status.State === 'ready' && !pairObstacle(view, volume))
     refuse(
-      `node ${host} has the second copy of volume ${name}. To use it without losing writes, run \`shoal volume move ${name} ${host}\``,
+      `node ${host} has the second copy of volume ${name}. To use it without losing writes, run \`shoal volume move ${name} ${nodeReference(node)}\``,
     );
   if (isEmpty || mayHoldData(copy)) return;
   const canMove =
@@ -127,7 +127,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     .map(nodeName)
     .sort();
   const ways = [
-    ...(canMove ? [`copy the data there with \`shoal volume move ${name} ${host}\``] : []),
+    ...(canMove ? [`copy the data there with \`shoal volume move ${name} ${nodeReference(node)}\``] : []),
     ...(!canMove && others.length > 0 ? [`choose a node that has one (${others.join(', ')})`] : []),
     ...(canMove ? [] : oldCopyAdvice(view, name)),
     'add --empty to start without data there',
@@ -212,7 +212,7 @@ function companionWarnings(view: View, { name, node }: Assignment, other: string
   const volume = volumeNamed(view, other);
   if (!volume || (volume.NodeID === node.ID && !damageOf(view, volume))) return [];
   const needsEmpty = reportsVolumes(node) && !mayHoldData(copyOn(node, other));
-  const command = `shoal volume assign ${other} ${nodeName(node)}${needsEmpty ? ' --empty' : ''}`;
+  const command = `shoal volume assign ${other} ${nodeReference(node)}${needsEmpty ? ' --empty' : ''}`;
   const where = volume.NodeID === node.ID ? 'is lost too' : `is still on node ${ownerName(view, volume)}`;
   return [
     `volume ${other} is mounted together with ${name} and ${where}. Tasks wait until both are on one node: \`${command}\``,

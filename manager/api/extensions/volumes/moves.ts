@@ -4,7 +4,7 @@ import type { Request } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
+import { nodeName, nodeReference } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { pinOf } from '../../../../proto/options/placement-constraint.ts';
 import { leavingPinnedNode } from '../../../../proto/problems/remedies.ts';
@@ -206,7 +206,7 @@ function chooseTarget(
   const ways = [
     isPinned && leavingPinnedNode,
     other && `choose node ${nodeName(other)}`,
-    inactive && `run "shoal node update --availability active ${nodeName(inactive)}"`,
+    inactive && `run "shoal node update --availability active ${nodeReference(inactive)}"`,
     down && `start node ${nodeName(down)}`,
   ].filter(Boolean);
   const wayOut = ways.length > 0 ? `. To move it, ${ways.join(', or ')}` : '';
