@@ -44,6 +44,7 @@ import type {
   RaftTransport,
 } from './raft/raft-node.ts';
 import type { RaftNodeOptions } from './raft/settings.ts';
+import { RefusalRecorder } from './reports/refusal-recorder.ts';
 import { Store } from './store/store.ts';
 import { replicationProblems } from './volumes/replication/replication-problems.ts';
 import { volumeAdviser } from './volumes/volume-advice.ts';
@@ -90,6 +91,7 @@ export class Manager {
   readonly raft: RaftNode;
   readonly certificates: CertificateIssuer;
   readonly problems: ProblemList;
+  readonly refusals: RefusalRecorder;
   readonly nodeId: NodeId;
   readonly notifier: Notifier | undefined;
   readonly #options: ManagerOptions;
@@ -112,6 +114,7 @@ export class Manager {
       readBarrier: () => raft.readBarrier(),
     });
     this.problems = new ProblemList(store, options.clock, volumeAdviser, replicationProblems);
+    this.refusals = new RefusalRecorder({ ...options, store, propose: (changes) => this.propose(changes) });
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
     const sealedBackup = (key: string) => this.sealedBackup(key);

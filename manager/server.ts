@@ -4,7 +4,8 @@
  * port/services.ts lists the services.
  */
 
-import type { ClusterId } from '../proto/objects/ids.ts';
+import { asId, type ClusterId, type NodeId } from '../proto/objects/ids.ts';
+import { peerIdentity } from '../proto/rpc/caller-identity.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { createRpcServer, type RpcServer } from '../proto/rpc/grpc-server.ts';
@@ -37,6 +38,7 @@ import { createKeyFile, keyFileState, openKeyFile } from './raft/log/key-file.ts
 import type { ReleaseEncoder } from './raft/transport/peer.ts';
 import { ownRelease, Peers } from './raft/transport/transport.ts';
 import { registerRaftServices } from './raft/transport/transport-server.ts';
+import { checkReport } from './reports/reports.ts';
 import { Store } from './store/store.ts';
 import { TransferRelay } from './volumes/operations/transfer-relay.ts';
 
@@ -121,12 +123,19 @@ export class ManagerServer {
     const release = releaseFor(store, options.release ?? ownRelease);
     const timeoutFactor = () => timeoutFactorOf(store);
     const admission = new Admission(clock);
+    let created: ManagerServer | undefined;
     const server = createRpcServer({
       credentials: identity,
       versions: () => release.linkVersions,
       admission,
       timeoutFactor,
       clock,
+      checkRequest(sent, call) {
+        const { request, refusedField } = checkReport(call.getPath(), sent);
+        const sender = refusedField && peerIdentity(call);
+        if (sender) created?.manager.refusals.record(asId<NodeId>(sender.nodeId), refusedField);
+        return request;
+      },
     });
     const current = { identity };
     const peers = new Peers({
@@ -137,7 +146,6 @@ export class ManagerServer {
       clock,
       log,
     });
-    let created: ManagerServer | undefined;
     try {
       await new BlobFiles(options.blobFolder).removeIncomplete();
       await server.listen(options.listenAddress);

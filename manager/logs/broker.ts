@@ -286,10 +286,12 @@ export class LogBroker {
     if (source === undefined) {
       throw new ShoalError('permission-denied', 'this node was not asked for this log');
     }
-    const messages = (message.messages ?? []).map((line) => ({
-      ...line,
-      context: { ...line.context, node_id: nodeId },
-    }));
+    // A task that has just been removed may still have lines.
+    const isOwn = ({ context }: WireLine) =>
+      (this.#store.get('task', asId<TaskId>(context?.task_id ?? ''))?.NodeID ?? nodeId) === nodeId;
+    const messages = (message.messages ?? [])
+      .filter(isOwn)
+      .map((line) => ({ ...line, context: { ...line.context, node_id: nodeId } }));
     // The node's timeout is suspended while the reader receives lines.
     source.timer?.cancel();
     const newLines = subscription.follow

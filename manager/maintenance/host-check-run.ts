@@ -127,8 +127,9 @@ export class HostCheckRun {
     const step = (byNode: Map<NodeId, PortProbe[]>, request: (probes: PortProbe[]) => HostRequest) =>
       this.#onEach([...byNode.keys()], async (id) => {
         const { arrived_probes = [], probe_sources = [] } = await this.#ask(id, request(byNode.get(id)!));
-        for (const token of arrived_probes) arrived.add(token);
-        for (const { token = 0, address } of probe_sources) sources.set(token, address);
+        const own = new Set(byNode.get(id)!.map(({ token }) => token));
+        for (const token of arrived_probes) if (own.has(token)) arrived.add(token);
+        for (const { token = 0, address } of probe_sources) if (own.has(token)) sources.set(token, address);
       });
     await step(expected, (probes) => ({ expect_probes: { probes } }));
     await step(sent, (probes) => ({ send_probes: { probes } }));

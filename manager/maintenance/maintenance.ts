@@ -128,7 +128,8 @@ export class Maintenance {
         'runs an older shoald, which has no dry run and also removes stopped containers with volumes or a restart policy: upgrade it',
       );
     const response = await this.#ask(nodeId, { plan_cleanup: policy }, planTimeoutMs);
-    return JSON.parse(response.cleanup_plan_json ?? '');
+    if (!response.cleanup_plan_json) throw refusal('has sent a plan in a wrong form: see "shoal doctor"');
+    return JSON.parse(response.cleanup_plan_json);
   }
 
   /** Asks the agent of a node that is drained for a reboot to reboot its host. */

@@ -23,6 +23,8 @@ import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
 const oldestEngine = [20, 10] as const;
 /** How long a duplicate node is reported. A refused daemon retries only when it restarts, so managers can't tell whether the duplicate still exists. */
 const duplicateShownMs = 3_600_000;
+/** The managers record a node's wrong reports several times within this period while they continue. */
+const refusalShownMs = 3_600_000;
 /** The default timeout of `shoal node reboot`. */
 const plannedRebootMs = 15 * 60_000;
 
@@ -35,13 +37,14 @@ export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs:
     node.Status.State === 'down'
       ? [down(named)]
       : [...reachability(named), ...host(named), ...networks(named), ...stalledReboot(named, nowMs)];
-  return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Advice, rest]) =>
-    problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
-      Cause,
-      Advice,
-      sinceMs: changedAtMs(node),
-      ...rest,
-    }),
+  return [...duplicate(named, all, nowMs), ...refusedReport(named, nowMs), ...found].map(
+    ([Kind, Cause, Advice, rest]) =>
+      problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
+        Cause,
+        Advice,
+        sinceMs: changedAtMs(node),
+        ...rest,
+      }),
   );
 }
 
@@ -202,6 +205,19 @@ function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number
     },
   ];
   return [['configuration', cause, remedies, { topic: 'duplicate', sinceMs }]];
+}
+
+function refusedReport({ node, name }: NamedNode, nowMs: number): Found[] {
+  if (node.RefusedReport === undefined) return [];
+  const { Field, At } = node.RefusedReport;
+  const sinceMs = Date.parse(At);
+  if (nowMs - sinceMs > refusalShownMs) return [];
+  const cause = `it has reported a value in a wrong form, which the managers don't use: ${Field}`;
+  const remedies = [
+    { Text: `if a name on ${name} has spaces, quotes or other unusual characters, change that name` },
+    { Text: `if nothing explains the report, treat ${name} as stolen (SECURITY.md)` },
+  ];
+  return [['configuration', cause, remedies, { topic: 'report', sinceMs }]];
 }
 
 const commands = new Map<string, string>([

@@ -10,10 +10,6 @@ import { changesRouteServers, changesRoutes } from '../model/routes/route-events
 import { isRouteServer } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 
-/** These limits cap what is stored for a node, however much the node sends. */
-const maxProblems = 20;
-const maxCharacters = 500;
-
 function isToServe(view: View, node: ClusterNode): boolean {
   return isRouteServer(view, node) && view.find('service', 'routes', 'true').length > 0;
 }
@@ -27,22 +23,21 @@ export function serverStatusChange(
 ): Change | undefined {
   const node = view.get('node', id);
   if (node === undefined || !report.is_known || !isToServe(view, node)) return undefined;
-  const Problems = (report.problems ?? [])
-    .slice(0, maxProblems)
-    .map(({ message = '', remedy, host, service, cause, update_flags }) => {
-      const Message = message.slice(0, maxCharacters);
-      const Host = host?.slice(0, maxCharacters) || undefined;
+  const Problems = (report.problems ?? []).map(
+    ({ message: Message = '', remedy, host, service, cause, update_flags }) => {
+      const Host = host || undefined;
       const stored = node.RouteServer?.Problems.find((one) => one.Message === Message && one.Host === Host);
       return {
         Message,
-        ...(remedy ? { Remedy: remedy.slice(0, maxCharacters) } : {}),
-        ...(cause ? { Cause: cause.slice(0, maxCharacters) } : {}),
-        ...(update_flags ? { UpdateFlags: update_flags.slice(0, maxCharacters) } : {}),
+        ...(remedy ? { Remedy: remedy } : {}),
+        ...(cause ? { Cause: cause } : {}),
+        ...(update_flags ? { UpdateFlags: update_flags } : {}),
         ...(Host ? { Host } : {}),
-        ...(service ? { Service: service.slice(0, maxCharacters) } : {}),
+        ...(service ? { Service: service } : {}),
         Since: stored?.Since ?? new Date(now).toISOString(),
       };
-    });
+    },
+  );
   const RouteServer: RouteServerStatus = { IsServing: report.is_serving === true, Problems };
   return sameValue(RouteServer, node.RouteServer)
     ? undefined

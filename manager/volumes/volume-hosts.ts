@@ -3,6 +3,7 @@
  * inventories in the store, requests to agents, and markers on adopted volumes. No timer runs while no request is pending.
  */
 
+import type { z } from 'zod';
 import type { VolumeOrder } from '../../proto/generated/shoal/v1/VolumeOrder.ts';
 import type { VolumeReply } from '../../proto/generated/shoal/v1/VolumeReply.ts';
 import type { VolumeReport } from '../../proto/generated/shoal/v1/VolumeReport.ts';
@@ -27,6 +28,7 @@ import { unrecordedPaths } from '../model/volumes/directories.ts';
 import { refusalOfMirrors } from '../model/volumes/pairs.ts';
 import type { NodeStream } from '../node-streams/node-streams.ts';
 import { errorAbout, type RequestOptions, RequestStreams } from '../node-streams/request-streams.ts';
+import { progressForm, replyForms } from '../reports/volume-forms.ts';
 import { InventoryWriter } from './inventory-writer.ts';
 import { freeBytesOfWire, inventoryOfWire } from './reported-inventory.ts';
 
@@ -106,9 +108,22 @@ export class VolumeHosts {
     const json = JSON.stringify(request);
     const response = await this.#watchers.request(nodeId, (id) => ({ request: { id, kind, json } }), {
       ...options,
-      onProgress: (progress) => options.onProgress?.(resultOf(progress)),
+      onProgress: (progress) => options.onProgress?.(this.#read(nodeId, progressForm, progress)),
     });
-    return resultOf(response);
+    return this.#read(nodeId, replyForms[kind], response);
+  }
+
+  #read<Result>(nodeId: NodeId, form: z.ZodType, reply: VolumeReply): Result {
+    const result = resultOf(reply);
+    const { success, data, error } = form.safeParse(result);
+    if (success) return data as Result;
+    const node = nodeNameById(this.#options.store, nodeId);
+    const field = String(error.issues[0]?.path[0] ?? 'all');
+    throw errorAbout(
+      nodeId,
+      'internal',
+      `the response of node ${node} has a wrong form (${field}): see that node's log`,
+    );
   }
 
   async #awaitStream(nodeId: NodeId): Promise<void> {

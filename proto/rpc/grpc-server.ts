@@ -79,6 +79,8 @@ type HandlerOf<Definition> = Definition extends {
       | grpc.handleBidiStreamingCall<Request, Response>
   : never;
 
+type CheckRequest = (request: unknown, call: AuthenticatedCall) => unknown;
+
 export interface RpcServerOptions {
   /** The node's own identity. */
   readonly credentials: NodeIdentity;
@@ -90,6 +92,8 @@ export interface RpcServerOptions {
   readonly clock?: Clock;
   /** Returns the current multiplier for how long a client may be silent. Defaults to 1. */
   readonly timeoutFactor?: () => number;
+  /** Gets each request and each message of a stream, and returns what the handler gets instead. */
+  readonly checkRequest?: CheckRequest;
 }
 
 /** Creates the cluster's gRPC server, without listening. */
@@ -103,6 +107,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
     'grpc.max_receive_message_length': maxMessageBytes,
     'grpc.enable_channelz': 0,
     'grpc.max_send_message_length': maxMessageBytes,
+    interceptors: options.checkRequest ? [interceptorFor(options.checkRequest)] : [],
   });
   const links = new Set<TLSSocket>();
   let acceptLink: (socket: TLSSocket) => void = (socket) => socket.destroy();
@@ -159,6 +164,15 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
       server.forceShutdown();
       return Promise.resolve();
     },
+  };
+}
+
+function interceptorFor(check: CheckRequest): grpc.ServerInterceptor {
+  return ({ path }, call) => {
+    const caller = { getPath: () => path, getAuthContext: () => call.getAuthContext() };
+    return new grpc.ServerInterceptingCall(call, {
+      start: (listen) => listen({ onReceiveMessage: (request, next) => next(check(request, caller)) }),
+    });
   };
 }
 

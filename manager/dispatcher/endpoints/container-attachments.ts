@@ -15,11 +15,6 @@ import { networkOfTarget } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
 import type { NodeProblemsOptions } from './node-problems.ts';
 
-/** Limits on the data stored per node, however much its agent sends. */
-const maxAttachments = 1_000;
-const maxNames = 20;
-const maxNameCharacters = 255;
-
 export interface ContainerAttachmentsOptions extends Pick<NodeProblemsOptions, 'store' | 'commit'> {
   /** Called when a request is refused. Refusals are not stored, so no commit would trigger an update to the node. */
   readonly onRefused: (nodeId: NodeId) => void;
@@ -38,7 +33,7 @@ export class AttachmentRecords {
 
   /** Replaces the node's requests. */
   request(nodeId: NodeId, requests: readonly AttachmentRequest[]): void {
-    this.#requested.set(nodeId, requests.slice(0, maxAttachments));
+    this.#requested.set(nodeId, requests);
     if (!this.#processing.has(nodeId)) void this.#process(nodeId);
   }
 
@@ -86,7 +81,7 @@ export class AttachmentRecords {
     const next = requests.flatMap((request): ContainerAttachment[] => {
       const id = request.id ?? '';
       const stored = before.find(({ ID }) => ID === id);
-      if (stored) return [withNames(stored, namesOf(request))];
+      if (stored) return [withNames(stored, request.names ?? [])];
       try {
         return [newAttachment(store, node, request)];
       } catch (error) {
@@ -129,11 +124,7 @@ function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest
   if (isEncryptedIn(view.cluster(), network) && !canEncrypt(node, plane)) {
     throw denied(`node ${host} can't encrypt, which network ${Name} requires`);
   }
-  return { ID: request.id ?? '', NetworkID: network.ID, Names: namesOf(request) };
-}
-
-function namesOf({ names = [] }: AttachmentRequest): string[] {
-  return names.slice(0, maxNames).map((name) => name.slice(0, maxNameCharacters));
+  return { ID: request.id ?? '', NetworkID: network.ID, Names: request.names ?? [] };
 }
 
 /** Updates the DNS names, because a container gains names when it is created. Ignores the empty list of a restarted agent. */

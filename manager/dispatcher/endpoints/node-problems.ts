@@ -7,7 +7,7 @@
 import type { EndpointsHostNetwork } from '../../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
 import type { EndpointsProblem } from '../../../proto/generated/shoal/v1/EndpointsProblem.ts';
 import { rangeOf } from '../../../proto/networks/host-overlap.ts';
-import { type HostNetwork, hostNetworkKinds, maxHostNetworks } from '../../../proto/objects/host-networks.ts';
+import { type HostNetwork, hostNetworkKinds } from '../../../proto/objects/host-networks.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NodeProblem } from '../../../proto/objects/objects.ts';
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
@@ -16,10 +16,6 @@ import type { ClockAndLog } from '../../../proto/runtime/runtime.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
 
-/** Limits on the data stored per node, however much its agent sends. */
-const maxProblems = 100;
-const maxMessageCharacters = 500;
-const maxNameCharacters = 15;
 /** The minimum interval between changes of one node's problems. */
 export const problemsGapMs = 1_000;
 
@@ -31,12 +27,12 @@ export function changedProblems(
 ): NodeProblem[] | undefined {
   const since = new Map(stored.map((problem) => [keyOf(problem), problem.Since]));
   const byKey = new Map<string, NodeProblem>();
-  for (const { message, network_id, service_id, port, blocks_tasks } of reported.slice(0, maxProblems)) {
+  for (const { message, network_id, service_id, port, blocks_tasks } of reported) {
     const fields = {
-      Message: (message ?? '').slice(0, maxMessageCharacters),
+      Message: message ?? '',
       ...(network_id ? { NetworkID: asId<NonNullable<NodeProblem['NetworkID']>>(network_id) } : {}),
       ...(service_id ? { ServiceID: asId<NonNullable<NodeProblem['ServiceID']>>(service_id) } : {}),
-      ...(port ? { Port: port.slice(0, maxNameCharacters) } : {}),
+      ...(port ? { Port: port } : {}),
       ...(blocks_tasks ? { BlocksTasks: true as const } : {}),
     };
     const key = keyOf(fields);
@@ -54,9 +50,9 @@ export function changedHostNetworks(
   reported: readonly EndpointsHostNetwork[],
   stored: readonly HostNetwork[] | undefined,
 ): HostNetwork[] | undefined {
-  const networks = reported.slice(0, maxHostNetworks).flatMap(({ kind, address: Address = '', device }) => {
+  const networks = reported.flatMap(({ kind, address: Address = '', device }) => {
     const Kind = hostNetworkKinds.find((one) => one === kind);
-    return Kind ? [{ Kind, Address, ...(device ? { Device: device.slice(0, maxNameCharacters) } : {}) }] : [];
+    return Kind ? [{ Kind, Address, ...(device ? { Device: device } : {}) }] : [];
   });
   const isStored = (list: readonly HostNetwork[]) => list.length === 0 || sameValue(list, stored);
   // Nearly all reports match the stored networks, so compare them before parsing any address.

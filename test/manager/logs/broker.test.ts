@@ -15,8 +15,8 @@ const all: LogOptions = { follow: false, stdout: true, stderr: true };
 const node1 = asId<NodeId>('node1');
 const node2 = asId<NodeId>('node2');
 
-function line(text: string, seconds = '1') {
-  return { context: { task_id: 'a' }, timestamp: { seconds }, data: Buffer.from(text) };
+function line(text: string, seconds = '1', task_id = 'a') {
+  return { context: { task_id }, timestamp: { seconds }, data: Buffer.from(text) };
 }
 
 function texts(sink: TestSink<SubscribeLogsMessage__Output>): string[] {
@@ -67,7 +67,10 @@ describe('logs/broker', () => {
     const publishers = [broker.publisher(node1), broker.publisher(node2)];
     const subscription_id = asked.id ?? '';
     await publishers[0]!.publish({ subscription_id, messages: [line('one')] });
-    await publishers[1]!.publish({ subscription_id, messages: [line('two')] });
+    await publishers[1]!.publish({
+      subscription_id,
+      messages: [line('two', '1', 'b'), line('of another node’s task')],
+    });
     await publishers[0]!.publish({ subscription_id, close: true });
     assert.equal(sink.ended === undefined, true);
     await publishers[1]!.publish({ subscription_id, close: true });
@@ -134,7 +137,9 @@ describe('logs/broker', () => {
     assert.equal(sink.ended === undefined, true);
     const two = listen(node2);
     const subscription_id = two.sink.messages[0]?.id ?? '';
-    await broker.publisher(node2).publish({ subscription_id, messages: [line('two')], close: true });
+    await broker
+      .publisher(node2)
+      .publish({ subscription_id, messages: [line('two', '1', 'b')], close: true });
     assert.deepEqual(sink.ended, { error: undefined });
     two.handle.close();
     const late = read({ task_ids: ['b'] });
@@ -210,7 +215,7 @@ describe('logs/broker', () => {
     bed.commit({ op: 'create', kind: 'task', object: makeTask('d', 'node3') });
     assert.equal(late.sink.messages.length, 1);
     const subscription_id = late.sink.messages[0]?.id ?? '';
-    await broker.publisher(three).publish({ subscription_id, messages: [line('late')] });
+    await broker.publisher(three).publish({ subscription_id, messages: [line('late', '1', 'c')] });
     assert.deepEqual(texts(sink), ['late']);
   });
 

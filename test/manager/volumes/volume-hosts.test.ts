@@ -239,7 +239,7 @@ describe('volumes of nodes: requests', () => {
       const { bed, clock, hosts, stream, until } = await linked({
         measure(_request, { signal, progress }) {
           handlerSignal = signal;
-          progress('half' as never);
+          progress({ text: 'half' } as never);
           return untilAborted(new Promise(() => {}), signal);
         },
       });
@@ -264,9 +264,16 @@ describe('volumes of nodes: requests', () => {
       });
       await assert.rejects(until(hosts.request(nodeId, 'measure', { names: [] }, options)), { code });
       await clock.run(10);
-      assert.deepEqual([steps, handlerSignal?.aborted], [['half'], true]);
+      assert.deepEqual([steps, handlerSignal?.aborted], [[{ text: 'half' }], true]);
     });
   }
+
+  it('a response in a wrong form fails its request, and names the node', async () => {
+    const { hosts, until } = await linked({ measure: async () => ({ sizes: 'many' }) as never });
+    await assert.rejects(until(hosts.request(nodeId, 'measure', { names: [] })), {
+      message: /the response of node h1 has a wrong form \(sizes\)/,
+    });
+  });
 
   it('a request waits briefly for the node’s stream, and fails when the node is too old or not connected', async () => {
     const { bed, clock, hosts, stream, connect, until } = await linked();

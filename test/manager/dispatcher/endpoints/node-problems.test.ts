@@ -40,7 +40,7 @@ describe('the problems of a node', () => {
     ]);
   });
 
-  it('only valid host networks from a node’s report are stored, and their number is limited', () => {
+  it('only valid host networks from a node’s report are stored', () => {
     const lan = { kind: 'address', address: '10.0.0.11/16', device: 'eth0' };
     const reported = [
       lan,
@@ -51,10 +51,9 @@ describe('the problems of a node', () => {
     assert.deepEqual(networks, [{ Kind: 'address', Address: '10.0.0.11/16', Device: 'eth0' }]);
     assert.equal(changedHostNetworks(reported, networks), undefined, 'nothing new');
     assert.equal(changedHostNetworks([], networks), undefined, 'an older agent');
-    assert.equal(changedHostNetworks(Array(500).fill(lan), undefined)?.length, 64);
   });
 
-  it('are limited and deduplicated whatever a node sends, and an identical report changes nothing', () => {
+  it('are deduplicated whatever a node sends, and an identical report changes nothing', () => {
     const problem = fc.record(
       { message: fc.string({ maxLength: 600 }), network_id: fc.string(), service_id: fc.string() },
       { requiredKeys: [] },
@@ -62,7 +61,6 @@ describe('the problems of a node', () => {
     fc.assert(
       fc.property(fc.array(problem, { maxLength: 130 }), (told) => {
         const kept = changedProblems(told, [], now) ?? [];
-        assert.ok(kept.length <= 100 && kept.every(({ Message }) => Message.length <= 500));
         assert.equal(kept.length === 0, told.length === 0);
         assert.equal(changedProblems(told, kept, now + 1), undefined);
         assert.equal(new Set(kept.map((one) => JSON.stringify(one))).size, kept.length);

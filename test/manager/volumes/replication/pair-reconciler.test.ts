@@ -5,7 +5,6 @@ import { Mirrors, type MirrorsOptions } from '../../../../agent/volumes/mirrors/
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import { pairReconciler } from '../../../../manager/volumes/replication/pair-reconciler.ts';
 import { spareFor } from '../../../../manager/volumes/replication/placement.ts';
-import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import type { Pair } from '../../../../proto/objects/pair.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
@@ -123,22 +122,6 @@ describe('the record of a replicated volume', () => {
       'data',
       'log',
     ]);
-  });
-
-  it('ignores a report that is malformed, or that could change the configuration of another node', () => {
-    const read = (Mirror: unknown) =>
-      inventoryOfWire({ volumes: [{ name: 'data', mirror: JSON.stringify(Mirror) }] })[0]!.Mirror;
-    const status = testStatus(testPair(), n1, { Key: '+a/b=', Error: 'no "disk"' });
-    assert.deepEqual(read(status), status);
-    const wrong = [
-      { Pair: testPair({ ID: 'p1"; }' }) },
-      { Pair: { ID: 'p1' } },
-      { Key: 'key remove' },
-      { WantedBytes: '1' },
-    ];
-    for (const fields of wrong)
-      assert.equal(read({ ...status, ...fields }), undefined, JSON.stringify(fields));
-    assert.equal(read(null), undefined);
   });
 
   it('gives a volume a copy on the primary of a volume that is mounted with it', () => {
