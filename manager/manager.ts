@@ -8,7 +8,7 @@
 
 import pLimit from 'p-limit';
 import { type Problem, problemFor } from '../proto/api/problems.ts';
-import { type BackupFacts, sealBackup } from '../proto/backup/backup-file.ts';
+import { type BackupFacts, latestBackupFormat, sealBackup } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
@@ -17,6 +17,7 @@ import { delay, type Random } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
+import { backupFormatFor } from './backup/backup-format.ts';
 import type { RestoredState } from './backup/restore.ts';
 import { type Authority, CertificateIssuer, x509Authority } from './ca/certificate-issuer.ts';
 import type { Dispatcher } from './dispatcher/dispatcher.ts';
@@ -262,7 +263,10 @@ export class Manager {
   }
 
   /** See ManagedCluster.backup. */
-  async sealedBackup(key: string | undefined): Promise<AsyncIterable<Uint8Array>> {
+  async sealedBackup(
+    key: string | undefined,
+    readableFormat: number = latestBackupFormat,
+  ): Promise<AsyncIterable<Uint8Array>> {
     const { clock, random } = this.#options;
     const { facts, state } = await this.stateForBackup();
     const cluster = this.store.cluster();
@@ -274,7 +278,7 @@ export class Manager {
       );
     }
     const head = {
-      format: 1 as const,
+      format: backupFormatFor(this.store, readableFormat),
       clusterId: cluster?.ID ?? '',
       createdAt: new Date(clock.now()).toISOString(),
       version: packageVersion(),

@@ -8,6 +8,8 @@ import type { ConsistencyReport } from '../../manager/backup-verification.ts';
 import type { Info } from '../../proto/api/docker.ts';
 import {
   type Backup,
+  latestBackupFormat,
+  leastKeyLength,
   newBackupKey,
   openBackup,
   readBackupHead,
@@ -25,7 +27,7 @@ import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { readBytes } from '../client/text-files.ts';
 import { parseAvailability, parseDuration } from '../flags/value-parsers.ts';
-import { print } from '../output/output.ts';
+import { print, printNote } from '../output/output.ts';
 import { durationText } from '../output/value-text.ts';
 import { realRandom } from '../runtime.ts';
 import { addTargetCommands } from './backup-target.ts';
@@ -80,8 +82,18 @@ export async function createBackup(
     );
   const client = context.client();
   const key = await keyForCreate(client, flags);
+  if (key.text.trim().length < leastKeyLength)
+    printNote(
+      `Warning: the key has fewer than ${leastKeyLength} characters. Whoever gets the backup may guess the key, and read all of the cluster's secrets. Create a key with "openssl rand -hex 24".`,
+    );
   const headers = key.isUnlockKey ? {} : { [keyHeader]: Buffer.from(key.text, 'utf8').toString('base64') };
-  const response = await client.open('POST', '/swarm/backup', {}, undefined, headers);
+  const response = await client.open(
+    'POST',
+    '/swarm/backup',
+    { format: String(latestBackupFormat) },
+    undefined,
+    headers,
+  );
   let outcome = `the backup failed, and ${file} was not changed`;
   try {
     const bytes = await buffer(withProgress(response));

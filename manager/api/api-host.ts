@@ -140,9 +140,9 @@ export interface ManagedCluster {
   removeManager(nodeId: NodeId, force: boolean): Promise<void>;
   /**
    * Returns a backup of everything acknowledged before the call, as a file sealed with `key`, or with the cluster's unlock key
-   * when `key` is undefined. Throws 'invalid-argument' when there is neither key.
+   * when `key` is undefined. Throws 'invalid-argument' when there is neither key. `readableFormat` is the latest format that the client reads.
    */
-  backup(key: string | undefined): Promise<AsyncIterable<Uint8Array>>;
+  backup(key: string | undefined, readableFormat: number): Promise<AsyncIterable<Uint8Array>>;
   /** Exec sessions in running tasks that clients started at this manager. */
   readonly commands: TaskExec;
   readonly dataPlanes: DataPlanes;

@@ -42,7 +42,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),
-    backup: (key) => manager.sealedBackup(key),
+    backup: (key, readableFormat) => manager.sealedBackup(key, readableFormat),
     commands: context.commands,
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),

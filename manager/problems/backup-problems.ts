@@ -1,16 +1,35 @@
 /** Finds backups that failed, are overdue or can't run, and repositories that are damaged or could not be checked. Pure. */
 import type { BackupStatus } from '../../proto/api/backups.ts';
 import type { Problem, ProblemObject, Remedy } from '../../proto/api/problems.ts';
+import { leastKeyLength } from '../../proto/backup/backup-file.ts';
+import { clusterKeyVariable } from '../../proto/backup/backup-secret.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
+import { hasShortClusterKey } from '../model/volumes/backup-credentials.ts';
 import { refusalOfCheck } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { unsavedData } from '../model/volumes/mount-warnings.ts';
 import { refusalOfSource } from '../model/volumes/operations.ts';
+
+/** Workers get the password of the repositories, so only this key keeps them from reading the cluster's backups. */
+export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
+  const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
+  if (!settings || !hasShortClusterKey(view, settings)) return [];
+  const Text = `put the output of "openssl rand -hex 24" into that variable, and run "shoal secret update ${settings.secret} FILE". Keep the old key for the existing backups`;
+  return [
+    problemOf(theCluster, 'configuration', {
+      topic: 'backup-key',
+      Cause: 'the key of its backups is weak',
+      AdminDetail: `${clusterKeyVariable} in secret ${settings.secret} has fewer than ${leastKeyLength} characters, so it may be guessed`,
+      Advice: [{ Text }],
+      sinceMs,
+    }),
+  ];
+}
 
 export function scheduleProblems(view: View, service: Service, sinceMs: number): Problem[] {
   return unsavedData(view, service, sinceMs).map(({ Message, Remedy: Text }) =>

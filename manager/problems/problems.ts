@@ -15,7 +15,13 @@ import type { View } from '../model/view.ts';
 import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
 import { mountWarnings } from '../model/volumes/mount-warnings.ts';
-import { backupProblems, repositoryProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
+import {
+  backupKeyProblems,
+  backupProblems,
+  repositoryProblems,
+  scheduleProblems,
+  volumeObject,
+} from './backup-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { routeProblems } from './route-problems.ts';
@@ -53,6 +59,7 @@ export function problemsOf(
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
+    ...backupKeyProblems(view, now),
     ...backupStatuses(view, now).flatMap((status) => [
       ...backupProblems(status),
       ...repositoryProblems(view, status),

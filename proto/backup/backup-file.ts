@@ -24,16 +24,21 @@ const keyBytes = 32;
 const lengthBytes = 4;
 const newKeyBytes = 32;
 const backupKeyPrefix = 'SHOALBACKUP-1-';
-/** These scrypt parameters need 32 MiB and about a tenth of a second. */
-const cost = { N: 2 ** 15, r: 8, p: 1 };
-const costMemoryBytes = 64 * 1024 * 1024;
+/** The parameters of scrypt for each format. Format 1 needs 32 MiB and about a tenth of a second. Format 2 needs four times as much, as OWASP advises. */
+const costs = { 1: { N: 2 ** 15, r: 8, p: 1 }, 2: { N: 2 ** 17, r: 8, p: 1 } } as const;
+const costMemoryBytes = 256 * 1024 * 1024;
+/** A shorter key is probably a word that can be guessed. */
+export const leastKeyLength = 16;
+
+export type BackupFormat = keyof typeof costs;
+export const latestBackupFormat = 2;
 
 /** The kind of key that opens a backup: the cluster's unlock key when the backup was made, or a separate key that was given or generated. */
 export type SealedUnder = 'unlock-key' | 'backup-key';
 
 /** The head of the file, which is readable without a key. */
 export interface BackupHead {
-  readonly format: 1;
+  readonly format: BackupFormat;
   readonly clusterId: string;
   /** When the backup was created, in RFC 3339. */
   readonly createdAt: string;
@@ -83,7 +88,7 @@ export async function* sealBackup(
 ): AsyncGenerator<Uint8Array> {
   const salt = Buffer.from(random.bytes(saltBytes));
   const nonce = Buffer.from(random.bytes(nonceBytes));
-  const sealKey = await derive(key, salt);
+  const sealKey = await derive(key, salt, backup.head.format);
   const written: WrittenHead = {
     ...backup.head,
     salt: salt.toString('base64'),
@@ -123,7 +128,7 @@ export function readBackupHead(file: Uint8Array): BackupHead {
  */
 export async function openBackup(file: Uint8Array, key: string): Promise<Backup> {
   const { bytes, written, headEnd } = parseFile(file);
-  const sealKey = await derive(key, Buffer.from(written.salt, 'base64'));
+  const sealKey = await derive(key, Buffer.from(written.salt, 'base64'), written.format);
   const expected = Buffer.from(written.keyCheck, 'base64');
   const check = checkOf(sealKey);
   if (expected.length !== check.length || !timingSafeEqual(expected, check)) {
@@ -191,10 +196,10 @@ function readHead(text: string): WrittenHead {
   const version = textOf('version');
   const { format } = head;
   if (typeof format !== 'number') throw new Error('"format" is missing');
-  if (format !== 1) {
+  if (format !== 1 && format !== 2) {
     throw new ShoalError(
       'not-supported',
-      `the backup has format ${format}, but this version reads only format 1: use the version that wrote it (${version})`,
+      `the backup has format ${format}, but this version reads only formats 1 and 2: use the version that wrote it (${version})`,
     );
   }
   const sealedUnder = textOf('sealedUnder');
@@ -213,9 +218,9 @@ function readHead(text: string): WrittenHead {
   };
 }
 
-function derive(key: string, salt: Buffer): Promise<Buffer> {
+function derive(key: string, salt: Buffer, format: BackupFormat): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    scrypt(key.trim(), salt, keyBytes, { ...cost, maxmem: costMemoryBytes }, (error, derived) => {
+    scrypt(key.trim(), salt, keyBytes, { ...costs[format], maxmem: costMemoryBytes }, (error, derived) => {
       if (error) reject(error);
       else resolve(derived);
     });

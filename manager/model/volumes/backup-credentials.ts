@@ -1,4 +1,5 @@
 /** Finds the credentials for the backup target in the store, and checks changes of them. Pure. */
+import { leastKeyLength } from '../../../proto/backup/backup-file.ts';
 import {
   type BackupCredentials,
   clusterKeyVariable,
@@ -27,6 +28,16 @@ export function backupCredentials(view: View, settings = backupSettings(view)): 
     'failed-precondition',
     `the secret ${settings.secret} for backups does not exist: create it with "shoal secret create ${settings.secret} FILE"`,
   );
+}
+
+export function hasShortClusterKey(view: View, settings: BackupSettings): boolean {
+  try {
+    const { clusterKey } = backupCredentials(view, settings);
+    return clusterKey !== undefined && clusterKey.length < leastKeyLength;
+  } catch {
+    // The next backup reports what is wrong with the secret.
+    return false;
+  }
 }
 
 /** Throws if the secret holds the backup credentials and would become invalid with this spec. */

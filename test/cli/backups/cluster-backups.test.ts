@@ -6,7 +6,7 @@ import { isInstalled } from '../../conda-programs.ts';
 import { damagePacks } from '../../proto/backup/test-repository.ts';
 import { type Result, runShoal, TestDaemon, waitFor } from '../clusters/daemon.ts';
 
-const keys = 'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=cluster-hunter2\n';
+const keys = 'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=cluster-key-hunter2\n';
 
 describe('backups of the cluster in a backup target', function () {
   this.timeout(120_000);
@@ -54,6 +54,21 @@ describe('backups of the cluster in a backup target', function () {
       refused(first.shoalWith('PATH=/tmp', 'secret', 'update', 'backup', '-'), /not supported/),
       refused(first.shoal('secret', 'rollback', 'backup'), /not supported/),
     ]);
+  });
+
+  it('a short key for the cluster’s backups is a problem until it is replaced', async () => {
+    const isListed = async () =>
+      /SHOAL_BACKUP_KEY in secret backup has fewer than 16/.test((await first.shoal('doctor')).stdout);
+    await first.shoalWith(
+      'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=x\n',
+      'secret',
+      'update',
+      'backup',
+      '-',
+    );
+    await waitFor('the problem', 30_000, isListed);
+    await first.out('secret', 'update', 'backup', envFile);
+    await waitFor('its end', 30_000, async () => !(await isListed()));
   });
 
   it('doctor and the metrics show a failing schedule until a run succeeds', async () => {

@@ -1,7 +1,10 @@
-/** Tests `shoal backup create --force` on a machine where flushing to disk fails. */
+/** Tests `shoal backup create --force` on a machine where flushing to disk fails, and with a weak key. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { request } from 'node:http';
 import { dirname, join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { openBackup } from '../../../proto/backup/backup-file.ts';
 import { runProgram, TestDaemon } from './daemon.ts';
 
@@ -49,6 +52,24 @@ describe('cli: a backup that replaces a file', function () {
     assert.equal(status, 1);
     assert.match(stderr, /was written, but may not survive a power failure: EIO/);
     await openBackup(readFileSync(file), key!);
+  });
+
+  it('warns of a short key, and has the new format only for a client that reads it', async () => {
+    const [keyFile, weak] = [join(daemon.folder, 'key'), join(daemon.folder, 'weak')];
+    writeFileSync(keyFile, 'x\n');
+    const { status, stderr } = await daemon.shoal('backup', 'create', '--key-file', keyFile, weak);
+    assert.match(stderr, /^Warning: the key has fewer than 16 characters/);
+    assert.deepEqual([status, (await openBackup(readFileSync(weak), 'x')).head.format], [0, 2]);
+
+    const headers = { 'X-Shoal-Backup-Key': btoa('x') };
+    const asked = request({
+      socketPath: daemon.socket,
+      method: 'POST',
+      path: '/swarm/backup',
+      headers,
+    }).end();
+    const [response] = await once(asked, 'response');
+    assert.equal((await openBackup(await buffer(response), 'x')).head.format, 1);
   });
 
   it('keeps the old file when the disk fails before the file is replaced', async () => {

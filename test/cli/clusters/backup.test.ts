@@ -68,7 +68,7 @@ describe('a backup', function () {
     storeOf(daemon)
       .list('config')
       .map(({ Spec }) => Spec.Name);
-  const taken = async (daemon: Daemon): Promise<Buffer> => buffer(await clusterOf(daemon).backup(key));
+  const taken = async (daemon: Daemon): Promise<Buffer> => buffer(await clusterOf(daemon).backup(key, 2));
   /** Restores the backup on a fresh host at another address. */
   const restored = async (file: Buffer, under = key) => {
     const host = await started();
@@ -142,7 +142,7 @@ describe('a backup', function () {
     const manager = await makeCluster({ AutoLockManagers: true });
     await addConfig(manager.daemon, 'kept');
     const { UnlockKey } = storeOf(manager.daemon).cluster()!.Private;
-    const file = await buffer(await clusterOf(manager.daemon).backup(undefined));
+    const file = await buffer(await clusterOf(manager.daemon).backup(undefined, 2));
     const cluster = storeOf(manager.daemon).cluster()!;
     const later = `SWMKEY-1-${Buffer.alloc(32, 7).toString('base64').replace(/=+$/, '')}`;
     const Private = { ...cluster.Private, UnlockKey: later };

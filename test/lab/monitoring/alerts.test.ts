@@ -87,7 +87,13 @@ const faults: Readonly<Record<string, Fault>> = {
       const target = `/var/lib/${lab.name}/backups`;
       await lab
         .host(1)
-        .shoalWithInput('RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=two', 'secret', 'create', 'backup', '-');
+        .shoalWithInput(
+          'RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=key-of-the-cluster',
+          'secret',
+          'create',
+          'backup',
+          '-',
+        );
       await shoal(
         'swarm',
         'update',

@@ -192,7 +192,7 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       cause: /^its backup failed at .*backups/,
       async begin() {
         await h1.shoalWithInput(
-          'RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=two',
+          'RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=key-of-the-cluster',
           'secret',
           'create',
           'backup',

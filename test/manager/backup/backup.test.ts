@@ -148,8 +148,8 @@ describe('backup: the encrypted file', function () {
     await assert.rejects(openBackup(file.subarray(0, file.length - 1), key), codeIs('corrupted'));
     await assert.rejects(openBackup(file.subarray(0, 40), key), codeIs('corrupted'));
     await assert.rejects(openBackup(Buffer.from('FROM busybox\n'), key), /not a backup of a Shoal cluster/);
-    const newer = Buffer.from(file.toString('latin1').replace('"format":1', '"format":2'), 'latin1');
-    await assert.rejects(openBackup(newer, key), /format 2, but this version reads only format 1/);
+    const newer = Buffer.from(file.toString('latin1').replace('"format":1', '"format":3'), 'latin1');
+    await assert.rejects(openBackup(newer, key), /format 3, but this version reads only formats 1 and 2/);
   });
 
   it('is reported as damaged after a flipped bit or a truncation at any position', async () => {

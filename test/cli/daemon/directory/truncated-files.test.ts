@@ -79,7 +79,7 @@ describe('a data directory with a truncated file', function () {
     );
     if (role === 'manager') await runsTask(port);
     await shoal(daemon, 'secret create last -');
-    const file = await buffer(await clusterOf(daemon).backup(key));
+    const file = await buffer(await clusterOf(daemon).backup(key, 2));
     const subject: Subject = {
       port,
       async works(one) {
