@@ -31,7 +31,7 @@ import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import type { View } from './model/view.ts';
-import { inquiries } from './model/volumes/pairs.ts';
+import { recoveryChanges } from './model/volumes/recovery.ts';
 import type { Post } from './notifications/http-post.ts';
 import { Notifier } from './notifications/notifications.ts';
 import { ProblemList } from './problems/problem-list.ts';
@@ -166,7 +166,7 @@ export class Manager {
       stateMachine: store,
       entryAfterForce() {
         const now = options.clock.now();
-        const changes = inquiries(store, now);
+        const changes = recoveryChanges(store, now);
         return changes.length > 0 ? encodeEntry({ now, changes }) : undefined;
       },
       ...raftOptionsOf(store, options.tuning, options.mayLeave),

@@ -15,7 +15,7 @@ import { newNode } from '../ca/bootstrap.ts';
 import { issueLocally, type LocalIssue } from '../ca/root.ts';
 import { withDismissed } from '../model/access/dismissed-managers.ts';
 import type { Change } from '../model/change.ts';
-import { inquiries } from '../model/volumes/pairs.ts';
+import { recoveryChanges } from '../model/volumes/recovery.ts';
 import { Store } from '../store/store.ts';
 
 /**
@@ -92,7 +92,7 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
       { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Private } },
       { op: 'create', kind: 'node', object: node },
       ...store.list('node').map((former) => changeOfNode(former, head.createdAt)),
-      ...inquiries(store, now),
+      ...recoveryChanges(store, now),
     ],
     unlockKey: cluster.Private.UnlockKey,
   };

@@ -5,16 +5,18 @@
 
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
-import { type Service, stackLabel } from '../../proto/objects/objects.ts';
+import { type Service, stackLabel, type Volume } from '../../proto/objects/objects.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
 import { listUsers } from '../model/access/users.ts';
-import { namedNodes } from '../model/named-nodes.ts';
+import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import { problemOf, serviceObject } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
 import { mountWarnings } from '../model/volumes/mount-warnings.ts';
+import { nodesAhead } from '../model/volumes/recovery.ts';
 import {
   backupKeyProblems,
   backupProblems,
@@ -56,6 +58,7 @@ export function problemsOf(
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
+    ...view.list('volume').flatMap((volume) => laterCopyProblems(view, volume, nodes, now)),
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
@@ -103,6 +106,34 @@ function volumeProblems(view: View, now: number, adviser: VolumeAdviser | undefi
       sinceMs: node?.Private.DownSince ?? now,
     }),
   );
+}
+
+function laterCopyProblems(
+  view: View,
+  volume: Volume,
+  nodes: readonly NamedNode[],
+  sinceMs: number,
+): Problem[] {
+  const { Name } = volume.Spec;
+  return nodesAhead(view, volume).map((ahead) => {
+    const { name, reference } = nodes.find(({ node }) => node.ID === ahead.ID)!;
+    return problemOf(volumeObject(Name), 'volume', {
+      topic: 'later-copy',
+      Cause: `node ${name} reports later data than the managers know, so its copy is not used`,
+      Advice: [
+        readOnly('to compare the copies', `shoal volume inspect --pretty ${Name}`),
+        {
+          Text: 'to use that copy instead of the present data',
+          Command: `shoal volume assign ${Name} ${reference}`,
+        },
+        { Text: 'to delete that copy', Command: `shoal volume rm --node ${reference} ${Name}` },
+        {
+          Text: `if the cluster was neither restored nor forced, the report is false: treat ${name} as stolen (SECURITY.md)`,
+        },
+      ],
+      sinceMs,
+    });
+  });
 }
 
 function mountProblems(view: View, service: Service, sinceMs: number): Problem[] {

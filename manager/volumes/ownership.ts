@@ -28,7 +28,8 @@ import {
 import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
 import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts';
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
-import { newVolume } from '../model/volumes/records.ts';
+import { mountedPath, newVolume } from '../model/volumes/records.ts';
+import { generationOn, mayHaveLostEntries } from '../model/volumes/recovery.ts';
 import { liveTasksOf, usersOf, volumeEviction } from '../model/volumes/users.ts';
 import { refusalOn, stopsUsers } from '../model/volumes/wait-reasons.ts';
 
@@ -46,7 +47,7 @@ export const volumeOwnership: Reconciler = {
     const volume = volumeNamed(view, name);
     if (!volume) return { changes: adopt(view, name, newId) };
     if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
-    const change = volume.Operation ? undefined : correct(view, volume);
+    const change = volume.Operation ? undefined : correct(view, volume, now);
     // A removal has no version check. The added update makes the entry fail if a user has assigned the volume meanwhile.
     if (change?.op === 'remove')
       return { changes: [{ op: 'update', kind: 'volume', object: volume }, change] };
@@ -139,7 +140,10 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   const uses = [...(isDirectoryName(name) ? usesOfDirectory(view, name) : []), ...lastUses(view, name)];
   const node = view.get('node', uses[0]?.nodeId);
   if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
-  const volume = newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node);
+  const volume = {
+    ...newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node),
+    ...mountedPath(view, name, node),
+  };
   const isUsed = uses.some(({ isCertain }) => isCertain);
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
 }
@@ -162,7 +166,7 @@ function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volu
 }
 
 /** Returns the next correction of a record; undefined when the record is accurate. */
-function correct(view: View, volume: Volume): Change | undefined {
+function correct(view: View, volume: Volume, now: number): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
   if (isDeclined(view, volume.Spec.Name) || isReplacedPin(view, volume.Spec.Name)) return removal;
@@ -170,7 +174,7 @@ function correct(view: View, volume: Volume): Change | undefined {
     const { IsReserved: _, ...confirmed } = volume;
     return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];
   }
-  const holder = trueOwner(view, volume);
+  const holder = trueOwner(view, volume, now);
   if (holder) {
     const Generation = Math.max(volume.Generation, generationOn(holder, volume));
     const { Pair: _, ...unpaired } = volume;
@@ -195,11 +199,13 @@ function isDeclined(view: View, name: string): boolean {
  * Returns the node that really has the data when the record names another node. That happens when the record comes from a cluster
  * backup that predates a move, or when the owner's machine has rejoined as a new node.
  */
-function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
+function trueOwner(view: View, volume: Volume, now: number): ClusterNode | undefined {
   const owner = view.get('node', volume.NodeID);
+  const hasOwner = owner !== undefined && !owner.Status.HasLeft;
+  if (hasOwner && !mayHaveLostEntries(view, now)) return undefined;
   const nodes = nodesWithData(view, volume.Spec.Name).filter(({ Status }) => !Status.HasLeft);
   const newest = Math.max(volume.Generation, ...nodes.map((node) => generationOn(node, volume)));
-  if (newest === volume.Generation && owner && !owner.Status.HasLeft) return undefined;
+  if (hasOwner && newest === volume.Generation) return undefined;
   const marked = nodes.filter((node) => generationOn(node, volume) === newest);
   // A mirror of a pair has the marker even if it is outdated, so only the pair says where the data is.
   if (marked.some((node) => copyOn(node, volume.Spec.Name)?.Mirror?.Pair)) return undefined;
@@ -208,12 +214,6 @@ function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
   const [holder, ...others] =
     marked.length > 0 ? marked : named.filter((node) => generationOn(node, volume) === 0);
   return others.length === 0 ? holder : undefined;
-}
-
-/** Returns 0 when the node has no copy with the record's marker. */
-function generationOn(node: ClusterNode, volume: Volume): number {
-  const marker = copyOn(node, volume.Spec.Name)?.Marker;
-  return marker?.ID === volume.ID ? marker.Generation : 0;
 }
 
 /** Evicted tasks are replaced by their services' reconcilers, and the replacements wait until the volume is available. */

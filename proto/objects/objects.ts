@@ -69,6 +69,8 @@ export interface Cluster extends Meta<ClusterId> {
   BackupServed?: number;
   /** The repository check that was requested together with the backup at the time `Requested`. */
   BackupCheck?: { Requested: number; Kind: RequestedCheck };
+  /** When the cluster was last restored from a backup or forced to be a new cluster, in ms since the epoch. */
+  RecoveredAt?: number;
   /** Users are stored here only before feature version 2, which makes each user a separate object. */
   Users?: readonly User[];
   Private: {

@@ -33,6 +33,7 @@ export function clusterResponse(cluster: Cluster, options: { tokens: boolean }):
     Backup: _backup,
     BackupRequested: _requested,
     BackupServed: _served,
+    RecoveredAt: _recovered,
     JoinTokens,
     DefaultAddrPool,
     ...shown

@@ -10,7 +10,6 @@ import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.
 import { remedyLine } from '../../../proto/problems/remedies.ts';
 import { kernelFaultText, kernelRemedy, reportedKernelFault } from '../../../proto/volumes/drbd-kernel.ts';
 import { maxHeadroom } from '../../../proto/volumes/mirror-requests.ts';
-import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { copyOn } from './copies.ts';
@@ -120,13 +119,4 @@ export function withPair(view: View, volume: Volume, pair: Pair, update: Partial
     NodeID: Pair.Primary,
     Hostname: primary ? nodeName(primary) : volume.Hostname,
   };
-}
-
-/** Returns the changes that suspend all pairs until their nodes have answered. Call it when entries may have been lost. */
-export function inquiries(view: View, now: number): Change[] {
-  return view
-    .find('volume', 'copies', '2')
-    .flatMap(({ ID: id, Pair }): Change[] =>
-      Pair ? [{ op: 'merge', kind: 'volume', id, fields: { Pair: { ...Pair, Inquiry: now } } }] : [],
-    );
 }

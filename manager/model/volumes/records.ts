@@ -9,12 +9,13 @@ import {
   type Volume,
 } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { operationOfStaging, timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { newMeta } from '../change.ts';
 import { canStore } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { damageOf, isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
+import { copyOn, damageOf, isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
 import { boundUsersOf, usersOf } from './users.ts';
 
 /** A record keeps the end times of this many generations. The age of older copies is unknown. */
@@ -25,17 +26,26 @@ export function newVolume(
   id: VolumeId,
   Name: string,
   stack: string | undefined,
-  node: { ID: NodeId; Description: { Hostname: string } } & Pick<ClusterNode, 'Volumes'>,
+  node: { ID: NodeId; Description: { Hostname: string } },
 ): Volume {
-  const Path = node.Volumes?.find((copy) => copy.Name === Name)?.Path;
   return {
     ...newMeta(id),
     Spec: { Name, Labels: stack ? { [stackLabel]: stack } : {} },
-    ...(Path && { Path }),
     NodeID: node.ID,
     Hostname: nodeName(node),
     Generation: 1,
   };
+}
+
+/**
+ * Returns the directory that the node reports under this name, if a service mounts it under that name too. A move writes to a record's path as root
+ * on another node, so a report alone must not choose it.
+ */
+export function mountedPath(view: View, name: string, node: ClusterNode | undefined): Pick<Volume, 'Path'> {
+  const Path = copyOn(node, name)?.Path;
+  if (!Path) return {};
+  const mounts = usersOf(view, name).flatMap(({ service }) => volumeMountsOf(service.Spec, service.ID));
+  return mounts.some(({ path, nameIn }) => path === Path && nameIn(1) === name) ? { Path } : {};
 }
 
 export function newRemovedVolume(

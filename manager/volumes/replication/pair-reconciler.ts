@@ -5,7 +5,7 @@
 
 import type { NewId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
-import type { Pair } from '../../../proto/objects/pair.ts';
+import { membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
 import {
@@ -23,6 +23,7 @@ import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { withOperation } from '../../model/volumes/operations.ts';
 import { headroomOf, mirrorOn, wantsTwoCopies, withPair } from '../../model/volumes/pairs.ts';
 import { newVolume } from '../../model/volumes/records.ts';
+import { mayHaveLostEntries } from '../../model/volumes/recovery.ts';
 import { liveTasksOf, namesPlacedWith, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
 import { escapeDeadline, namesAffectedByTask, withNextEscape } from './escape.ts';
@@ -88,6 +89,9 @@ function reportedRecord(
   for (const node of nodesWithData(view, name)) {
     const { Marker, Mirror: { Pair } = {} } = copyOn(node, name) ?? {};
     if (!Marker || !Pair) continue;
+    // A machine may bring a pair from a former cluster. That affects no volume or node of this cluster.
+    const isForeign = !volume && membersOf(Pair).every((id) => id === node.ID || !view.get('node', id));
+    if (!isForeign && !mayHaveLostEntries(view, now)) continue;
     const record = volume ?? newVolume(Marker.ID, name, stackOfVolume(view, name), node);
     const { ID, Epoch = 0, Inquiry } = record.Pair ?? {};
     // A pair that no node has stored was made from a report in the backup.

@@ -114,11 +114,6 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.has('n4', { Name: 'data' }).run().nodes(ID), ['n4']);
   });
 
-  it('after a cluster backup is restored, runs a task on the node whose volume has a newer generation than the backup recorded', () => {
-    database().has('n2', world.marked('data', 1)).runFor(1_000);
-    assert.deepEqual([world.nodes('db'), world.volume('data')?.Generation], [['n2'], 2]);
-  });
-
   it('suggests commands when the volume’s node is drained or unsuitable', () => {
     database().force('db', on('n2')).runFor(1_000);
     assert.match(

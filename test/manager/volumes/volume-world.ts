@@ -5,6 +5,7 @@ import type { Change } from '../../../manager/model/change.ts';
 import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { newVolume, nextGeneration } from '../../../manager/model/volumes/records.ts';
+import { recoveryChanges } from '../../../manager/model/volumes/recovery.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import type { NewId, NodeId, VolumeId } from '../../../proto/objects/ids.ts';
@@ -85,6 +86,12 @@ export class VolumeWorld extends World {
         ? { op: 'update', kind: 'volume', object: nextGeneration(volume, node) }
         : { op: 'create', kind: 'volume', object: newVolume(this.newId<VolumeId>(), name, undefined, node) },
     ]);
+    return this;
+  }
+
+  /** Simulates a restored backup or a forced new cluster. */
+  recover(): this {
+    this.apply(recoveryChanges(this.store, this.now));
     return this;
   }
 

@@ -11,7 +11,7 @@ import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { nodesWithData } from '../../../model/volumes/copies.ts';
 import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
-import { newVolume } from '../../../model/volumes/records.ts';
+import { mountedPath, newVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../../../model/volumes/users.ts';
 import { checkNewName } from './assignment.ts';
 import { requireSources } from './moves.ts';
@@ -60,6 +60,7 @@ export function importChange(
     refuse(`the node of volume ${name} is not in the cluster: choose one with --node`);
   const volume: Volume = recorded ?? {
     ...newVolume(newId, name, stackOfVolume(view, name), target),
+    ...mountedPath(view, name, target),
     IsReserved: true,
   };
   if (target.Status.State === 'down')

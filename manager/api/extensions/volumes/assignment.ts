@@ -26,7 +26,13 @@ import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts'
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { pairObstacle } from '../../../model/volumes/pair-descriptions.ts';
 import { isSwap } from '../../../model/volumes/pairs.ts';
-import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/volumes/records.ts';
+import {
+  mountedPath,
+  newVolume,
+  nextGeneration,
+  withEndedGeneration,
+} from '../../../model/volumes/records.ts';
+import { generationOn } from '../../../model/volumes/recovery.ts';
 import { boundUsersOf, namesPlacedWith, presentUsersOf, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { otherCopy } from './copy-listing.ts';
@@ -56,7 +62,10 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   if (!isSlotPin(name) && !volume?.Path && reportsVolumes(node)) checkCopy(view, assignment);
   const { Mirror } = copyOn(node, name) ?? {};
   if (!volume) {
-    const object = newVolume(newId, name, stackOfVolume(view, name), node);
+    const object = {
+      ...newVolume(newId, name, stackOfVolume(view, name), node),
+      ...mountedPath(view, name, node),
+    };
     return [
       { op: 'create', kind: 'volume', object: { ...object, ...(Mirror && { AssignedGeneration: 1 }) } },
     ];
@@ -65,9 +74,11 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   const mayBeLost =
     damageOf(view, volume) || (volume.Seen !== 'marker' && !isSlotPin(name) && reportsVolumes(node));
   const isWaiting = Mirror?.Pair !== undefined && Mirror.Role !== 'serving';
-  if (volume.NodeID === node.ID && !mayBeLost && !isWaiting) return [];
+  const isAhead = generationOn(node, volume) > volume.Generation;
+  if (volume.NodeID === node.ID && !isAhead && !mayBeLost && !isWaiting) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
-  const next = nextGeneration(withEndedGeneration(view, idle, now), node);
+  const Generation = Math.max(volume.Generation, generationOn(node, volume));
+  const next = nextGeneration({ ...withEndedGeneration(view, idle, now), Generation }, node);
   return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];
 }
 
@@ -86,7 +97,7 @@ function checkUsers(view: View, name: string): void {
 
 /** Throws unless a record may be created for the name. `holder` is the node whose copy becomes the volume's data. */
 export function checkNewName(view: View, name: string, holder?: ClusterNode): void {
-  if (isDirectoryName(name) && !copyOn(holder, name)?.Path)
+  if (isDirectoryName(name) && !mountedPath(view, name, holder).Path)
     refuse(
       `${name} is the name of a host directory, and the cluster has no record of it. Directories are recorded when \`shoal compose up\` has started a service that writes to them. To access the directory's snapshots, restore them with --as NAME (docs/directories.md)`,
     );

@@ -17,7 +17,7 @@ import { backupServiceOf } from '../../../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, nodesWithData } from '../../../model/volumes/copies.ts';
 import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
-import { newVolume } from '../../../model/volumes/records.ts';
+import { mountedPath, newVolume } from '../../../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
 import { refuse, requireNoOperation } from './volume-lookup.ts';
@@ -173,6 +173,7 @@ export function restoreChanges(
     const stack = stackOfVolume(view, to) ?? (from === to ? snapshot.stack : undefined);
     const volume: Volume = recorded ?? {
       ...newVolume(newId<VolumeId>(), to, stack, target),
+      ...mountedPath(view, to, target),
       IsReserved: true,
     };
     return { volume, isNew: !recorded };

@@ -78,15 +78,27 @@ describe('the record of a replicated volume', () => {
     assert.deepEqual([world.volume('data')!.NodeID, world.volume('data')!.Pair], [n2, undefined]);
   });
 
-  it('begins an inquiry when a node reports a later epoch', () => {
-    const world = worldWith({ data: outdated });
-    world.has(n2, { ...world.marked('data'), Mirror: testStatus(testPair({ Epoch: 9 }), n2) });
-    step(world);
-    assert.equal(world.volume('data')!.Pair!.Inquiry, world.now);
+  it('follows a report of a later epoch or of another pair only in the week after a recovery', () => {
+    const week = 7 * 24 * 3_600_000;
+    for (const [agoMs, isFollowed] of [
+      [undefined, false],
+      [week, false],
+      [week - 1, true],
+    ] as const) {
+      for (const reported of [testPair({ Epoch: 9 }), testPair({ ID: 'p2', Primary: n2 })]) {
+        const world = worldWith({ data: outdated });
+        const id = world.store.cluster()!.ID;
+        if (agoMs)
+          world.apply([{ op: 'merge', kind: 'cluster', id, fields: { RecoveredAt: world.now - agoMs } }]);
+        world.has(n2, { ...world.marked('data'), Mirror: testStatus(reported, n2) });
+        step(world);
+        assert.equal(world.volume('data')!.Pair!.Inquiry, isFollowed ? world.now : undefined);
+      }
+    }
   });
 
   it('gives up a pair that no node has stored for a pair that a node reports', () => {
-    const world = worldWith({ data: outdated });
+    const world = worldWith({ data: outdated }).recover();
     const real = testPair({ ID: 'p2', Primary: n3 });
     world.has(n3, { ...world.marked('data'), Mirror: testStatus(real, n3) });
     step(world);
