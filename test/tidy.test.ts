@@ -159,7 +159,7 @@ const pureFiles = [
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
-  /^agent\/network\/nftables\/(ruleset|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
+  /^agent\/network\/nftables\/(ruleset|member-rules|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,
   /^agent\/routes\/(route-table|served-state|haproxy-config|haproxy-commands|route-counters|request-log)\.ts$/,
   /\/(plan|bridge-plan|import-plan|plan-summary|message-conversion|container-spec|next-action|start-rules)\.ts$/,

@@ -34,6 +34,7 @@ import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { type ContainerFinder, endConnections } from './lost/end-connections.ts';
 import { LostConnections } from './lost/lost-connections.ts';
 import { NetworkReadiness, type Problem } from './network-readiness.ts';
+import { ContactSignal } from './nftables/contact-signal.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
 import { PeerAddresses, type PeerAddressesOptions } from './overlay/peer-addresses.ts';
@@ -103,6 +104,7 @@ export class DataPlane {
   readonly #addresses: PeerAddresses;
   readonly #tasks: TaskWatch;
   readonly #lost: LostConnections;
+  readonly #contact: ContactSignal;
   /** Resolves when the DNS server uses the newest state, or on a timeout. */
   #dnsUpdated: Promise<void> = Promise.resolve();
   /** The desired state as received from the managers, with the peers' addresses that answer. */
@@ -130,6 +132,7 @@ export class DataPlane {
       () => this.#guard.accept(this.#received),
       () => this.#onSilentTasks(),
     );
+    this.#contact = new ContactSignal(options.clock);
     this.#lost = new LostConnections(options, (lost) => this.#endConnections(lost));
     this.#readiness = new NetworkReadiness(
       options.clock,
@@ -223,7 +226,8 @@ export class DataPlane {
   #stopReconciling(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    for (const part of [this.#updates, this.#monitor, this.#addresses, this.#tasks]) part.stop();
+    for (const part of [this.#updates, this.#monitor, this.#addresses, this.#tasks, this.#contact])
+      part.stop();
     this.#options.intruders?.stop();
   }
 
@@ -231,6 +235,7 @@ export class DataPlane {
   connect(send: SendReport | undefined): void {
     this.#send = send;
     this.#tasks.setConnected(send !== undefined);
+    this.#contact.setConnected(send !== undefined && !this.#isStopped);
     this.#lost.follow([]);
     this.#report();
   }

@@ -31,7 +31,7 @@ export function metricsPage(): string {
     `- The metrics \`swarm_*\` have the names of Docker Swarm. Its \`swarm_store_*\` and \`swarm_raft_snapshot_latency_seconds\` are not exported.
 - In \`shoal_backup_*\`, \`of\` is \`volume\` or \`cluster\`.
 - In \`shoal_network_connections_total\`, \`to\` is \`virtual_address\` or \`published_port\`.
-- In \`shoal_network_drops_total\`, \`reason\` is \`stranger\` (vxlan from an unknown host), \`unencrypted\`, \`isolated\` (from another network) or \`refused\` (no task).
+- In \`shoal_network_drops_total\`, \`reason\` is \`stranger\` (vxlan from a host that is not on the network), \`unencrypted\`, \`isolated\` (from another network) or \`refused\` (no task).
 - In \`shoal_problems\`, \`kind\` is a [kind of problem](../problems.md#the-list).
 - In \`shoal_route_requests_total\`, \`code\` is a class such as \`2xx\`. HAProxy's own redirects and errors count too.
 - In \`shoal_volume_copy_synced_ratio\`, \`role\` is \`primary\` or \`secondary\`, and \`state\` is \`current\` or another [state of a copy](../replicated-volumes.md#status), with a hyphen for a space.

@@ -240,6 +240,18 @@ export class LabHost {
     return daemonPids(this.dataDir);
   }
 
+  async whileShoaldHangs(action: () => Promise<unknown>): Promise<void> {
+    const pid = this.shoaldPids()[0]!;
+    const nsenter = Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]);
+    process.kill(pid, 'SIGSTOP');
+    try {
+      await action();
+    } finally {
+      // nsenter suspends itself when its child is suspended.
+      for (const stopped of [pid, nsenter]) process.kill(stopped, 'SIGCONT');
+    }
+  }
+
   /** Sends a signal to the host's shoald and waits until it has exited. */
   async killShoald(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     for (const pid of this.shoaldPids()) process.kill(pid, signal);

@@ -6,6 +6,12 @@ export interface NftObject {
   readonly kind: 'map' | 'set' | 'counter' | 'ct timeout';
   readonly type: string;
   readonly elements: ReadonlyMap<string, string>;
+  /** Set when rules add the elements of a set, which expire after this time. Such elements are not compared. */
+  readonly timeoutSeconds?: number;
+}
+
+export function setOf(type: string, keys: readonly string[]): NftObject {
+  return { kind: 'set', type, elements: new Map(keys.map((key) => [key, ''])) };
 }
 
 export interface Chain {

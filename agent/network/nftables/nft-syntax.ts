@@ -147,9 +147,10 @@ function canUpdate(before: Table, after: Table): boolean {
 /** Objects are added before the rules that refer to them, and removed after them. */
 function tableCommands(table: string, before: Table, after: Table): string[] {
   const commands: string[] = [];
-  for (const [name, { kind, type }] of after.collections) {
+  for (const [name, { kind, type, timeoutSeconds }] of after.collections) {
     if (before.collections.has(name)) continue;
-    commands.push(`add ${kind} ${table} ${name}${type === '' ? '' : ` { ${type}; }`}`);
+    const expiry = timeoutSeconds ? ` flags dynamic,timeout; timeout ${timeoutSeconds}s;` : '';
+    commands.push(`add ${kind} ${table} ${name}${type === '' ? '' : ` { ${type};${expiry} }`}`);
   }
   for (const [name, { hook }] of after.chains) {
     if (!before.chains.has(name))
@@ -173,6 +174,7 @@ function tableCommands(table: string, before: Table, after: Table): string[] {
 }
 
 function elementCommands(name: string, before: NftObject | undefined, after: NftObject): string[] {
+  if (after.timeoutSeconds) return [];
   const previous = before?.elements ?? new Map<string, string>();
   const removed = [...previous]
     .filter(([key, verdict]) => after.elements.get(key) !== verdict)

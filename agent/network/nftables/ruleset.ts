@@ -26,12 +26,14 @@ import {
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
+import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
 import {
   bridgeTable,
   type Chain,
   inetTable,
   type NftObject,
   type Ruleset,
+  setOf,
   type Table,
 } from './nft-objects.ts';
 
@@ -49,7 +51,7 @@ export const counters = {
   sentOn: 'shoal_sent_on',
   /** New connections to a virtual address only. */
   sentOnVirtual: 'shoal_sent_on_virtual',
-  /** Vxlan packets from hosts that are not peers. */
+  /** Vxlan packets from hosts that are not peers on their network. */
   strangers: 'shoal_strangers',
   /** Packets of encrypted networks outside of a tunnel. */
   unencrypted: 'shoal_unencrypted',
@@ -72,8 +74,6 @@ const isRewritten = 'ct status 0x20';
 const isSentOn = `oifname "shoal*" ${isRewritten}`;
 /** Matches the conntrack states "established" and "related". */
 const isOfConnection = 'ct state 0x2,0x4';
-/** The network id in a vxlan packet. */
-const vxlanIdField = '@th,96,24';
 /** The payload size of a `shoal doctor` probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
@@ -285,9 +285,8 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const peersOf = (family: 0 | 1) => underlays.filter((address) => familyOf(address) === family);
   const ingress = desired.networks.find(({ isIngress }) => isIngress);
   const bridges = desired.networks.map((network) => `"${bridgeName(network)}"`);
-  const encryptedIds = desired.networks
-    .filter(({ isEncrypted }) => isEncrypted)
-    .map(({ vxlanId }) => `0x${vxlanId.toString(16)}`);
+  const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
+  const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -315,6 +314,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
       (name) => [name, { kind: 'counter', type: '', elements: new Map() }] as const,
     ),
     ...timeouts.collections,
+    ...members.sets,
   ]);
   // The counting rules come first, because a masquerade ends the chain.
   const post = [
@@ -333,10 +333,11 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
-  const leaving = [dropUnencrypted('oifname', port), ...retried];
+  const leaving = [dropUnencrypted('oifname', port), contactRule, ...retried];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
     ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(port, probes.guard) }],
+    ['shoal_members', { hook: '', rules: members.rules }],
     ['shoal_leave', { hook: hook('filter', 'output', -300), rules: leaving }],
     ['shoal_pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
     ['shoal_pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
@@ -348,10 +349,6 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...draft.chains,
   ]);
   return { collections, chains };
-}
-
-function setOf(type: string, keys: readonly string[]): NftObject {
-  return { kind: 'set', type, elements: new Map(keys.map((key) => [key, ''])) };
 }
 
 export function hook(type: string, point: string, priority: number): string {
@@ -373,12 +370,14 @@ function guardRules(port: number, addressProbes: readonly string[]): string[] {
     loopbackGuard,
     dropUnencrypted('iifname', port),
     // WireGuard has verified the sender of packets from a tunnel.
-    `iifname "${tunnelPattern}" accept`,
+    `iifname "${tunnelPattern}" udp dport ${port} goto shoal_members`,
+    `iifname "${tunnelPattern}" ${counted(counters.strangers)} drop`,
     // Port probes are accepted from any host, because nodes test the port before they share a network.
     `udp dport ${port} ${isPortProbe} accept`,
     ...addressProbes,
     `udp dport ${port} ip saddr != @shoal_peers4 ${counted(counters.strangers)} drop`,
     `udp dport ${port} ip6 saddr != @shoal_peers6 ${counted(counters.strangers)} drop`,
+    `udp dport ${port} goto shoal_members`,
   ];
 }
 

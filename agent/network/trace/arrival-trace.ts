@@ -5,6 +5,7 @@
  */
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName } from '../desired-state.ts';
+import { memberSetName } from '../nftables/member-rules.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { decodePublicKeys } from '../overlay/wireguard.ts';
 import { brokenStep, passingStep, type Step, stepToPeer, type TraceContext } from './task-trace.ts';
@@ -46,9 +47,7 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
   const peer = network.peers.find(({ nodeId }) => nodeId === fromNodeId);
   const underlay = peer?.underlay ?? '';
   const host = `${peer?.hostname} (${underlay})`;
-  const peers = actual.ruleset
-    .get(inetTable)
-    ?.collections.get(isIpv6(underlay) ? 'shoal_peers6' : 'shoal_peers4');
+  const peers = actual.ruleset.get(inetTable)?.collections.get(memberSetName(network, underlay));
   const isKnown = network.isEncrypted
     ? decodePublicKeys(peer?.wireguardPublicKey ?? '').some(({ key }) =>
         [...actual.tunnels.values()].some((one) => one.peers.has(key)),

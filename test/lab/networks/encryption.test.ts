@@ -4,10 +4,11 @@ import { readFileSync } from 'node:fs';
 import type { Network } from '../../../proto/objects/objects.ts';
 import { ask, enterContainer, enterTask, serve } from '../clients/exchange.ts';
 import { clientOf, formCluster, nodesSeenBy, runningTasks } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
 import { safety } from '../safety.ts';
 
+const outsiderScript = `${repositoryRoot}/test/lab/networks/outsider.sh`;
 const hiddenWords = 'HIDDEN-FROM-THE-WIRE';
 const openWords = 'SEEN-ON-THE-WIRE';
 /** The interval at which each node gets a new key. */
@@ -84,6 +85,13 @@ describe('lab: an encrypted network', () => {
     return stdout.split('\n').filter(Boolean).length;
   }
 
+  async function vxlanId(name: string): Promise<number> {
+    const network = await clientOf(lab.host(1)).get<{ Options?: Record<string, string> } & Network>(
+      `/networks/${name}`,
+    );
+    return Number(network.Options?.['com.docker.network.driver.overlay.vxlanid_list']);
+  }
+
   it('works like an unencrypted network', async () => {
     for (const host of lab.hosts) {
       // A task counts as running shortly before its server listens.
@@ -156,6 +164,50 @@ describe('lab: an encrypted network', () => {
     });
   });
 
+  it('a node can’t reach a network without a task of its own, until the task’s node stops hearing the managers', async () => {
+    const [first, holder, outsider] = lab.hosts as [LabHost, LabHost, LabHost];
+    const networks = [
+      { name: 'few-open', known: 'open', prefix: '10.91.0', flags: [] },
+      { name: 'few-secret', known: 'secret', prefix: '10.92.0', flags: ['--opt', 'encrypted'] },
+    ];
+    for (const { name, prefix, flags } of networks)
+      await first.shoal('network', 'create', '-d', 'overlay', '--subnet', `${prefix}.0/24`, ...flags, name);
+    await first.shoal(
+      ...[
+        'service',
+        'create',
+        '--name',
+        'few',
+        '--constraint',
+        `node.hostname==${holder.name}`,
+        '--stop-grace-period',
+        '1s',
+      ],
+      ...networks.flatMap(({ name }) => ['--network', name]),
+      ...['busybox:lab', 'sleep', '1000000'],
+    );
+    const task = JSON.stringify(await runningTasks(first, 'few'));
+    const ping = async () => {
+      const results: string[] = [];
+      for (const { name, known, prefix } of networks) {
+        const address = new RegExp(`"Addresses":\\["(${prefix}\\.\\d+)`).exec(task)![1]!;
+        const ids = [await vxlanId(known), await vxlanId(name)].map(String);
+        results.push(
+          (await outsider.exec(outsiderScript, ...ids, `${prefix}.250/24`, address)).stdout.trim(),
+        );
+      }
+      return results.join();
+    };
+    assert.equal(await ping(), 'silent,silent');
+
+    // A node whose daemon hangs can't learn that a replaced client has joined the network on another node.
+    await holder.whileShoaldHangs(() =>
+      waitFor('the task to answer any node', 30_000, async () => (await ping()) === 'answered,answered'),
+    );
+    await waitFor('the networks to be closed again', 30_000, async () => (await ping()) === 'silent,silent');
+    await first.shoal('service', 'rm', 'few');
+  });
+
   it('keeps working after the agent is killed and restarted', async () => {
     const host = lab.host(2);
     await host.killShoald('SIGKILL');
@@ -200,12 +252,6 @@ describe('lab: an encrypted network', () => {
 
   it('sends no unencrypted packet on the wire', async () => {
     await lab.script('exec', 'sw', 'kill', capturePid);
-    const vxlanId = async (name: string) => {
-      const network = await clientOf(lab.host(1)).get<{ Options?: Record<string, string> } & Network>(
-        `/networks/${name}`,
-      );
-      return Number(network.Options?.['com.docker.network.driver.overlay.vxlanid_list']);
-    };
     const inClear = async (name: string) =>
       captured(`udp port 4789 and udp[12:4] = ${(await vxlanId(name)) * 256}`);
     assert.ok((await vxlanId('secret')) > 0);

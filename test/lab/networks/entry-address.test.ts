@@ -137,15 +137,7 @@ describe('lab: an entry address', () => {
 
   it('hands the address over when the holder’s shoald hangs', async () => {
     const holder = await oneHolder(ipv4);
-    const pid = holder.shoaldPids()[0]!;
-    const nsenter = Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]);
-    process.kill(pid, 'SIGSTOP');
-    try {
-      await oneHolder(ipv4, lab.hosts, holder);
-    } finally {
-      // nsenter suspends itself when its child is suspended.
-      for (const stopped of [pid, nsenter]) process.kill(stopped, 'SIGCONT');
-    }
+    await holder.whileShoaldHangs(() => oneHolder(ipv4, lab.hosts, holder));
     await waitFor('all nodes', boundMs, async () => (await nodesSeenBy(first)).every(isReady));
     await waitForRunning(first, 'web', 3);
     await allAnswer();

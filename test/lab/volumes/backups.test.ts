@@ -146,15 +146,9 @@ describe('lab: backups of volumes', () => {
     for (const name of ['db', 'archiver'])
       await shoal('service', 'update', '-d', '--backup-max-pause', '2s', name);
     const release = await heldBackup('wal');
-    const [pid] = worker.shoaldPids();
-    const nsenter = /^PPid:\s+(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, 'utf8'))![1];
-    process.kill(pid!, 'SIGSTOP');
-    try {
-      await waitFor('the tasks to be resumed', patienceMs, async () => (await paused()).length === 0);
-    } finally {
-      // Resumes nsenter too, because it suspends itself when its child is suspended.
-      for (const stopped of [pid, nsenter]) process.kill(Number(stopped), 'SIGCONT');
-    }
+    await worker.whileShoaldHangs(() =>
+      waitFor('the tasks to be resumed', patienceMs, async () => (await paused()).length === 0),
+    );
     assert.match(
       (await ended('wal')).Error ?? '',
       /maximum pause of 2s: raise the label shoal.backup.max-pause/,

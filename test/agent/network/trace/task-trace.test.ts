@@ -401,7 +401,7 @@ describe('a traced connection on the target task’s node', () => {
     const stranger = withTable(sight.actual.ruleset, ({ collections }) => ({
       collections: new Map([
         ...collections,
-        ['shoal_peers4', { ...collections.get('shoal_peers4')!, elements: new Map() }],
+        ['shoal_members4_4097', { ...collections.get('shoal_members4_4097')!, elements: new Map() }],
       ]),
     }));
     const dropping = { ...sight, actual: { ...sight.actual, ruleset: stranger } };
