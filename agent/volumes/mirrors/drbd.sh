@@ -115,6 +115,15 @@ for_each_firewall_rule() {
 }
 add_firewall_rule() { ip6tables -w -C "$@" 2>/dev/null || ip6tables -w -I "$@" || true; }
 
+# Keeps only the keys whose range has an address in some mirror's configuration. A replaced key has no range.
+remove_former_peers() {
+  wg show "$TUNNEL" allowed-ips | while IFS=':	' read -r key _ _ _ high low _; do
+    # wg omits leading zeros.
+    range=$(printf '%s:%04x:%04x' "$PREFIX" "0x0$high" "0x0$low")
+    grep -qsF "[$range:" "${FOLDER%/*}"/*/config || wg set "$TUNNEL" peer "$key" remove
+  done
+}
+
 # The rules are added again for each connection, because a restart of the host's firewall may have removed them.
 # Both nodes send keepalives from the port that they send to, which stateful firewalls accept as replies.
 open_tunnel_to_peer() (
@@ -125,11 +134,18 @@ delete table ip6 shoal_mirrors
 table ip6 shoal_mirrors {
   chain shoal_guard { type filter hook prerouting priority -300; ip6 daddr $PREFIX::/48 iifname != \"$TUNNEL\" drop; }
   chain shoal_redirect { type nat hook prerouting priority -110; iifname \"$TUNNEL\" tcp dport $DIALED_PORT dnat to :$LISTENING_PORT; }
+  chain shoal_only_drbd {
+    type filter hook prerouting priority -90
+    iifname != \"$TUNNEL\" accept
+    ct state established,related accept
+    tcp dport $LISTENING_PORT accept
+    drop
+  }
 }" | nft -f -
   for_each_firewall_rule add_firewall_rule
   ip address replace "$ADDRESS/48" dev "$TUNNEL" nodad preferred_lft 0
   wg set "$TUNNEL" peer "$PEER_KEY" endpoint "$ENDPOINT" allowed-ips "$PEER_RANGE/80" persistent-keepalive 10
-  for key in $(wg show "$TUNNEL" allowed-ips | sed -n 's/\s(none)$//p'); do wg set "$TUNNEL" peer "$key" remove; done
+  remove_former_peers
 ) 9<..
 
 remove_tunnel() {
@@ -217,7 +233,9 @@ start_detached() {
 
 step_mount() {
   create_mount_point
-  mountpoint -q mount || mount -t ext4 -o noatime,commit=1 "$DEVICE" mount
+  mountpoint -q mount || mount -t ext4 -o noatime,nodev,commit=1 "$DEVICE" mount
+  # The peer can write the whole file system, and the engine would follow a link to a directory of this host.
+  [ ! -L mount/_data ] || { umount mount; fail "the directory _data on $DEVICE is a symbolic link: restore the volume from a backup"; }
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
   start_detached "$FLUSHER" flusher.sh
   start_detached "$DRBD_SCRIPT" drbd.sh guard
@@ -281,7 +299,7 @@ step_delete() {
   rmdir "$FOLDER"
   remove_spare_directories
   rm -f "$LOCKS/$RESOURCE"*
-  if rmdir "$PWD" 2>/dev/null; then remove_tunnel || true; fi
+  if rmdir "$PWD" 2>/dev/null; then remove_tunnel || true; else (flock 9; remove_former_peers) 9<. || true; fi
 }
 
 step_look() {

@@ -248,7 +248,34 @@ describe('the steps of a mirror on the host', () => {
     assert.equal(fence(), 4);
   });
 
-  it('let the connection pass a firewall that drops all IPv6, and remove their rules', async function () {
+  it('keep only the tunnel’s peers that a mirror names', async () => {
+    const peers = [
+      'first\\tfd73:686f:616d:480:1b::/80',
+      'other\\tfd73:686f:616d:a:b::/80',
+      'former\\tfd73:686f:616d:c:d::/80',
+      'replaced\\t(none)',
+    ];
+    program('wg', `[ "$1" != show ] || printf '${peers.join('\\n')}\\n'`);
+    const removed = () => calls().match(/\S+(?= remove$)/gm);
+    writeFiles(join(entry.folder, '..'), {
+      'two/config': 'address ipv6 [fd73:686f:616d:0480:001b:1:2:3]:24377;',
+      'three/config': 'address ipv6 [fd73:686f:616d:000a:000b:1:2:3]:24377;',
+    });
+    await run('connect');
+    assert.deepEqual(removed(), ['former', 'replaced']);
+    sh('rm calls disk/mirrors/three/config');
+    await run('delete');
+    assert.deepEqual(removed(), ['other', 'former', 'replaced']);
+  });
+
+  it('mount no file system whose data directory is a link', async () => {
+    program('mount', 'ln -s /etc mount/_data');
+    program('umount');
+    await assert.rejects(run('mount'), /_data on \S+ is a symbolic link/);
+    assert.match(calls(), /^mount .*nodev.*\numount mount$/m);
+  });
+
+  it('let only DRBD’s connection pass a firewall that drops all IPv6, and remove their rules', async function () {
     needRoot(this);
     const namespace = `shoal-drbd-${process.pid}`;
     const ip = `env PATH=${path}:/usr/sbin:/sbin ip`;
@@ -273,6 +300,11 @@ describe('the steps of a mirror on the host', () => {
     const client = `process.stdin.once('data', () => require('net').connect(24377, 'fd73:686f:616d::a').on('data', (text) => process.stdout.write(text, process.exit))).on('end', process.exit)`;
     const node = (side: string, text: string) => `${inside(side)} ${process.execPath} -e "${text}"`;
     assert.equal(sh(`{ ${node('a', server)}; sleep 1; } | ${node('b', client)}`), 'hello');
+    sh(
+      `${inside('a')} ip6tables -P INPUT ACCEPT; ${inside('a')} ip6tables -P OUTPUT ACCEPT; ${inside('b')} ip6tables -P INPUT ACCEPT`,
+    );
+    const otherPort = `require('net').connect(22, 'fd73:686f:616d::a').setTimeout(500, process.exit).on('error', ({ code }) => console.log(code))`;
+    assert.equal(sh(node('b', otherPort)), '', 'the host does not even refuse a connection to another port');
     program('losetup');
     await run('delete');
     assert.doesNotMatch(sh(`${inside('b')} ip6tables -S`), /shdrbd0/);
