@@ -12,6 +12,7 @@ export const shellPrograms = [
   'agent/volumes/mirrors/drbd.sh',
   'agent/volumes/mirrors/engine-mount.sh',
   'agent/volumes/mirrors/flusher.sh',
+  'agent/volumes/transfer/without-links.sh',
   'cli/daemon/audit/local-client.pl',
   ...[
     'detached.sh',

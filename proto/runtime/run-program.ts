@@ -20,6 +20,8 @@ export interface ProgramOptions {
   /** The program's whole environment, besides PATH. */
   readonly environment?: Readonly<Record<string, string>>;
   readonly directory?: string | undefined;
+  /** A command that executes the program, which follows as its arguments. */
+  readonly wrapper?: readonly string[] | undefined;
   /** Receives the standard output, which is then omitted from the result. */
   readonly onOutput?: ((text: string) => void) | undefined;
   /** Receives each line of the standard error. */
@@ -38,14 +40,14 @@ export interface ProgramResult {
 /** Runs a program. If it is not installed, throws 'failed-precondition' with advice to install `debianPackage`. */
 export async function runProgram(
   command: readonly string[],
-  { clock, signal, environment, directory, onOutput, onErrorLine, onStart }: ProgramOptions,
+  { clock, signal, environment, directory, wrapper = [], onOutput, onErrorLine, onStart }: ProgramOptions,
   debianPackage = command[0],
 ): Promise<ProgramResult> {
   signal?.throwIfAborted();
   // `env -C` changes the directory, because `spawn` would block this process while the child enters a directory on a hanging
   // share.
   const enter = directory === undefined ? [] : ['env', '-C', directory];
-  const child = spawn('/bin/sh', ['-c', supervised, 'sh', ...enter, ...command], {
+  const child = spawn('/bin/sh', ['-c', supervised, 'sh', ...enter, ...wrapper, ...command], {
     cwd: '/',
     env: { PATH: process.env.PATH, ...environment },
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],

@@ -9,7 +9,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { EnginePauses } from '../../engine/engine.ts';
 import type { VolumeContainer } from '../../engine/engine-volumes.ts';
-import { flushFileSystem } from '../transfer/programs.ts';
+import { flushFileSystem, withoutLinksIn } from '../transfer/programs.ts';
 import { dataEntry, type RecordedData, requireSpace } from './data-directories.ts';
 import type { BackupContext } from './journal.ts';
 
@@ -106,7 +106,9 @@ async function copyOnce({ clock, signal }: BackupContext, copy: Copy, pass: 'fir
   // The last pass compares checksums, because a write through mmap may change neither a file's size nor its mtime.
   const comparison = pass === 'last' ? ['--checksum'] : [];
   const command = [...rsync, ...comparison, `${copy.directory}/`, join(copy.staging, dataEntry)];
-  const { status, stderr } = await runProgram(command, { clock, signal });
+  // A running task could replace a directory with a link to the host's files.
+  const wrapper = pass === 'first' ? withoutLinksIn(copy.directory) : [];
+  const { status, stderr } = await runProgram(command, { clock, signal, wrapper });
   if (status === 0 || (pass === 'first' && changedStatuses.includes(status))) return;
   const code = /no space left/i.test(stderr) ? 'disk-full' : 'internal';
   const reason = stderr.split('\n').slice(-3).join('; ') || `status ${status}`;

@@ -1,5 +1,6 @@
 /** Runs the programs that copy and flush the files of volumes, and turns their failures into errors for users. */
 import { type ChildProcess, spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import type { Duplex, Readable, Writable } from 'node:stream';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
@@ -54,6 +55,15 @@ export function startProgram(name: string, args: readonly string[], signal: Abor
     });
   });
   return { input: child.stdin, output: child.stdout, extra, exited };
+}
+
+/** It is read only once, because an upgrade replaces the file while this process runs. */
+let withoutLinksScript: string | undefined;
+
+/** Returns the words before a command that must not follow the symbolic links in `directory`, because a task or another node has made them. */
+export function withoutLinksIn(directory: string): [program: string, ...args: string[]] {
+  withoutLinksScript ??= readFileSync(new URL('./without-links.sh', import.meta.url), 'utf8');
+  return ['sh', '-c', withoutLinksScript, 'without-links.sh', directory];
 }
 
 function killGroup({ pid }: ChildProcess): void {

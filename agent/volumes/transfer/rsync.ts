@@ -1,7 +1,7 @@
 /**
  * Copies a directory with rsync over a connection. The sender is an rsync daemon that serves its standard input. It is read-only
  * and confined to the directory, so neither the receiver's arguments nor a symlink from a running task can escape. The receiver
- * chooses its own arguments and path.
+ * chooses its own arguments and path, and follows none of the links that it has received.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -11,7 +11,14 @@ import { forward } from '../../../proto/bulk/forward.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type Exit, isDiskFull, programError, programOutput, startProgram } from './programs.ts';
+import {
+  type Exit,
+  isDiskFull,
+  programError,
+  programOutput,
+  startProgram,
+  withoutLinksIn,
+} from './programs.ts';
 
 /** rsync starts this command in place of ssh. It connects rsync's pipes to file descriptor 3, and exits when that descriptor is closed. */
 const remoteShell = `sh -c 'exec 4<&0; cat <&4 >&3 & exec cat <&3'`;
@@ -102,7 +109,8 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
     isInPlace ? '--inplace' : '--sparse',
     ...['--blocking-io', `--rsh=${remoteShell}`, 'source::volume/', `${directory}/`],
   ];
-  const { input, output, extra, exited } = startProgram('rsync', args, signal);
+  const [shell, ...confinement] = withoutLinksIn(directory);
+  const { input, output, extra, exited } = startProgram(shell, [...confinement, 'rsync', ...args], signal);
   input.end();
   output.resume();
   forward(connection, extra, clock);
