@@ -27,6 +27,8 @@ export class KeySealer {
   readonly #raft: RaftNode;
   /** The key that seals the file of data keys; undefined while autolock is off. */
   #unlockKey: string | undefined;
+  /** The number of data keys in the file. Fewer are in use once the files of old keys have been replaced. */
+  #storedKeyCount: number;
   #sealing: Promise<void> | undefined;
   #sealRetry: Timer | undefined;
   #hasCaughtUp = false;
@@ -38,6 +40,7 @@ export class KeySealer {
     this.#store = store;
     this.#raft = raft;
     this.#unlockKey = options.sealedUnder;
+    this.#storedKeyCount = options.dataKeys.keys.size;
   }
 
   get unlockKey(): string | undefined {
@@ -57,7 +60,8 @@ export class KeySealer {
     // A manager that has not received the cluster's state yet can't know whether there is an unlock key.
     if (!cluster || this.#sealing || this.#stopped) return;
     const isSameKey = wanted === this.#unlockKey;
-    if (isSameKey && (this.#options.dataKeys.format ?? 1) >= featureVersionOf(this.#store)) return;
+    const { format = 1, keys } = this.#options.dataKeys;
+    if (isSameKey && format >= featureVersionOf(this.#store) && keys.size === this.#storedKeyCount) return;
     if (!isSameKey && !this.#hasCaughtUp) {
       void this.#catchUp();
       return;
@@ -97,16 +101,17 @@ export class KeySealer {
     if (!this.#stopped) this.update();
   }
 
-  /** A data key that was stored unsealed is retired, and the log continues with a new data key. */
+  /** Each new unlock key gets a new data key, because the former data key was stored unsealed or under the former unlock key. */
   async #sealUnder(unlockKey: string | undefined): Promise<void> {
     const { disk, random, dataKeys, sealIdentity } = this.#options;
-    const wasOpen = this.#unlockKey === undefined;
-    const keys = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
+    const isNewKey = unlockKey !== undefined && unlockKey !== this.#unlockKey;
+    const keys = isNewKey ? withNewDataKey(dataKeys, random) : dataKeys;
     const next = { ...keys, format: Math.max(keys.format ?? 1, featureVersionOf(this.#store)) };
     const sealDataKeys = () => sealKeyFile(disk, random, next, unlockKey);
     if (unlockKey === this.#unlockKey) await sealDataKeys();
     else await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());
     this.#unlockKey = unlockKey;
+    this.#storedKeyCount = next.keys.size;
     switchDataKey(dataKeys, next);
   }
 }

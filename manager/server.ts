@@ -113,7 +113,7 @@ export class ManagerServer {
     const { identity, clusterId, clock, random, log, metrics, start } = options;
     const disk = await openDisk(options.folder, clock);
     const keyState = await keyFileState(disk);
-    const unlockKey = start.kind === 'join' ? undefined : start.unlockKey;
+    const { unlockKey } = start;
     const hasLog = start.kind === 'resume' || start.kind === 'force-new-cluster';
     const dataKeys =
       keyState === 'absent' && !hasLog

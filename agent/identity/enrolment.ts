@@ -100,6 +100,21 @@ export async function requestReEnrolment(
   }
 }
 
+/** Asks the manager at `address` for the unlock key, with a manager's certificate. Resolves with undefined while autolock is off. */
+export async function requestUnlockKey(
+  address: string,
+  identity: NodeIdentity,
+  { clock }: EnrolContext,
+): Promise<string | undefined> {
+  const channel = createChannel(address, { roots: identity.rootsPem, serverName: 'swarm-ca', identity });
+  try {
+    const answer = await channel.call('CA', 'GetUnlockKey', {}, { deadline: clock.now() + callTimeoutMs });
+    return answer.unlock_key?.toString() || undefined;
+  } finally {
+    channel.close();
+  }
+}
+
 async function issueAndWait(
   channel: RpcChannel,
   enrolment: Enrolment,

@@ -5,7 +5,7 @@ import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import type { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { CertificateFiles } from './certificate-files.ts';
-import { requestCertificate, requestReEnrolment } from './enrolment.ts';
+import { requestCertificate, requestReEnrolment, requestUnlockKey } from './enrolment.ts';
 
 /** A node's identity together with its parsed certificate. */
 export interface HeldIdentity {
@@ -38,5 +38,11 @@ export interface AgentIdentityOptions extends Runtime {
 }
 
 /** The functions that request and verify certificates. The real implementation uses gRPC and X.509. */
-export const realCalls = { makeRequest, requestCertificate, requestReEnrolment, verifyIdentity };
+export const realCalls = {
+  makeRequest,
+  requestCertificate,
+  requestReEnrolment,
+  requestUnlockKey,
+  verifyIdentity,
+};
 export type IdentityCalls = Readonly<typeof realCalls>;

@@ -66,6 +66,11 @@ export class AgentIdentity {
     return this.#current;
   }
 
+  /** The unlock key with which the node's key is encrypted, if any. */
+  get sealedUnder(): string | undefined {
+    return this.#sealedUnder;
+  }
+
   /** The trusted root and the certificate's issuer, for the node's description. */
   tlsInfo(): TLSInfo | undefined {
     return this.#current && tlsInfoOf(this.#current.identity);
@@ -131,7 +136,22 @@ export class AgentIdentity {
       },
       signal,
     );
-    return this.adopt(identity);
+    return this.adopt(identity, await this.#unlockKeyFor(identity, addresses));
+  }
+
+  /**
+   * Fetches the unlock key for a node that becomes a manager, so that none of its keys reaches the disk unencrypted. A leader of 0.5.0 refuses that.
+   * The keys are then encrypted once the node has the cluster's state.
+   */
+  async #unlockKeyFor(identity: NodeIdentity, addresses: readonly string[]): Promise<string | undefined> {
+    const { clock, version, log } = this.#options;
+    const wasManager = this.#current?.certificate.role === 'manager';
+    if (wasManager || this.#calls.verifyIdentity(identity).role !== 'manager') return undefined;
+    const ask = (address: string) => this.#calls.requestUnlockKey(address, identity, { clock, version });
+    return fromFirst(addresses, ask).catch((error: unknown) => {
+      log.info({ reason: messageOf(error) }, 'the managers have not said yet whether autolock is on');
+      return undefined;
+    });
   }
 
   /**
@@ -191,10 +211,11 @@ export class AgentIdentity {
           throw error;
         });
     const own = await this.#ownIfEarly(received);
+    const unlockKey = await this.#unlockKeyFor(received, this.#options.managers());
     return this.#enqueue(() => {
       // The roots are read again here, because they may have been replaced during the call.
       const { rootsPem } = this.#requireCurrent().identity;
-      return this.#store({ ...received, rootsPem }, this.#sealedUnder, own && { ...own, rootsPem });
+      return this.#store({ ...received, rootsPem }, unlockKey, own && { ...own, rootsPem });
     });
   }
 

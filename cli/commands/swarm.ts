@@ -1,7 +1,6 @@
 /** shoal swarm: create, join, leave and manage a cluster. */
 
 import type { Command } from 'commander';
-import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
 import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
@@ -24,7 +23,6 @@ import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../client/command-context.ts';
-import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
 import { checkLogDriver, type LogFlags, taskDefaultsOf } from '../flags/log-flags.ts';
 import {
@@ -48,6 +46,8 @@ import { printCleanupPlans } from './cleanup-plan.ts';
 import { announceEncryption, encrypts, requireDaemonFor } from './encryption.ts';
 import { changedEntryAddresses, printEntryChange } from './entry-address.ts';
 import { printWarnings } from './service/service-edit.ts';
+import { updateSwarm } from './swarm-spec.ts';
+import { addUnlock, formerKeysNote, printUnlockKey } from './swarm-unlock.ts';
 
 export function addSwarmCommands(program: Command, context: Context): void {
   const swarm = program.command('swarm').description('manage the cluster');
@@ -311,19 +311,6 @@ async function undoLeave(context: Context, name: string): Promise<void> {
   print(`This node is back in its swarm${isLocked ? ', and locked: run `shoal swarm unlock`' : ''}.`);
 }
 
-async function updateSwarm(
-  context: Context,
-  change: (spec: Cluster['Spec']) => Cluster['Spec'],
-  query: Record<string, string> = {},
-): Promise<void> {
-  const client = context.client();
-  await retryOnConflict(async () => {
-    const cluster = await client.get<Cluster>('/swarm');
-    const version = String(cluster.Version.Index);
-    await client.post('/swarm/update', change(cluster.Spec), { version, ...query });
-  });
-}
-
 function addUpdate(swarm: Command, context: Context): void {
   const command = swarm
     .command('update')
@@ -417,7 +404,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const changes = specOf(flags);
   const routeSettings = readRouteSettings(await withPinnedDnsHook(flags, context.client()));
   if (routeSettings) await context.client().requireShoal();
-  await updateSwarm(context, (spec) => ({
+  const before = await updateSwarm(context, (spec) => ({
     ...spec,
     Labels: { ...spec.Labels, ...labels, ...routeSettings?.(spec.Labels) },
     Orchestration: { ...spec.Orchestration, ...changes.Orchestration },
@@ -431,43 +418,8 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (routeSettings) print(agreementNote(flags, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
   if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
   if (autolock) await printUnlockKey(context);
+  if (autolock && !before.EncryptionConfig.AutoLockManagers) printNote(formerKeysNote);
   if (entryAddresses) await printEntryChange(context.client(), formerAddresses, entryAddresses);
-}
-
-async function printUnlockKey(context: Context): Promise<void> {
-  const { UnlockKey } = await context.client().get<{ UnlockKey: string }>('/swarm/unlockkey');
-  if (UnlockKey === '') {
-    throw new ShoalError(
-      'failed-precondition',
-      'this swarm has no unlock key: autolock is off (shoal swarm update --autolock true)',
-    );
-  }
-  print(
-    `To unlock a swarm manager after it restarts, run the \`shoal swarm unlock\` command and provide the following key:\n\n    ${UnlockKey}\n\nRemember to store this key in a password manager, since without it you\nwill not be able to restart the manager.`,
-  );
-}
-
-function addUnlock(swarm: Command, context: Context): void {
-  swarm
-    .command('unlock-key')
-    .description('print or rotate the key that unlocks managers')
-    .option('--rotate', 'rotate the unlock key')
-    .option('-q, --quiet', 'only display the key')
-    .action(async (flags: { rotate?: boolean; quiet?: boolean }) => {
-      if (flags.rotate) {
-        await updateSwarm(context, (spec) => spec, { rotateManagerUnlockKey: 'true' });
-        if (!flags.quiet) print('Successfully rotated manager unlock key.\n');
-      }
-      if (!flags.quiet) return printUnlockKey(context);
-      print((await context.client().get<{ UnlockKey: string }>('/swarm/unlockkey')).UnlockKey);
-    });
-  swarm
-    .command('unlock')
-    .description('unlock this manager after a restart; the key is read from standard input')
-    .action(async () => {
-      const key = await askSecret('Please enter unlock key: ', 'no unlock key was given');
-      await context.client().post('/swarm/unlock', { UnlockKey: key });
-    });
 }
 
 function addCa(swarm: Command, context: Context): void {

@@ -52,7 +52,7 @@ import { watchUnusedBlobs } from './directory/unused-blobs.ts';
 import { sourceAddressTowards, withPort } from './host-addresses.ts';
 import { depart, departureOf, leavesAsManager } from './leave-cluster.ts';
 import { findManagers, hasLostManagers } from './manager-discovery.ts';
-import { type LocalNode, resumeManager, startManager } from './member/local-manager.ts';
+import { joinManagers, type LocalNode, resumeManager, startManager } from './member/local-manager.ts';
 import { Member } from './member/member.ts';
 import {
   knownManagers,
@@ -233,7 +233,7 @@ export class Daemon implements ApiHost {
       });
       const asManager = held.certificate.role === 'manager';
       const warnings = await this.#addresses.confirm({ held, remotes, asManager, occasion: 'join' });
-      const manager = asManager ? await startManager(this.#node, { kind: 'join', remotes }) : undefined;
+      const manager = asManager ? await joinManagers(this.#node, remotes) : undefined;
       ({ agent } = await this.#becomeMember(manager, remotes));
       await waitForSession(agent, this.clock);
       return warnings;

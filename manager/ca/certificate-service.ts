@@ -4,7 +4,12 @@
  */
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { versionMetadataKey } from '../../proto/pki/credentials.ts';
-import { peerCertificateDigest, peerIdentity, type RequireCaller } from '../../proto/rpc/caller-identity.ts';
+import {
+  peerCertificateDigest,
+  peerIdentity,
+  type RequireCaller,
+  requireRole,
+} from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -35,7 +40,9 @@ export function registerCertificateServices(
   server.addService('CA', {
     GetRootCACertificate: unaryHandler(() => ({ certificate: Buffer.from(service.rootCertificates()) })),
     GetUnlockKey: unaryHandler(async (_request, call) => {
-      const caller = requireCaller(call, 'manager');
+      // A joining manager asks before it is in the Raft group, so `unlockKey` checks its role in the store instead.
+      requireRole(call, 'manager');
+      const caller = requireCaller(call, 'worker', 'manager');
       const { key, versionIndex } = await service.unlockKey(caller.nodeId);
       return { unlock_key: Buffer.from(key ?? ''), version: { index: String(versionIndex) } };
     }),

@@ -26,7 +26,7 @@ export type ManagerStart =
     }
   /** Starts a new group with only this member, from a backup's state. */
   | { readonly kind: 'restore'; readonly plan: RestorePlan; readonly unlockKey: string | undefined }
-  | { readonly kind: 'join'; readonly remotes: readonly string[] }
+  | { readonly kind: 'join'; readonly remotes: readonly string[]; readonly unlockKey?: string | undefined }
   | { readonly kind: 'resume'; readonly unlockKey: string | undefined }
   | { readonly kind: 'force-new-cluster'; readonly unlockKey: string | undefined };
 

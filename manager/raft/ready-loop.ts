@@ -198,7 +198,12 @@ export class ReadyLoop {
   }
 
   #hasWork(): boolean {
-    return this.core.hasReady() || this.#compaction.pendingMark !== undefined;
+    const compaction = this.#compaction;
+    return (
+      this.core.hasReady() ||
+      compaction.pendingMark !== undefined ||
+      compaction.isReplacementDue(this.applied)
+    );
   }
 
   /** Handles Ready batches until a batch has to wait, and returns a promise for that wait. Returns undefined when all work is done. */

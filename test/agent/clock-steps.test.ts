@@ -68,6 +68,7 @@ describe('the certificate of a node whose clock is changed', () => {
         makeRequest: () => Promise.resolve({ requestPem: '', keyPem: 'renewed' }),
         requestCertificate: unreachable,
         requestReEnrolment: unreachable,
+        requestUnlockKey: unreachable,
         ...calls,
       },
       ...(role === 'manager' ? { issueToSelf: async () => issued('manager', wall.now(), 'own') } : {}),

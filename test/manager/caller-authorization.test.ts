@@ -110,7 +110,7 @@ describe('callers on the cluster’s port', function () {
     const channel = channelOf(seat.identity);
     const none = /not currently a manager of this cluster/;
     assert.match(await ended(channel.client('Logs').SubscribeLogs({})), none);
-    await refused(channel.call('CA', 'GetUnlockKey', {}), 'permission-denied', none);
+    await refused(channel.call('CA', 'GetUnlockKey', {}), 'permission-denied', /no longer a manager/);
     const data = Buffer.from(encodeEntry({ now: 0, changes: [] }));
     await refused(channel.call('Forward', 'Propose', { data }), 'permission-denied', none);
     await refused(

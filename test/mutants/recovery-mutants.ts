@@ -7,7 +7,7 @@ export const recoveries: readonly Mutant[] = [
   manager(
     'a data key that was in plain text stays in use',
     'key-sealer',
-    'unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys',
+    'isNewKey ? withNewDataKey(dataKeys, random) : dataKeys',
     'dataKeys',
   ),
   manager(

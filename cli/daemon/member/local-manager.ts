@@ -44,6 +44,10 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
   });
 }
 
+export function joinManagers(node: LocalNode, remotes: readonly string[]): Promise<ManagerServer> {
+  return startManager(node, { kind: 'join', remotes, unlockKey: node.identity.sealedUnder });
+}
+
 /** Starts the manager from its disk. Returns undefined when there is no log, because the node was promoted but had not joined yet. */
 export async function resumeManager(node: LocalNode, unlockKey?: string): Promise<ManagerServer | undefined> {
   if (!holdsLog(node.dataDir)) return undefined;

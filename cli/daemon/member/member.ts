@@ -17,7 +17,7 @@ import { checkJoin } from '../addresses/join-checks.ts';
 import { removeLog } from '../directory/stored-state.ts';
 import { agentNetwork } from '../network-capabilities.ts';
 import { removeStaleContainers } from '../stale-containers.ts';
-import { type LocalNode, startManager, stopManager } from './local-manager.ts';
+import { joinManagers, type LocalNode, stopManager } from './local-manager.ts';
 
 const roleRetryFirstMs = 500;
 const roleRetryMaxMs = 5_000;
@@ -184,7 +184,7 @@ export class Member {
     const remotes = this.#otherManagers();
     await addresses.confirm({ held: held(), remotes, asManager: true, occasion: 'promotion' });
     if (!this.#isActive()) return;
-    const server = await startManager(this.#node, { kind: 'join', remotes });
+    const server = await joinManagers(this.#node, remotes);
     if (!this.#isActive()) return stopManager(this.#node, server, false);
     this.manager = server;
     server.setIdentity(held().identity);

@@ -1,6 +1,6 @@
 /**
  * Reads and writes the file with the log's data keys. The keys are in plain text or, with autolock, sealed under an unlock key
- * that is not stored on any of the cluster's disks. Changing the unlock key rewrites only this small file, not the log.
+ * that is not stored on any of the cluster's disks.
  */
 import { pack, unpack } from 'msgpackr';
 import { lockedMessage, parseUnlockKey } from '../../../proto/pki/credentials.ts';
@@ -66,8 +66,8 @@ export async function sealKeyFile(
 }
 
 /**
- * Returns a key ring with a new current key; records sealed under the old keys stay readable. Use it after turning autolock on,
- * because the old key was on the disk in plain text. Write the ring with sealKeyFile before use.
+ * Returns a key ring with a new current key; records sealed under the old keys stay readable until compaction.ts has replaced their
+ * files. Write the ring with sealKeyFile before use.
  */
 export function withNewDataKey(dataKeys: DataKeys, random: Random): DataKeys {
   let number = (dataKeys.current + 1) % 256;
@@ -79,6 +79,10 @@ export function withNewDataKey(dataKeys: DataKeys, random: Random): DataKeys {
     current: number,
     keys: new Map([...dataKeys.keys, [number, random.bytes(keyBytes)]]),
   };
+}
+
+export function withoutDataKeys(dataKeys: DataKeys, numbers: readonly number[]): DataKeys {
+  return { ...dataKeys, keys: new Map([...dataKeys.keys].filter(([number]) => !numbers.includes(number))) };
 }
 
 /** Changes `dataKeys` in place, so that every sealer that shares it encrypts with `next`. `next` must already be on the disk. */

@@ -173,6 +173,8 @@ export class Wal {
   #endBytes = 0;
   /** Whether a failed append may have left some of its bytes after the end. */
   #hasPartialWrite = false;
+  /** Whether the next batch begins a new segment, although the last segment is not full. */
+  #isSegmentEnded = false;
   #failure: unknown;
   #hardState: HardState = { term: 0, vote: 0, commit: 0 };
   #marks: readonly SnapshotMark[] = [];
@@ -240,6 +242,17 @@ export class Wal {
     }
   }
 
+  /** Makes the next batch begin a new segment. Returns a function that tells whether the present segments have been removed. */
+  endSegment(): () => boolean {
+    const last = this.#segments.at(-1)!;
+    this.#isSegmentEnded = true;
+    return () => !this.#segments.includes(last);
+  }
+
+  get #needsSegment(): boolean {
+    return this.#isSegmentEnded || this.#endBytes >= (this.#options.segmentBytes ?? defaultSegmentBytes);
+  }
+
   async close(): Promise<void> {
     this.#failure ??= new ShoalError('unavailable', 'the log is closed');
     const file = this.#file;
@@ -248,16 +261,14 @@ export class Wal {
   }
 
   #write(batch: LogBatch, self: Member | undefined): Promise<void> | undefined {
-    const { segmentBytes = defaultSegmentBytes } = this.#options;
     const segment = this.#segments.at(-1);
-    const isFull = this.#endBytes >= segmentBytes;
     const file = this.#file;
     if (
       segment === undefined ||
       file === undefined ||
       self !== undefined ||
       this.#hasPartialWrite ||
-      isFull
+      this.#needsSegment
     ) {
       return this.#writeAfterPreparing(batch, self);
     }
@@ -280,7 +291,7 @@ export class Wal {
 
   /** Truncates a partial write or starts a new segment, and then writes the batch. */
   async #writeAfterPreparing(batch: LogBatch, self: Member | undefined): Promise<void> {
-    const { disk, segmentBytes = defaultSegmentBytes } = this.#options;
+    const { disk } = this.#options;
     if (self !== undefined) this.#self = self;
     const segment = this.#segments.at(-1);
     if (this.#hasPartialWrite && segment !== undefined) {
@@ -289,8 +300,7 @@ export class Wal {
       this.#file = await disk.reopen(segmentName(segment.number), this.#endBytes);
       this.#hasPartialWrite = false;
     }
-    const isFull = this.#endBytes >= segmentBytes;
-    if (segment === undefined || this.#file === undefined || self !== undefined || isFull) {
+    if (segment === undefined || this.#file === undefined || self !== undefined || this.#needsSegment) {
       return this.#startSegment(batch);
     }
     await this.#writeRecord(segment.number, this.#file, batch);
@@ -318,6 +328,7 @@ export class Wal {
     await this.#file?.close();
     this.#file = file;
     this.#endBytes = bytes.length;
+    this.#isSegmentEnded = false;
     this.#segments.push({ number, lastIndex: 0 });
   }
 }

@@ -3,11 +3,14 @@
  *
  * In: the applied index. Out, in this order: a snapshot file (written in the background), the snapshot's mark for the log, and the removal of old
  * segments and snapshots. A failed snapshot (for example on a full disk) is retried later, and the log keeps growing meanwhile.
+ *
+ * After a change of the data key, a snapshot replaces all files, because whoever had an old key could read the new unlock key in them.
  */
 import pLimit from 'p-limit';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { BufferAssembler } from '../../event-loop/time-slicing.ts';
 import type { ConfState, Snapshot } from '../core/types.ts';
+import { switchDataKey, withoutDataKeys } from '../log/key-file.ts';
 import type { SnapshotMark } from '../log/log-record.ts';
 import type { Sealer } from '../log/sealer.ts';
 import type { StableLog } from '../log/stable-log.ts';
@@ -27,6 +30,17 @@ const longestSpacing = 10;
  * kept in memory too, and entries can differ in size by a factor of a thousand.
  */
 const leastLogBytes = 32 * 2 ** 20;
+
+/** The wait before another attempt to replace the files of old keys. */
+const replacementRetryMs = 10_000;
+
+/** An attempt to replace all files that old data keys have sealed. */
+interface Replacement {
+  /** Any snapshot with at least this index is sealed with a later key. */
+  readonly index: number;
+  readonly oldKeys: readonly number[];
+  readonly areOldSegmentsGone: () => boolean;
+}
 
 /** The state and the members at `index`. The pieces show that state even when they are read later. */
 export interface StateInPieces {
@@ -60,6 +74,8 @@ export class Compaction {
   #saving: Promise<void> = Promise.resolve();
   readonly #cleaning = pLimit(1);
   #pendingMark: SnapshotMark | undefined;
+  #replacement: Replacement | undefined;
+  #nextReplacementMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: CompactionOptions) {
     this.#options = options;
@@ -91,13 +107,28 @@ export class Compaction {
     this.#logBytes += bytes;
   }
 
-  /** Starts a snapshot when one is due. The entries up to `applied` are in the log in memory. */
+  /** Whether a snapshot should replace the files of old data keys now. It must cover all entries, or their segment would have to stay. */
+  isReplacementDue(applied: number): boolean {
+    const { dataKeys, storage, clock } = this.#options;
+    if (dataKeys.keys.size === 1 || this.#isSaving || this.#pendingMark !== undefined) return false;
+    return applied > 0 && applied === storage.lastIndex() && clock.monotonicMs() >= this.#nextReplacementMs;
+  }
+
+  /** Starts a snapshot when one is due. The entries up to `applied` are in the log in memory, and no write is in progress. */
   consider(applied: number, stateNow: () => StateInPieces): void {
     const isLarge = this.#logBytes >= Math.max(leastLogBytes, this.#options.storage.snapshotBytes);
-    if (applied < this.#nextIndex && !isLarge) return;
+    if (this.isReplacementDue(applied)) this.#beginReplacement(applied);
+    else if (applied < this.#nextIndex && !isLarge) return;
     if (this.#isSaving || this.#pendingMark !== undefined) return;
     const now = stateNow();
     this.#start(now, this.#assemblerFor(now));
+  }
+
+  #beginReplacement(index: number): void {
+    const { dataKeys, wal, clock } = this.#options;
+    const oldKeys = [...dataKeys.keys.keys()].filter((number) => number !== dataKeys.current);
+    this.#replacement = { index, oldKeys, areOldSegmentsGone: wal.endSegment() };
+    this.#nextReplacementMs = clock.monotonicMs() + replacementRetryMs;
   }
 
   /**
@@ -147,7 +178,13 @@ export class Compaction {
     const { storage } = this.#options;
     const compactTo = mark.index - keepEntries;
     if (compactTo >= storage.firstIndex()) storage.compact(compactTo);
-    void this.#cleaning(() => this.#clean());
+    const replacement = this.#replacement;
+    const isReplacing = replacement !== undefined && mark.index >= replacement.index;
+    if (isReplacing) {
+      this.#marks = [mark];
+      this.#replacement = undefined;
+    }
+    void this.#cleaning(() => this.#clean(isReplacing ? replacement : undefined));
   }
 
   /** Resolves when nothing is being written or removed. */
@@ -156,14 +193,17 @@ export class Compaction {
     await this.#cleaning(() => {});
   }
 
-  async #clean(): Promise<void> {
-    const { wal, disk, log } = this.#options;
+  async #clean(replacement: Replacement | undefined): Promise<void> {
+    const { wal, disk, dataKeys, log } = this.#options;
     // Keep all entries after the older snapshot, which is the fallback if the newer snapshot is damaged.
     const [oldest, newest] = this.#marks;
-    if (oldest === undefined || newest === undefined) return;
+    if (oldest === undefined || (newest === undefined && !replacement)) return;
     try {
       await wal.removeUpTo(oldest.index);
       await removeOlderSnapshots(disk, oldest);
+      if (!replacement?.areOldSegmentsGone()) return;
+      switchDataKey(dataKeys, withoutDataKeys(dataKeys, replacement.oldKeys));
+      this.#nextReplacementMs = Number.NEGATIVE_INFINITY;
     } catch (error) {
       log.warn({ problem: messageOf(error) }, 'cannot remove old parts of the Raft log; trying again later');
     }
@@ -183,8 +223,10 @@ export class Compaction {
       this.#lastIndex = index;
       this.#spacing = spacingFor(data.length);
       await saveSnapshot(disk, sealer, snapshot, clock);
-      // A newer snapshot may have come from the leader meanwhile.
-      if (index > (this.#marks.at(-1)?.index ?? 0)) this.#pendingMark = { index, term };
+      // A newer snapshot may have come from the leader meanwhile. A replacement may repeat the last mark, which begins its new segment.
+      const lastMarked = this.#marks.at(-1)?.index ?? 0;
+      if (index > lastMarked || (index === lastMarked && this.#replacement))
+        this.#pendingMark = { index, term };
       log.info({ index, bytes: snapshot.data.length }, 'snapshot of the cluster state written');
     } catch (error) {
       this.#lastIndex = index;

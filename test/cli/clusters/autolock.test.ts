@@ -1,11 +1,14 @@
 /** Tests autolock: a daemon's whole disk is encrypted, and a single key unlocks it even after an interruption at any point. */
 import assert from 'node:assert/strict';
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Daemon } from '../../../cli/daemon/daemon.ts';
+import type { Disk } from '../../../manager/raft/log/disk.ts';
+import { openKeyFile } from '../../../manager/raft/log/key-file.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import { hasVote } from '../../../proto/objects/node.ts';
 import { waitFor } from '../../agent/wait.ts';
-import { freePort } from './daemon.ts';
+import { freePort, waitFor as waitUntil } from './daemon.ts';
 import { clusterOf, Hosts } from './hosts.ts';
 
 const boundMs = 40_000;
@@ -49,6 +52,11 @@ describe('a manager with autolock', function () {
 
   let key: string;
 
+  async function dataKeyNumbers(ofPort: number): Promise<number[]> {
+    const read = async (name: string) => readFileSync(join(hosts.raftFolder(ofPort), name));
+    return [...(await openKeyFile({ read } as unknown as Disk, key)).keys.keys()];
+  }
+
   it('never has anything unencrypted on its disk, and is locked after a restart', async () => {
     nodeId = (await daemon.init({ AutoLockManagers: true })) as NodeId;
     await leads();
@@ -64,16 +72,21 @@ describe('a manager with autolock', function () {
     assert.match(nodeKey(), sealedKey);
   });
 
-  it('changes its key without rewriting its log', async () => {
-    const log = () => readFileSync(join(hosts.raftFolder(port), 'log-0000000001'));
-    const written = log().subarray(0, 512);
+  it('replaces its data key with the unlock key, and then all files of the old data key', async () => {
     const old = key;
     key = `SWMKEY-1-${Buffer.alloc(32, 7).toString('base64').replace(/=+$/, '')}`;
     const before = nodeKey();
     await lockWith(key);
     await waitFor(() => nodeKey() !== before, boundMs, 'its own key is sealed anew');
+    const firstFiles = () =>
+      readdirSync(hosts.raftFolder(port)).filter((name) => /^log-0+1$|^snapshot-0+1-/.test(name));
+    await waitFor(() => firstFiles().length === 0, boundMs, 'the first files are gone');
+    // The key file follows with the next change.
+    await waitUntil('the old data key to be gone', boundMs, async () => {
+      await lockWith(key);
+      return (await dataKeyNumbers(port)).join() === '1';
+    });
     await restart();
-    assert.deepEqual(log().subarray(0, 512), written);
     await assert.rejects(daemon.unlock(old), /could not be unlocked: invalid key/);
     await daemon.unlock(key);
     await leads();
@@ -129,9 +142,26 @@ describe('a manager with autolock', function () {
     assert.deepEqual(hosts.failures, []);
   });
 
-  it('can leave the swarm without the unlock key', async () => {
+  it('gives the unlock key to a joining or promoted manager before that writes its keys', async () => {
     await lockWith(key);
     await waitFor(() => sealedKey.test(nodeKey()), boundMs, 'it is sealed');
+    await leads();
+    const { store } = clusterOf(daemon);
+    for (const role of ['Manager', 'Worker'] as const) {
+      const otherPort = await freePort();
+      const other = await hosts.start(otherPort);
+      await other.join({ RemoteAddrs: [`127.0.0.1:${port}`], JoinToken: store.cluster()!.JoinTokens[role] });
+      const { ID: id, Spec } = store.list('node').at(-1)!;
+      await clusterOf(daemon).propose([
+        { op: 'merge', kind: 'node', id, fields: { Spec: { ...Spec, Role: 'manager' } } },
+      ]);
+      await waitFor(() => hasVote(store.get('node', id)!), boundMs, 'it votes');
+      // A first data key that was stored unsealed would have got a successor.
+      assert.deepEqual(await dataKeyNumbers(otherPort), [0], role);
+    }
+  });
+
+  it('can leave the swarm without the unlock key', async () => {
     await restart();
     isLocked();
     await daemon.leave(true);

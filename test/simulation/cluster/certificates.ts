@@ -163,6 +163,7 @@ export function identityCalls(
         if (echoed !== requestPem) throw new ShoalError('unavailable', 'another request was faster');
         return { certificatePem, keyPem, rootsPem: '' };
       }),
+    requestUnlockKey: async () => undefined,
     requestReEnrolment: (address, { requestPem, keyPem }, held) =>
       ask(address, async ({ certificates }) => {
         const signature = Buffer.from(held.keyPem);

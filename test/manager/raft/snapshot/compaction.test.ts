@@ -1,5 +1,7 @@
 /** Tests how often snapshots are created and how many are kept. */
 import assert from 'node:assert/strict';
+import { switchDataKey, withNewDataKey } from '../../../../manager/raft/log/key-file.ts';
+import { testKeys } from '../log-fixture.ts';
 import { RaftCluster } from '../raft-cluster.ts';
 
 describe('raft: compaction', () => {
@@ -25,6 +27,51 @@ describe('raft: compaction', () => {
     policy = { ...policy, keepSnapshots: 0 };
     await add(30);
     assert.equal(await snapshots(), 2);
+  });
+
+  it('replaces the files of old data keys, and loses no entry in a power cut at any moment of that', async () => {
+    cluster = new RaftCluster({ segmentBytes: 2_000 });
+    const rings = [1, 2, 3].map(() => ({ ...testKeys }));
+    const restart = (raftId: number) =>
+      cluster.start(raftId, { kind: 'restart' }, { dataKeys: rings[raftId - 1]! });
+    await cluster.form(3);
+    const acknowledged: string[] = [];
+    for (let round = 0; round < 150; round += 1) {
+      const raftId = 1 + (round % 3);
+      if (round < 3) {
+        cluster.kill(raftId);
+        await restart(raftId);
+      }
+      await cluster.until(() => cluster.leader() !== undefined, 'a member leads');
+      for (let count = cluster.random.integer(3); count > 0; count -= 1) {
+        const line = `${round}.${count}`;
+        cluster.propose(cluster.leader()!.member.raftId, line).then(
+          () => acknowledged.push(line),
+          () => {},
+        );
+      }
+      const ring = rings[raftId - 1]!;
+      switchDataKey(ring, withNewDataKey(ring, cluster.random));
+      // The replacement begins with the next entry or tick, and takes a few flushes.
+      await cluster.clock.run(cluster.random.float() * (round % 2 === 0 ? 3 : 300));
+      cluster.kill(raftId);
+      await restart(raftId);
+    }
+    await cluster.until(
+      () => rings.every(({ keys }) => keys.size === 1),
+      'only the last keys are left',
+      60_000,
+    );
+    for (const raftId of [1, 2, 3]) {
+      cluster.kill(raftId);
+      await restart(raftId);
+      const { journal } = cluster.seat(raftId);
+      await cluster.until(
+        () => acknowledged.every((line) => journal.lines.includes(line)),
+        'all lines are there',
+      );
+    }
+    assert.ok(acknowledged.length > 50, `${acknowledged.length} lines`);
   });
 
   it('creates a snapshot after fewer entries when the entries are large', async () => {
