@@ -16,7 +16,7 @@ const scheduling = [
 /** What every test with real daemons and clients uses. */
 const cluster = [
   ...scheduling,
-  ...below('manager', 'api exec logs port problems usage'),
+  ...below('manager', 'api exec logs port problems reports usage'),
   ...below('agent', 'docker-socket network streams'),
   ...below('cli', '* client commands daemon flags output'),
   'deploy/*',
