@@ -132,8 +132,9 @@ export class ManagerServer {
       clock,
       checkRequest(sent, call) {
         const { request, refusedField } = checkReport(call.getPath(), sent);
-        const sender = refusedField && peerIdentity(call);
-        if (sender) created?.manager.refusals.record(asId<NodeId>(sender.nodeId), refusedField);
+        const sender = peerIdentity(call);
+        if (sender)
+          created?.manager.refusals.onReport(asId<NodeId>(sender.nodeId), call.getPath(), refusedField);
         return request;
       },
     });

@@ -21,6 +21,7 @@ import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
@@ -116,7 +117,10 @@ export async function createBackup(
     print(
       'The backup does not contain the layers of the images stored in the cluster. After a restore on another host, build or push those images again.',
     );
-  print(`To verify it without changing anything: shoal backup verify ${file}`);
+  const keyFlag = flags.keyFile === undefined ? [] : ['--key-file', flags.keyFile];
+  print(
+    `To verify it without changing anything: ${shellLine(['shoal', 'backup', 'verify', ...keyFlag, file])}`,
+  );
 }
 
 /** Chooses the key for a new backup. The result's `note` tells the user which key that is. */

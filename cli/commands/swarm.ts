@@ -447,7 +447,12 @@ async function rotateRoot(context: Context, flags: CaFlags): Promise<void> {
     ...spec,
     CAConfig: { ...spec.CAConfig, ...expiry, ForceRotate: (spec.CAConfig.ForceRotate ?? 0) + 1 },
   }));
-  if (!flags.detach) await waitForRotation(context, flags.quiet ?? false);
+  if (flags.detach) return;
+  await waitForRotation(context, flags.quiet ?? false);
+  if (!flags.quiet)
+    printNote(
+      'Both join tokens have changed. Create a new backup, because an older one would bring back the old root.',
+    );
 }
 
 const rotationPollMs = 300;

@@ -19,7 +19,7 @@ import { refusalOfSource } from '../model/volumes/operations.ts';
 export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
   if (!settings || !hasShortClusterKey(view, settings)) return [];
-  const Text = `put the output of "openssl rand -hex 24" into that variable, and run "shoal secret update ${settings.secret} FILE". Keep the old key for the existing backups`;
+  const Text = `put the output of "openssl rand -hex 24" into that variable, and run "shoal secret update ${settings.secret} FILE" and "shoal backup upload". The existing backups keep the old key until the retention removes them`;
   return [
     problemOf(theCluster, 'configuration', {
       topic: 'backup-key',

@@ -31,11 +31,16 @@ const plannedRebootMs = 15 * 60_000;
 type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];
 
 /** Returns a node's problems. `all` lists all nodes, including this node. */
-export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs: number): Problem[] {
+export function nodeProblems(
+  named: NamedNode,
+  all: readonly NamedNode[],
+  nowMs: number,
+  hasAutolock = false,
+): Problem[] {
   const { node, name } = named;
   const found =
     node.Status.State === 'down'
-      ? [down(named)]
+      ? [withUnlocking(down(named), named, hasAutolock)]
       : [...reachability(named), ...host(named), ...networks(named), ...stalledReboot(named, nowMs)];
   return [...duplicate(named, all, nowMs), ...refusedReport(named, nowMs), ...found].map(
     ([Kind, Cause, Advice, rest]) =>
@@ -82,6 +87,17 @@ function down({ node, reference }: NamedNode): Found {
     [start, check, giveUp],
     since,
   ];
+}
+
+/** A locked manager's daemon runs, but can't tell the other managers why it is silent. */
+function withUnlocking([Kind, Cause, Advice, rest]: Found, { node }: NamedNode, hasAutolock: boolean): Found {
+  const mayBeLocked = hasAutolock && node.Spec.Role === 'manager' && !node.Status.HasLeft;
+  const unlock = {
+    Text: 'if it has restarted, to unlock it',
+    Command: 'shoal swarm unlock',
+    Host: nodeName(node),
+  };
+  return [Kind, Cause, mayBeLocked ? [unlock, ...Advice] : Advice, rest ?? {}];
 }
 
 function reachability({ node }: NamedNode): Found[] {
@@ -208,13 +224,15 @@ function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number
 }
 
 function refusedReport({ node, name }: NamedNode, nowMs: number): Found[] {
-  if (node.RefusedReport === undefined) return [];
+  if (!node.RefusedReport) return [];
   const { Field, At } = node.RefusedReport;
   const sinceMs = Date.parse(At);
   if (nowMs - sinceMs > refusalShownMs) return [];
-  const cause = `it has reported a value in a wrong form, which the managers don't use: ${Field}`;
+  const cause = `it has reported a value in a wrong form (${Field}), which the managers have ignored or corrected`;
   const remedies = [
-    { Text: `if a name on ${name} has spaces, quotes or other unusual characters, change that name` },
+    {
+      Text: `if a name on ${name} has spaces, quotes or other unusual characters, change that name, and restart shoald there`,
+    },
     { Text: `if nothing explains the report, treat ${name} as stolen (SECURITY.md)` },
   ];
   return [['configuration', cause, remedies, { topic: 'report', sinceMs }]];

@@ -52,9 +52,10 @@ export function problemsOf(
       .map((one) => one.Object.ID),
   );
   const nodes = namedNodes(view.list('node'));
+  const hasAutolock = view.cluster()?.Spec.EncryptionConfig.AutoLockManagers;
   const all = [
     ...clusterProblems(nodes, now),
-    ...nodes.flatMap((node) => nodeProblems(node, nodes, now)),
+    ...nodes.flatMap((node) => nodeProblems(node, nodes, now, hasAutolock)),
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),

@@ -25,10 +25,11 @@ import { volumeReport } from './volume-forms.ts';
 
 const swarmkit = '/docker.swarmkit.v1.';
 const shoal = '/shoal.v1.';
+export const sessionPath = `${swarmkit}Dispatcher/Session`;
 
 /** The other methods are for managers, or have a request without fields. */
 const formsByMethod = new Map<string, Form>([
-  [`${swarmkit}Dispatcher/Session`, sessionRequest],
+  [sessionPath, sessionRequest],
   [`${swarmkit}Dispatcher/Heartbeat`, message<HeartbeatRequest>({ session_id: word })],
   [`${swarmkit}Dispatcher/UpdateTaskStatus`, updateTaskStatusRequest],
   [`${swarmkit}Dispatcher/Assignments`, message<AssignmentsRequest>({ session_id: word })],
@@ -55,7 +56,7 @@ const formsByMethod = new Map<string, Form>([
 
 export interface CheckedReport {
   readonly request: unknown;
-  /** For example `Dispatcher/Session.description.hostname`. It contains no text from the node. */
+  /** For example `description.hostname`. It contains no text from the node. */
   readonly refusedField: string | undefined;
 }
 
@@ -63,8 +64,8 @@ export function checkReport(methodPath: string, request: unknown): CheckedReport
   const form = formsByMethod.get(methodPath);
   if (!form) return { request, refusedField: undefined };
   let refusedField: string | undefined;
-  const checked = form(request, methodPath.slice(methodPath.lastIndexOf('.') + 1), (field) => {
-    refusedField ??= field;
+  const checked = form(request, '', (field) => {
+    refusedField ??= field.slice('.'.length);
   });
   return { request: checked, refusedField };
 }

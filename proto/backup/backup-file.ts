@@ -160,7 +160,7 @@ export async function openBackup(file: Uint8Array, key: string): Promise<Backup>
 export function whichKey({ sealedUnder, createdAt }: BackupHead): string {
   return sealedUnder === 'unlock-key'
     ? `it is encrypted with the unlock key that the cluster had on ${createdAt} (SWMKEY-1-…)`
-    : `it is encrypted with the key that was given or printed when the backup was created on ${createdAt}`;
+    : `it is encrypted with the key that was given or printed when the backup was created on ${createdAt}, or with the SHOAL_BACKUP_KEY of that time`;
 }
 
 function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; headEnd: number } {

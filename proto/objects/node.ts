@@ -150,8 +150,8 @@ export interface ClusterNode extends Meta<NodeId> {
   MemberImages?: readonly MemberImage[];
   /** The last host that was refused because it duplicated this node's identity. RefusedAt is in RFC 3339. */
   Duplicate?: { Addr: string; RefusedAt: string };
-  /** The last value that the node has reported in a wrong form. At is in RFC 3339. */
-  RefusedReport?: { Field: string; At: string };
+  /** The last value that the node has reported in a wrong form, or `null` after a later session. At is in RFC 3339. */
+  RefusedReport?: { Field: string; At: string } | null;
   /** Present while the node is a member of the Raft group. The leader maintains this field. */
   ManagerStatus?: {
     Leader?: boolean;

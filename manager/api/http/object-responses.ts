@@ -54,6 +54,7 @@ export function nodeResponse(view: View, node: ClusterNode): ResponseObject {
     FreeBytes: _free,
     MemberImages: _images,
     RouteServer: _routes,
+    RefusedReport: _refused,
     Problems = [],
     Description,
     ManagerStatus,

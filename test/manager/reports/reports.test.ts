@@ -71,7 +71,7 @@ describe('the forms of nodes’ reports', () => {
     };
     assert.deepEqual(check(methodNamed('Dispatcher/Session'), { description }), {
       request: { description: { hostname: 'two_words__more', engine: { labels: { zone: 'a b' } } } },
-      refusedField: 'Dispatcher/Session.description.hostname',
+      refusedField: 'description.hostname',
     });
   });
 
@@ -87,7 +87,7 @@ describe('the forms of nodes’ reports', () => {
     const volumes = Array(5_000).fill({ name: 'data', path: `/${'a'.repeat(4_000)}` });
     assert.deepEqual(check(methodNamed('Volumes/Watch'), { inventory: { volumes } }), {
       request: {},
-      refusedField: 'Volumes/Watch.inventory',
+      refusedField: 'inventory',
     });
   });
 

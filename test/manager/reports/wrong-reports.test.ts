@@ -247,12 +247,16 @@ describe(`a worker that sends wrong reports, with SHOAL_SEED=${seed}`, function 
       [...commands].filter((command) => /\binjected\b|a{300}/.test(command)),
       [],
     );
-    const causes = manager()
-      .problems.list()
-      .flatMap(({ Object: { ID }, Cause }) => (ID === liar.id ? [Cause] : []));
-    assert.ok(
-      causes.some((cause) => /has reported a value in a wrong form/.test(cause)),
-      causes.join('\n'),
-    );
+  });
+
+  it('has a problem until its next session', async () => {
+    const isListed = () =>
+      manager()
+        .problems.list()
+        .some(({ Object: { ID }, Cause }) => ID === liar.id && /in a wrong form/.test(Cause));
+    await liar.openSession();
+    await waitFor(() => !isListed(), boundMs, 'no problem is listed');
+    await liar.channel.call('Dispatcher', 'Heartbeat', { session_id: injection }).catch(() => {});
+    await waitFor(isListed, boundMs, 'the problem is listed');
   });
 });
