@@ -150,7 +150,7 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const lacksInodes = UsedInodeShare > UsedShare;
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
-  const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${shellLine([Path])})" | sort -h | tail`;
+  const du = `du ${lacksInodes ? '-xh --inodes' : '-xah'} -d 3 "$(stat -c %m ${shellLine([Path])})" | sort -h | tail`;
   const search = readOnly('to see what uses the disk', du, where);
   const ofLog = disk.LargestLog && !lacksInodes ? logRemedies(disk.LargestLog, where) : [];
   if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(...ofLog, search) }];

@@ -111,7 +111,10 @@ export function changeForReport(
   if (compareTaskStates(state, task.Status.State) < 0) return undefined;
   const status = dockerTaskStatus(report.status, now);
   if (isSameReport(task.Status, status)) return undefined;
-  return { op: 'merge', kind: 'task', id: task.ID, fields: { Status: status } };
+  // Clients show this time as the start of the state, so a new message must not look like a restart.
+  const keepsRunning = state === 'running' && task.Status.State === 'running';
+  const Status = keepsRunning ? { ...status, Timestamp: task.Status.Timestamp } : status;
+  return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
 }
 
 /** Whether a report equals the stored status, apart from its time. */

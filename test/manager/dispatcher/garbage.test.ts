@@ -62,6 +62,19 @@ describe('arbitrary messages from agents', () => {
     );
   });
 
+  it('keep the time since which a task runs', () => {
+    const bed = new TestBed();
+    const task = makeTask('a', 'node1', 'running');
+    bed.commit({ op: 'create', kind: 'task', object: task });
+    const report = { task_id: 'a', status: { state: 'RUNNING', err: 'engine unavailable' } } as const;
+    const change = changeForReport(bed.store, asId<NodeId>('node1'), report, 1e12);
+    assert.ok(change?.kind === 'task');
+    assert.deepEqual(
+      [change.fields.Status?.Err, change.fields.Status?.Timestamp],
+      ['engine unavailable', task.Status.Timestamp],
+    );
+  });
+
   it('become a node description with valid numbers', () => {
     fc.assert(
       fc.property(description, (sent) => {
