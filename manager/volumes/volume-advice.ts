@@ -120,7 +120,9 @@ function withCopy(scene: Scene, state: VolumeState, ways: Remedy[]): Remedy[] {
   const { view, volume, name } = scene;
   const owner = view.get('node', volume.NodeID);
   if (!owner || owner.Status.HasLeft)
-    return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : ways;
+    return hasData(volume)
+      ? [{ Text: 'join that machine to the cluster, unless it was stolen' }, ...ways]
+      : ways;
   const steps = failingSteps(view, volume).map(({ cause, remedy }) => ({
     ...remedy,
     Text: `${cause}. ${remedy.Text}`,

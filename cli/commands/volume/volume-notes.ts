@@ -150,7 +150,7 @@ export async function noteVolumesLeft(client: ApiClient, nodeId: string): Promis
   printNote(
     [
       `Warning: these volumes stay recorded on node ${volumes[0]!.Node}, and tasks that use them can't start: ${volumes.map(describe).join(', ')}`,
-      'Join that machine to the cluster again. If it is lost, "shoal doctor" shows the ways to continue,',
+      'Join that machine to the cluster again. If it is lost or stolen, "shoal doctor" shows the ways to continue,',
       'and "shoal volume rm --force NAME" forgets a volume that no service mounts.',
     ].join('\n'),
   );

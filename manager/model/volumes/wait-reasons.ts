@@ -47,7 +47,7 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
 }
 
 export function ownerRemoved({ Spec: { Name }, Hostname }: Volume): string {
-  const rejoin = isSlotPin(Name) ? '' : 'Join that machine to the cluster. If it is lost, ';
+  const rejoin = isSlotPin(Name) ? '' : 'Join that machine to the cluster. If it is lost or stolen, ';
   return `${whereabouts(Name, Hostname)}, which is not in the cluster. ${rejoin}${waysFor(Name)}`;
 }
 
