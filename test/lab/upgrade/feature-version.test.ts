@@ -237,6 +237,9 @@ describe('lab: the feature version, with daemons of release 0.4.0', function () 
 
   it('release 0.4.0 refuses a newer backup, and says that a newer release is needed', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
-    assert.match(stderr, /the snapshot has format 5, .* run the version that wrote it, or a newer one/);
+    assert.match(
+      stderr,
+      /the backup has format 2, but this version reads only format 1: use the version that wrote it/,
+    );
   });
 });
