@@ -18,6 +18,8 @@ const sentence = text(500);
 const longSentence = text(4_096);
 /** An address that may have a prefix length or a zone. */
 const looseAddress = matching(/^[0-9a-f.:]+([/%][\w.-]+)?$/i, 64);
+/** A trace from outside names its path by the port, such as `IPv4, port 80/tcp`. */
+const addressOrPublishedPort = matching(/^([0-9a-f.:]+|IPv[46], port \d+\/[a-z]+)$/i, 64);
 /** Docker accepts any alias, such as `*.test`. */
 const dnsName = matching(/^[^\s\p{Cc}]+$/u, maxWordLength);
 /** The number of tasks that a service can have in a subnet of the size /16. */
@@ -50,7 +52,7 @@ const answer = message<EndpointsAnswer>({
   steps,
   ways: list(
     maxTasks,
-    message<TraceWay>({ address: looseAddress, steps, targets: list(maxTasks, traceTarget) }),
+    message<TraceWay>({ address: addressOrPublishedPort, steps, targets: list(maxTasks, traceTarget) }),
   ),
   arrivals: list(maxTasks, message<TraceSteps>({ steps })),
   probe: probeResult,

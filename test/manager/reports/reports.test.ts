@@ -75,6 +75,14 @@ describe('the forms of nodes’ reports', () => {
     });
   });
 
+  it('accept both names of a traced path: an address, and a published port', () => {
+    const ways = ['10.0.1.5', 'fd00::5', 'IPv4, port 8080/tcp', 'IPv6, port 53/udp'].map((address) => ({
+      address,
+    }));
+    const request = { answer: { ways } };
+    assert.deepEqual(check(methodNamed('Endpoints/Watch'), request), { request, refusedField: undefined });
+  });
+
   it('cut long lists and sentences without calling them wrong', () => {
     const problems = Array(130).fill({ message: 'a'.repeat(600) });
     assert.deepEqual(check(methodNamed('Endpoints/Watch'), { problems }), {
