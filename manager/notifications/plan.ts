@@ -31,6 +31,8 @@ export interface Observation {
   readonly present: ReadonlyMap<string, { readonly problem: Problem; readonly dueMs: number | undefined }>;
   /** The times at which problems recently disappeared, by ID. */
   readonly goneMs: ReadonlyMap<string, number>;
+  /** For those of them that were not planned, the times at which they were due. */
+  readonly formerDueMs: ReadonlyMap<string, number>;
 }
 
 export interface Plan {
@@ -51,7 +53,12 @@ export function observe(
     // A node's last reports are hidden while it is silent, and are outdated when they appear again.
     const hasReturned = wasSilent.has(object.ID) && !isSilent.has(object.ID);
     const ageMs = hasReturned ? 0 : now - beganAt(Date.parse(Since) || now, { now });
-    return before?.present.get(ID)?.dueMs ?? atMs + Math.max(confirmMs, announceAfterMs - ageMs);
+    // A problem that keeps returning keeps its deadline, or it would never be announced.
+    const formerDueMs = hasReturned ? undefined : before?.formerDueMs.get(ID);
+    const waitMs = Math.min(announceAfterMs - ageMs, (formerDueMs ?? Infinity) - atMs);
+    return (
+      before?.present.get(ID)?.dueMs ?? atMs + Math.max(formerDueMs === undefined ? confirmMs : 0, waitMs)
+    );
   };
   const present = new Map(problems.map((problem) => [problem.ID, { problem, dueMs: dueOf(problem) }]));
   const gone = [
@@ -59,7 +66,13 @@ export function observe(
     ...[...(before?.present.keys() ?? [])].map((id) => [id, atMs] as const),
   ];
   const goneMs = new Map(gone.filter(([id]) => !present.has(id)));
-  return { startedMs: before?.startedMs ?? atMs, atMs, present, goneMs };
+  const formerDueMs = new Map(
+    [...goneMs.keys()].flatMap((id) => {
+      const dueMs = before?.present.get(id)?.dueMs ?? before?.formerDueMs.get(id);
+      return dueMs === undefined ? [] : [[id, dueMs] as const];
+    }),
+  );
+  return { startedMs: before?.startedMs ?? atMs, atMs, present, goneMs, formerDueMs };
 }
 
 function silentNodes(problems: readonly Problem[]): Set<string> {

@@ -122,6 +122,19 @@ describe('notifications: the notifier on real managers', function () {
     assert.deepEqual(news(), []);
   });
 
+  it('announces a problem that keeps returning once, and its end after the last return', async () => {
+    await form(1, 'ops');
+    for (let flap = 0; flap < 8; flap += 1) {
+      begin('link', { Kind: 'node-down', Object: { Type: 'node', ID: 'n1', Name: 'n1' } });
+      await pass(10);
+      problems = [];
+      await pass(10);
+    }
+    assert.deepEqual(news(), ['+link']);
+    await pass(20);
+    assert.deepEqual(news(), ['-link']);
+  });
+
   it('does not announce the end of a node’s problem while the node is down', async () => {
     await form(1, 'ops');
     const node = { Object: { Type: 'node', ID: 'n1', Name: 'n1' } } as const;
