@@ -30,7 +30,8 @@ const swarmFlags: Groups = {
   'Routes and their certificates': 'acme-* route-*',
   Backups: 'backup-*',
   'Services and cleanup': 'allow-privileges max-replicas task-history-limit log-* cleanup-*',
-  Nodes: 'return-within restart-grace cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',
+  Nodes:
+    'return-within restart-grace self-healing cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',
 };
 
 const flagGroups: Readonly<Record<string, Groups>> = {

@@ -36,6 +36,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../o
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
 import { naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
+import { impairmentWarnings } from './node-warnings.ts';
 import { addReboot } from './reboot/reboot.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
@@ -81,8 +82,9 @@ function addList(node: Command, context: Context): void {
         (a, b) => naturalOrder(a.Description.Hostname, b.Description.Hostname) || a.ID.localeCompare(b.ID),
       );
       printList(nodes, columns(Swarm), (row) => row.ID, flags);
-      if (!flags.quiet && !flags.format)
-        printWarnings(nodes.flatMap((node) => [...clockWarning(node), ...managerWarning(node)]));
+      if (flags.quiet || flags.format) return;
+      printWarnings(nodes.flatMap((node) => [...clockWarning(node), ...managerWarning(node)]));
+      printWarnings(await impairmentWarnings(context));
     },
   );
 }

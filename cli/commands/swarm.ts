@@ -15,6 +15,7 @@ import {
   maxReplicasLabel,
   restartGraceLabel,
   returnWithinLabel,
+  selfHealingLabel,
 } from '../../proto/options/cluster-settings.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
@@ -336,6 +337,10 @@ function addUpdate(swarm: Command, context: Context): void {
       `how long tasks stay on a node while its daemon restarts (default ${formatDurationMs(defaultRestartGraceMs)}; 0s to disable)`,
     )
     .option(
+      '--self-healing [true|false]',
+      'let nodes repair themselves, and keep tasks and traffic away from nodes that fail their self-tests (default true)',
+    )
+    .option(
       '--cleanup-after <duration>',
       'remove images and stopped containers that were unused for this long, except images needed by services or rollbacks (default 0s: off)',
     )
@@ -367,6 +372,7 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags, LogFlags
   returnWithin?: string;
   maxReplicas?: string;
   restartGrace?: string;
+  selfHealing?: string | boolean;
   cleanupAfter?: string;
   cleanupMinFree?: string;
   entryAddress?: string[];
@@ -395,6 +401,9 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
     ...(maxReplicas !== undefined && { [maxReplicasLabel]: maxReplicas }),
     ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
+    ...(flags.selfHealing !== undefined && {
+      [selfHealingLabel]: String(parseBoolean(String(flags.selfHealing), '--self-healing')),
+    }),
     ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
     ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
     ...(encrypt !== undefined && { [encryptLabel]: String(encrypt) }),

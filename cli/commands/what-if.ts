@@ -8,6 +8,8 @@ import type { Context } from '../client/command-context.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 import { whatIfText } from '../output/what-if-text.ts';
 import { UsageError } from '../usage-error.ts';
+import { impairmentWarnings } from './node-warnings.ts';
+import { printWarnings } from './service/service-edit.ts';
 
 /** The second copies of new volumes are complete within this time. Those of large volumes are not waited for. */
 const fillingMs = 20_000;
@@ -25,7 +27,10 @@ export function addWhatIf(node: Command, context: Context): void {
       if (nodes.includes('')) throw new UsageError('a node needs a name or an ID');
       const answer = await fetchWhatIf(context, stack, nodes);
       if (format) printExact(JSON.stringify(answer, undefined, 2));
-      else print(whatIfText(answer));
+      else {
+        print(whatIfText(answer));
+        printWarnings(await impairmentWarnings(context));
+      }
       if (answer.AlreadyDown.length > 0 || answer.Losses.some(({ Services }) => Services.some(staysDown)))
         process.exitCode = 1;
     });

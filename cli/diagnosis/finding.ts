@@ -37,6 +37,7 @@ export function findingOf(problem: Problem): Finding {
     kind: Kind,
     since: Since,
     ...(IsPlanned && { planned: true }),
+    ...(Kind === 'repair' && { note: true }),
     ...(Fix && { fix: Fix }),
   };
 }

@@ -28,7 +28,12 @@ export function examine(
     ...nodes.filter((node) => !hasRegistered(node)).map((node) => unregisteredFinding(node, nowMs)),
     ...(hasFailed ? [failureFinding(checks)] : hostFindings(nodes, withoutMovedManagers(nodes, checks))),
   ];
-  const listed = problems.map(findingOf);
+  const lackNat = hasFailed
+    ? []
+    : checks.Hosts.filter(({ NetworksWithoutNat }) => NetworksWithoutNat?.length);
+  const listed = problems
+    .filter(({ ID }) => !lackNat.some(({ NodeID }) => ID === `node/${NodeID}/nat`))
+    .map(findingOf);
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
   // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
   const hasClocks = measured.some(({ kind }) => kind === 'clock');

@@ -1,7 +1,7 @@
 /** Evaluates the test DNS queries and connections that were sent from tasks, and finds the cause of each failure. Pure. */
 import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { readOnly } from '../../proto/problems/remedies.ts';
+import { natRemedies, readOnly, withoutNat } from '../../proto/problems/remedies.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, finding } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
@@ -92,16 +92,7 @@ function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: Name
 
 function masqueradeFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Finding[] {
   if (NetworksWithoutNat.length === 0) return [];
-  return [
-    finding(
-      where,
-      `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${shortList(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
-      { Text: 'to create them again', Command: 'systemctl restart docker', Host: where },
-      {
-        Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
-      },
-    ),
-  ];
+  return [finding(where, withoutNat(shortList(NetworksWithoutNat)), ...natRemedies(where))];
 }
 
 function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {

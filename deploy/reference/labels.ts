@@ -28,6 +28,7 @@ const clusterFlags = {
   'shoal.entry-address': '--entry-address',
   'shoal.max-replicas': '--max-replicas',
   'shoal.restart-grace': '--restart-grace',
+  'shoal.self-healing': '--self-healing',
   'shoal.return-within': '--return-within',
   'shoal.routes.trusted-proxies': '--route-trusted-proxies',
 };

@@ -31,6 +31,7 @@ import type { RaftNode } from '../raft/raft-node.ts';
 import { certificateRecords } from '../routes/certificate-records.ts';
 import { RoutePublisher } from '../routes/route-publisher.ts';
 import { routeStatusExpiry } from '../routes/server-status.ts';
+import { avoidanceReconciler } from '../scheduler/avoidance.ts';
 import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
@@ -95,6 +96,7 @@ export function decisions(usage: UsageOf): Decisions {
       certificateRecords,
       routeStatusExpiry,
       rebalancer(),
+      avoidanceReconciler(),
       rootRotation,
       networkKeyRotation,
     ],

@@ -117,6 +117,7 @@ function move(context: ServiceContext, { slot }: SlotRepair, task: Task): Change
     replaces: task.ID,
     takesOver: moveOrder(context, task) === 'stop-first' ? task.ID : undefined,
     cause: 'move',
+    avoids: task.Private.Move?.Avoids,
     waits: awaitsStop(context, slot),
     reason: `takes over from task ${task.ID}: ${why}`,
   });

@@ -3,7 +3,7 @@
  * use which tasks are dirty (dirty-task.ts), which tasks this update created (Private.Cause 'update', with the service's
  * revision, after UpdateStatus.StartedAt), and when those tasks ran and ended.
  *
- * An update tries each slot once. The slot is busy until its new task runs or has ended, plus the update's delay. At most
+ * An update tries each slot once, or twice if a node can't start the task (slot/start-failures.ts). The slot is busy until its new task runs or has ended, plus the update's delay. At most
  * `Parallelism` slots are busy at a time.
  *
  * A slot whose new task has no suitable node does not hold up other slots, unless the update has already stopped its old task.
@@ -77,6 +77,8 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   // A slot without dirty tasks is the usual case. It is checked first, because large services have many such slots.
   const isCurrent = (plan: SlotRepair) => !plan.slot.tasks.some((task) => context.isDirty(task));
   if (!isRollingOut(service) && plans.every(isCurrent)) return nothing;
+  // The slot would look failed and free until the second task is stored.
+  if (plans.some(({ isSecondTry }) => isSecondTry)) return nothing;
   const rollout = rolloutOf(context);
   const slots = plans.map((plan) => slotProgress(rollout, plan));
   if (!isRollingOut(service)) return slots.some(needsReplacement) ? begin(context) : nothing;

@@ -16,6 +16,7 @@ import { pendingReboot } from '../../proto/options/reboot.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { diskUseCommand } from '../model/full-disk.ts';
+import { failuresOf } from '../model/impairments.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
 
@@ -64,7 +65,10 @@ function down({ node, reference }: NamedNode): Found {
       [{ Text: 'to remove it', Command: remove }],
       since,
     ];
-  const cause = `it is down${Status.Message ? `: ${Status.Message}` : ''}`;
+  // A daemon exits when it can't write, so its last report may have the cause.
+  const [disk] = failuresOf(node, 'disk');
+  const lastReport = disk ? `. Before that, it couldn’t write to ${disk.Detail}` : '';
+  const cause = `it is down${Status.Message ? `: ${Status.Message}` : ''}${lastReport}`;
   const check = {
     Text: 'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)',
   };

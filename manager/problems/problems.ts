@@ -27,6 +27,7 @@ import {
 import { clusterProblems } from './cluster-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { routeProblems } from './route-problems.ts';
+import { selfTestProblems } from './self-test-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 import { subnetProblems } from './subnet-problems.ts';
 
@@ -56,6 +57,7 @@ export function problemsOf(
   const all = [
     ...clusterProblems(nodes, now),
     ...nodes.flatMap((node) => nodeProblems(node, nodes, now, hasAutolock)),
+    ...selfTestProblems(view, nodes),
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),

@@ -1,8 +1,10 @@
 /** The forms of what nodes report about their networks and routes. Pure. */
 import type { AttachmentRequest } from '../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
+import type { EndpointsFailedTest } from '../../proto/generated/shoal/v1/EndpointsFailedTest.ts';
 import type { EndpointsHostNetwork } from '../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
 import type { EndpointsProblem } from '../../proto/generated/shoal/v1/EndpointsProblem.ts';
+import type { EndpointsRepair } from '../../proto/generated/shoal/v1/EndpointsRepair.ts';
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import type { RoutesProblem } from '../../proto/generated/shoal/v1/RoutesProblem.ts';
@@ -88,6 +90,8 @@ export const endpointsReport = message<EndpointsReport>({
   host_networks: list(maxHostNetworks, hostNetwork),
   connected_addresses: list(maxTasks, address),
   busy_addresses: list(maxTasks, address),
+  failed_tests: list(100, message<EndpointsFailedTest>({ test: word, subject: word, detail: sentence })),
+  repairs: list(20, message<EndpointsRepair>({ part: word, detail: sentence })),
 });
 
 const routeProblem = message<RoutesProblem>({

@@ -12,6 +12,7 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
+import { type Impairments, impairmentsOf, isImpaired } from '../model/impairments.ts';
 import { AddressSupply } from '../model/networks/address-supply.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -28,6 +29,7 @@ import { VolumePlacement } from './volume-placement.ts';
 
 const assignedMessage = 'scheduler assigned task to node';
 const confirmedMessage = 'scheduler confirmed task can run on preassigned node';
+const nodeRanks = { usual: 0, avoided: 1, impaired: 2 } as const;
 
 /** A task with the claim on its chosen node. */
 interface Placement {
@@ -43,6 +45,7 @@ export class PlacementAttempt {
   readonly #newId: NewId;
   readonly #entries: readonly NodeEntry[];
   readonly #volumes: VolumePlacement;
+  readonly #impairments: Impairments;
   #addresses: AddressSupply;
   readonly #placed: Placement[] = [];
   readonly #eligible = new Map<string, Set<NodeEntry>>();
@@ -55,6 +58,7 @@ export class PlacementAttempt {
     this.#now = now;
     this.#entries = entries;
     this.#volumes = new VolumePlacement(view, newId);
+    this.#impairments = impairmentsOf(view);
     this.#addresses = new AddressSupply(view);
     this.#newId = newId;
   }
@@ -130,13 +134,14 @@ export class PlacementAttempt {
     if (placedEvenly === free.length) return placedEvenly;
     const entries = among ?? this.#entriesOf(plane);
     let placed = placedEvenly;
-    // Nodes with a full disk get only the tasks that fit nowhere else, whatever the preferences say.
-    for (const isFull of [false, true]) {
-      if (isFull && !entries.some(({ node }) => hasFullDisk(node))) break;
+    // Nodes of a later rank get only the tasks that fit nowhere else, whatever the preferences say.
+    for (const rank of Object.values(nodeRanks)) {
+      const hasRank = (entry: NodeEntry) => this.#rankOf(entry, first) === rank;
+      if (!entries.some(hasRank)) continue;
       const spread = spreadOver({
         entries,
         preferences: group.spec.TaskTemplate.Placement?.Preferences ?? [],
-        isEligible: (entry) => eligible.has(entry) && hasFullDisk(entry.node) === isFull,
+        isEligible: (entry) => eligible.has(entry) && hasRank(entry),
         fits: (entry) => dynamicFilters.every((filter) => filter.passes(entry)),
         replicasOn: (entry) => entry.activeByService.get(first.ServiceID) ?? 0,
         failuresOn: (entry) => this.#nodes.recentFailures(entry, group.revisionId, this.#now),
@@ -148,6 +153,11 @@ export class PlacementAttempt {
       }
     }
     return placed;
+  }
+
+  #rankOf({ id, node }: NodeEntry, { Private }: Task): number {
+    if (hasFullDisk(node) || isImpaired(this.#impairments, id)) return nodeRanks.impaired;
+    return Private.Avoids?.includes(id) ? nodeRanks.avoided : nodeRanks.usual;
   }
 
   /** Returns why a task of the group is currently unschedulable, or undefined when it has become schedulable. */
@@ -231,7 +241,7 @@ export class PlacementAttempt {
       free.length,
       (entry) =>
         !entry.activeByService.has(ServiceID) &&
-        !hasFullDisk(entry.node) &&
+        this.#rankOf(entry, free[0]!) === nodeRanks.usual &&
         dynamicFilters.every((filter) => filter.passes(entry)) &&
         this.#nodes.recentFailures(entry, group.revisionId, this.#now) < failuresToAvoid,
       (entry, at) => this.#place(free[at]!, group, entry),

@@ -14,6 +14,7 @@ import { isActive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { type Change, markTask } from '../model/change.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
+import { changesImpairments, impairmentsOf, isImpaired } from '../model/impairments.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
@@ -90,12 +91,16 @@ function* bestMoves(
   });
   const filters = filtersFor({ view, table, task: wanted[0]!, spec });
   const staying = new Set(wanted.filter((task) => task.Private.Move !== undefined).map((task) => task.ID));
+  const impairments = impairmentsOf(view);
   for (;;) {
     const counts = taskCounts(places, service.ID);
     const targets = places.filter(
       ({ entry }) =>
         filters.every((filter) => filter.passes(entry)) &&
         !hasFullDisk(entry.node) &&
+        !isImpaired(impairments, entry.id) &&
+        // A task that was moved away from a broken path would have to leave again.
+        !impairments.paths.ends.has(entry.id) &&
         table.recentFailures(entry, service.Private.RevisionID, now) < failuresToAvoid,
     );
     if (targets.length === 0) return;
@@ -205,6 +210,7 @@ function keysFor(event: StoreEvent, view: View): readonly string[] {
     const service = view.get('service', event.object.ServiceID);
     return service && budgetOf(service) > 0 ? [service.ID] : none;
   }
+  if (changesImpairments(event)) return rebalancedServices(view);
   if (event.kind !== 'node') return none;
   const isSame =
     event.previous?.Status.State === event.object.Status.State && event.previous?.Spec === event.object.Spec;

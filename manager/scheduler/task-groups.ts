@@ -72,7 +72,9 @@ export function groupByRevision(view: View, pending: readonly Task[], nodes: Nod
     // A task gets its own group if it may need a particular node, or if it will use the resources of the task that it replaces.
     const isAlone = volumes.length > 0 || task.Private.PreferredNode || before;
     const rank = rankOf(task, isHeld(task));
-    const key = isAlone ? task.ID : rank === ranks.other ? RevisionID : `${RevisionID}/${rank}`;
+    const { Avoids } = task.Private;
+    const isUsual = rank === ranks.other && !Avoids;
+    const key = isAlone ? task.ID : isUsual ? RevisionID : `${RevisionID}/${rank}/${Avoids}`;
     const group = groups.get(key);
     if (group) group.tasks.push(task);
     else groups.set(key, { ...template, volumes, rank, tasks: [task] });

@@ -2,6 +2,7 @@
 import type { HostNetwork } from './host-networks.ts';
 import type { NetworkId, NodeId, ServiceId } from './ids.ts';
 import type { Meta } from './meta.ts';
+import type { FailedTest, Repair } from './self-tests.ts';
 import type { GenericResource, Labels, Platform } from './service-spec.ts';
 import type { NetworkAttachment } from './task.ts';
 import type { VolumeCopy } from './volume.ts';
@@ -138,6 +139,10 @@ export interface ClusterNode extends Meta<NodeId> {
   ContainerAddresses?: ContainerAddress[];
   /** The problems that the node's data plane last reported. Absent or empty when there are none. */
   Problems?: NodeProblem[];
+  /** The self-tests that failed at the node's last report. Absent or empty when there are none. */
+  FailedTests?: readonly FailedTest[];
+  /** What the node has repaired in the last minutes. */
+  Repairs?: readonly Repair[];
   /** Absent until the node has tried to serve routes, and removed when the node should no longer serve any. */
   RouteServer?: RouteServerStatus;
   /** The addresses, routes and resolvers of the node's host. Absent for stock engines and older agents. */

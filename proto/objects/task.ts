@@ -81,6 +81,8 @@ export interface Task extends Meta<TaskId> {
     Home?: NodeId;
     /** The node on which the slot last wrote to a bind mount or ran before an import, or that has the image of a one-off container. The task runs there if it can. */
     PreferredNode?: NodeId;
+    /** The nodes on which earlier tasks of the slot couldn't start or couldn't be reached. They come last for this task. */
+    Avoids?: readonly NodeId[];
     /** The host name of a project's replica (manager/model/services/host-name.ts). */
     Hostname?: string;
     /** The task of the same slot that this one replaces. */
@@ -108,10 +110,10 @@ export interface Task extends Meta<TaskId> {
     IsDeferred?: true;
     /** Set if the slot had no assigned task when the update created this task. The update doesn't wait for this task to get a node. */
     WasSlotWaiting?: true;
-    /** Set when the update has stopped this task because no node was suitable. The update retries the slot later. */
+    /** Set when the update tries the slot again, because no node was suitable for this task or its node couldn't start it. */
     IsWithdrawn?: true;
-    /** Why the task is moved to another node. Its replacement starts while this task still runs. */
-    Move?: { Reason: string };
+    /** Why the task is moved to another node. Its replacement starts while this task still runs. `Avoids` is set if the task can't be reached. */
+    Move?: { Reason: string; Avoids?: readonly NodeId[] };
     /** Set when the task has exited and a user has requested a new task in its slot, regardless of the restart policy. */
     IsRestartRequested?: true;
     /** Set before `compose kill` ends the container. That end is not a failure, and the restart policy doesn't apply to it. */

@@ -19,6 +19,8 @@ export const cleanupAfterLabel = 'shoal.cleanup.after';
 export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
 /** The label that is `true` while all traffic between nodes is encrypted. */
 export const encryptLabel = 'shoal.encrypt';
+/** The label that is `false` while nodes only report their failed self-tests. */
+export const selfHealingLabel = 'shoal.self-healing';
 
 export const defaultMaxReplicas = 100_000;
 export const defaultRestartGraceMs = 90_000;
@@ -43,6 +45,10 @@ export function encryptsTraffic(cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | u
   return cluster?.Spec.Labels[encryptLabel] === 'true';
 }
 
+export function healsItself(cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | undefined): boolean {
+  return cluster?.Spec.Labels[selfHealingLabel] !== 'false';
+}
+
 /** Returns the cleanup policy that is sent to agents. A rule is disabled if its label is missing or invalid. */
 export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): CleanupPolicy {
   return {
@@ -63,7 +69,8 @@ export function checkClusterSettings(labels: Labels): void {
     );
   };
   check(maxReplicasLabel, parseMaxReplicas, `a whole number from 1 to ${highestMaxReplicas}`);
-  check(encryptLabel, (text) => ['true', 'false'].find((one) => one === text), 'true or false');
+  for (const label of [encryptLabel, selfHealingLabel])
+    check(label, (text) => ['true', 'false'].find((one) => one === text), 'true or false');
   check(
     restartGraceLabel,
     parseRestartGraceMs,

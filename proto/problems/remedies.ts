@@ -29,6 +29,19 @@ export function clockRemedies(Text: string, Host: string): Remedy[] {
   ];
 }
 
+export function withoutNat(networks: string): string {
+  return `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${networks} are missing, as after "systemctl restart nftables"`;
+}
+
+export function natRemedies(Host: string): Remedy[] {
+  return [
+    { Text: 'to create them again', Command: 'systemctl restart docker', Host },
+    {
+      Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+    },
+  ];
+}
+
 export function restartRemedy({ Spec: { Name, Labels } }: Service): Remedy {
   const setting =
     projectServiceLabel in Labels ? '"restart: unless-stopped"' : 'the restart_policy "condition: any"';

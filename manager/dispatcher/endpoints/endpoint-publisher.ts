@@ -18,6 +18,7 @@ import { encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { changesImpairments } from '../../model/impairments.ts';
 import { changesRouteServers, servicesAffectedByOptions } from '../../model/routes/route-events.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
@@ -115,7 +116,7 @@ export class EndpointPublisher {
       services: new Map(),
       dirtyNetworks: 'all',
       dirtyServices: new Set(),
-      parts: { lost: '[]' },
+      parts: { lost: '[]', avoidance: '{}' },
       isFirst: true,
       sent: 0,
       confirmed: 0,
@@ -177,6 +178,7 @@ export class EndpointPublisher {
       this.#lost.invalidate();
       for (const task of this.#options.store.list('task')) this.#lost.onTask(task);
       this.#updates.refreshEntrySettings();
+      this.#updates.refreshImpairments();
       for (const watcher of this.#watchers.byNode.values()) {
         watcher.dirtyNetworks = 'all';
         watcher.coalescer.wake();
@@ -189,7 +191,8 @@ export class EndpointPublisher {
     const hasEntryChanged =
       commit.events.some(({ kind }) => kind === 'cluster' || kind === 'node') &&
       this.#updates.refreshEntrySettings();
-    if (services.size + networks.size === 0 && !hasEntryChanged) return;
+    const mayAvoidOthers = commit.events.some(changesImpairments) && this.#updates.refreshImpairments();
+    if (services.size + networks.size === 0 && !hasEntryChanged && !mayAvoidOthers) return;
     this.#updates.forget(services);
     for (const watcher of this.#watchers.byNode.values()) {
       for (const id of services) watcher.dirtyServices.add(id);
@@ -287,8 +290,7 @@ export class EndpointPublisher {
     this.#drains.confirmed(watcher.nodeId, watcher.confirmed, watcher.busy);
     if (report.answer) this.#watchers.onResponse(watcher, Number(report.answer.question_id), report.answer);
     if (report.attachments_known) this.#attachments.request(watcher.nodeId, report.attachments ?? []);
-    if (report.problems_known)
-      this.#problems.report(watcher.nodeId, report.problems ?? [], report.host_networks);
+    if (report.problems_known) this.#problems.report(watcher.nodeId, report);
   }
 
   /** A node's first update contains no changes, so it is not measured. */

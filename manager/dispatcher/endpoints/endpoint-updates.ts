@@ -1,3 +1,4 @@
+import type { Avoidance } from '../../../proto/generated/shoal/v1/Avoidance.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { EntrySetting } from '../../../proto/generated/shoal/v1/EntrySetting.ts';
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
@@ -7,6 +8,8 @@ import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/Progr
 import { isProxy } from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import { healsItself } from '../../../proto/options/cluster-settings.ts';
+import { type Impairments, impairmentsOf } from '../../model/impairments.ts';
 import { entrySettings } from '../../model/routes/entry-candidates.ts';
 import type { View } from '../../model/view.ts';
 import type { AttachmentRecords } from './container-attachments.ts';
@@ -40,7 +43,7 @@ export interface NodeProgress {
   dirtyNetworks: Set<NetworkId> | 'all';
   dirtyServices: Set<ServiceId>;
   /** The other parts of an update, as they were last sent to the node, serialized as text. */
-  readonly parts: Partial<Record<'attachments' | 'entry' | 'lost', string>>;
+  readonly parts: Partial<Record<'attachments' | 'avoidance' | 'entry' | 'lost' | 'reportsOnly', string>>;
   isFirst: boolean;
   /** Index of the last update that was sent. */
   sent: number;
@@ -57,11 +60,15 @@ export class EndpointUpdates {
   /** Cache of service states, shared by all nodes. An entry is dropped when its service changes. */
   readonly #serviceStates = new Map<ServiceId, Item<OverlayService>>();
   #entrySettings: ReadonlyMap<NodeId, EntrySetting> | undefined;
+  #impairments: Impairments;
+  #healsItself: boolean;
 
   constructor(store: View, attachments: AttachmentRecords, lost: LostAddresses) {
     this.#store = store;
     this.#attachments = attachments;
     this.#lost = lost;
+    this.#impairments = impairmentsOf(store);
+    this.#healsItself = healsItself(store.cluster());
   }
 
   /** Drops the cached states of services that have changed. */
@@ -74,6 +81,14 @@ export class EndpointUpdates {
     const before = JSON.stringify([...(this.#entrySettings ?? [])]);
     this.#entrySettings = entrySettings(this.#store);
     return JSON.stringify([...this.#entrySettings]) !== before;
+  }
+
+  /** Judges the self-tests again, and returns whether a node may have to hear about that. */
+  refreshImpairments(): boolean {
+    const [before, healed] = [this.#impairments, this.#healsItself];
+    this.#impairments = impairmentsOf(this.#store);
+    this.#healsItself = healsItself(this.#store.cluster());
+    return this.#impairments !== before || this.#healsItself !== healed;
   }
 
   /** Returns which nodes have programmed which parts of a network. */
@@ -139,15 +154,20 @@ export class EndpointUpdates {
     const attachments = this.#attachments.responses(node);
     const entry = this.#entrySettings.get(node.ID);
     const lost = this.#lost.on(relevant);
+    const avoidance = avoidanceOf(this.#impairments, node.ID);
+    const reportsOnly = this.#healsItself ? undefined : { reports_only: true };
     const items = { networks, removed_networks, services, removed_services };
     const parts = {
       ...(recordPart(watcher, 'entry', entry) && { entry: entry ?? {} }),
       ...(recordPart(watcher, 'lost', lost) && { lost: { addresses: lost } }),
+      ...(recordPart(watcher, 'avoidance', avoidance) && { avoidance }),
       ...(recordPart(watcher, 'attachments', attachments) && { attachments, has_attachments: true }),
     };
     const isEmpty =
-      Object.values(items).every((list) => list.length === 0) && Object.keys(parts).length === 0;
-    return isEmpty ? undefined : { ...items, complete, ...parts };
+      !recordPart(watcher, 'reportsOnly', reportsOnly) &&
+      Object.values(items).every((list) => list.length === 0) &&
+      Object.keys(parts).length === 0;
+    return isEmpty ? undefined : { ...items, complete, ...parts, ...reportsOnly };
   }
 
   #networkState(node: ClusterNode, id: NetworkId): Item<OverlayNetwork> {
@@ -163,6 +183,15 @@ export class EndpointUpdates {
     const state = node ? stateForNode(this.#store, node, cached.state) : cached.state;
     return state === cached.state ? cached : itemOf(state);
   }
+}
+
+function avoidanceOf({ paths, forTraffic, tasks }: Impairments, nodeId: NodeId): Avoidance {
+  const unreachable = paths.ends.get(nodeId);
+  return {
+    ...(unreachable && { unreachable_node_ids: [...unreachable] }),
+    ...(forTraffic.size > 0 && { impaired_node_ids: [...forTraffic] }),
+    ...(tasks.size > 0 && { task_ids: [...tasks] }),
+  };
 }
 
 function itemOf<State>(state: State | undefined): Item<State> {

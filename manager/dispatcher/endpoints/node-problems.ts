@@ -1,15 +1,17 @@
 /**
- * Stores the problems and host networks that each node's data plane reports. In: complete reports. Out: a change of the node when
+ * Stores the problems, self-tests and host networks that each node's data plane reports. In: complete reports. Out: a change of the node when
  * a report differs from the stored data. Changes are made one at a time and with a minimum interval, because each is a log entry.
  * After a failed write, a later report is stored instead.
  */
 
 import type { EndpointsHostNetwork } from '../../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
 import type { EndpointsProblem } from '../../../proto/generated/shoal/v1/EndpointsProblem.ts';
+import type { EndpointsReport } from '../../../proto/generated/shoal/v1/EndpointsReport.ts';
 import { rangeOf } from '../../../proto/networks/host-overlap.ts';
 import { type HostNetwork, hostNetworkKinds } from '../../../proto/objects/host-networks.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NodeProblem } from '../../../proto/objects/objects.ts';
+import { repairedParts, selfTestNames } from '../../../proto/objects/self-tests.ts';
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../../proto/runtime/runtime.ts';
@@ -61,6 +63,45 @@ export function changedHostNetworks(
   return isStored(valid) ? undefined : valid;
 }
 
+/** Returns the node's fields for its self-tests and repairs, as far as the report changes them. */
+export function changedSelfTests(
+  { failed_tests = [], repairs = [] }: Report,
+  node: ClusterNode,
+  now: number,
+): Pick<ClusterNode, 'FailedTests' | 'Repairs'> {
+  const failed = failed_tests.flatMap(({ test, subject = '', detail = '' }) => {
+    const Test = selfTestNames.find((name) => name === test);
+    return Test ? { Test, Subject: subject, Detail: detail } : [];
+  });
+  const repaired = repairs.flatMap(({ part, detail = '' }) => {
+    const Part = repairedParts.find((name) => name === part);
+    return Part ? { Part, Detail: detail } : [];
+  });
+  const FailedTests = changedList(
+    failed,
+    node.FailedTests ?? [],
+    ({ Test, Subject }) => `${Test} ${Subject}`,
+    now,
+  );
+  const Repairs = changedList(repaired, node.Repairs ?? [], ({ Part }) => Part, now);
+  return { ...(FailedTests && { FailedTests }), ...(Repairs && { Repairs }) };
+}
+
+/** Returns the items with the time at which each was first reported, or undefined if they match the stored items. */
+function changedList<Item>(
+  reported: readonly Item[],
+  stored: readonly NoInfer<Item & { Since: string }>[],
+  identify: (item: Item) => string,
+  now: number,
+) {
+  const since = new Map(stored.map((item) => [identify(item), item.Since]));
+  const items = reported.map((item) => ({
+    ...item,
+    Since: since.get(identify(item)) ?? new Date(now).toISOString(),
+  }));
+  return sameValue(items, stored) ? undefined : items;
+}
+
 function keyOf({ Message, NetworkID, ServiceID }: Omit<NodeProblem, 'Since'>): string {
   return JSON.stringify([NetworkID ?? '', ServiceID ?? '', Message]);
 }
@@ -71,10 +112,7 @@ export interface NodeProblemsOptions extends ClockAndLog {
   readonly commit: (change: StatusChange) => Promise<void>;
 }
 
-interface Report {
-  readonly problems: readonly EndpointsProblem[];
-  readonly hostNetworks: readonly EndpointsHostNetwork[];
-}
+type Report = Pick<EndpointsReport, 'problems' | 'host_networks' | 'failed_tests' | 'repairs'>;
 
 export class NodeProblems {
   readonly #options: NodeProblemsOptions;
@@ -85,9 +123,7 @@ export class NodeProblems {
     this.#options = options;
   }
 
-  /** Handles a node's report of all its problems and of its host's networks. */
-  report(nodeId: NodeId, problems: Report['problems'], hostNetworks: Report['hostNetworks'] = []): void {
-    const report = { problems, hostNetworks };
+  report(nodeId: NodeId, report: Report): void {
     const isStoring = this.#latest.has(nodeId);
     if (!isStoring && this.#changeOf(nodeId, report) === undefined) return;
     this.#latest.set(nodeId, report);
@@ -118,12 +154,17 @@ export class NodeProblems {
     });
   }
 
-  #changeOf(nodeId: NodeId, { problems, hostNetworks }: Report): StatusChange | undefined {
-    const node: ClusterNode | undefined = this.#options.store.get('node', nodeId);
-    const Problems = node && changedProblems(problems, node.Problems ?? [], this.#options.clock.now());
-    const HostNetworks = node && changedHostNetworks(hostNetworks, node.HostNetworks);
-    if (!Problems && !HostNetworks) return undefined;
-    const fields = { ...(Problems && { Problems }), ...(HostNetworks && { HostNetworks }) };
-    return { op: 'merge', kind: 'node', id: nodeId, fields };
+  #changeOf(nodeId: NodeId, report: Report): StatusChange | undefined {
+    const node = this.#options.store.get('node', nodeId);
+    if (!node) return undefined;
+    const now = this.#options.clock.now();
+    const Problems = changedProblems(report.problems ?? [], node.Problems ?? [], now);
+    const HostNetworks = changedHostNetworks(report.host_networks ?? [], node.HostNetworks);
+    const fields = {
+      ...(Problems && { Problems }),
+      ...(HostNetworks && { HostNetworks }),
+      ...changedSelfTests(report, node, now),
+    };
+    return Object.keys(fields).length === 0 ? undefined : { op: 'merge', kind: 'node', id: nodeId, fields };
   }
 }

@@ -70,6 +70,7 @@ export const node: StoredKind<ClusterNode> = {
     network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
     servesRoutes: by(['Spec'], ({ Spec }) => some(Spec.Labels[servesRoutesLabel])),
     hasRouteStatus: by(['RouteServer'], ({ RouteServer }) => (RouteServer ? ['true'] : [])),
+    failsTests: by(['FailedTests'], ({ FailedTests }) => (FailedTests?.length ? ['true'] : [])),
     /** Indexes nodes by the names of the volumes on their engines. */
     volume: by(['Volumes'], ({ Volumes }) => (Volumes ?? []).map(({ Name }) => Name)),
   },

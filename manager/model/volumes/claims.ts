@@ -105,6 +105,13 @@ export function prefersLastNode(spec: ServiceSpec): boolean {
   return hasBind && isSingle(spec) && serviceOption(spec.Labels, 'volume.sticky') !== false;
 }
 
+/** Whether the task's replacement would have to run on the same node, or would prefer it. */
+export function hasDataOnNode(view: View, task: Task): boolean {
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  if (!spec || task.Private.PreferredNode || prefersLastNode(spec)) return true;
+  return claimsOfTask(view, task).length > 0;
+}
+
 const knownWritten = new WeakMap<readonly VolumeMount[], Set<string>>();
 
 /** The result is kept, because it is needed for each mount of each task. */

@@ -30,7 +30,9 @@ function drainOrder(context: ServiceContext): DrainOrder {
  */
 export function moveOrder(context: ServiceContext, task: Task): DrainOrder {
   const isDrain = context.view.get('node', task.NodeID)?.Spec.Availability === 'drain';
-  if (isDrain || defaultOrder(context) === 'stop-first') return drainOrder(context);
+  // A task that can't be reached is replaced as a lost task is, and must keep running in case that verdict is wrong.
+  const isUnreachable = task.Private.Move?.Avoids !== undefined;
+  if (isDrain || (defaultOrder(context) === 'stop-first' && !isUnreachable)) return drainOrder(context);
   return requestedOrder(context) ?? 'start-first';
 }
 

@@ -116,6 +116,7 @@ interface TaskOrigin {
   readonly replaces?: TaskId;
   readonly cause?: NonNullable<Task['Private']['Cause']>;
   readonly failures?: Task['Private']['Failures'];
+  readonly avoids?: Task['Private']['Avoids'];
   /** The old task, which serves until the new task is prepared and must stop before the new task starts. */
   readonly takesOver?: TaskId | undefined;
   /** The start time in ms since the epoch. The task starts at once if it is absent or in the past. */
@@ -130,7 +131,7 @@ interface TaskOrigin {
 export function createTask(context: ServiceContext, place: Slot['place'], origin: TaskOrigin): Change {
   const { view, service, now } = context;
   const { ID: RevisionID, Spec } = context.revisionFor(place);
-  const { replaces, takesOver, cause, failures, startAt, waits, reason } = origin;
+  const { replaces, takesOver, cause, failures, avoids, startAt, waits, reason } = origin;
   const isDelayed = startAt !== undefined && startAt > now;
   const isHeld = isDelayed || waits || takesOver !== undefined || context.awaitsDependencies(undefined);
   const message = 'pending task scheduling';
@@ -164,6 +165,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
       ...(cause === undefined ? {} : { Cause: cause }),
       ...(EmptySince === undefined ? {} : { EmptySince }),
       ...(failures && { Failures: failures }),
+      ...(avoids && { Avoids: avoids }),
       ...origin.marks,
     },
   };

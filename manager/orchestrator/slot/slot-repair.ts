@@ -7,7 +7,7 @@ import type { Task } from '../../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { currentTask, isActive, isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
-import type { Change } from '../../model/change.ts';
+import { type Change, markTask } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
 import { endedByItself, failuresWith } from '../../model/services/failures.ts';
@@ -19,6 +19,7 @@ import { explainToleration, stopDeadline, toleratedUntil } from './partition-pol
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
 import { createdAtMs, goalState, isServing, type Slot } from './slot.ts';
+import { avoidedAfter, getsSecondTry } from './start-failures.ts';
 
 export interface SlotRepair {
   readonly slot: Slot;
@@ -32,6 +33,8 @@ export interface SlotRepair {
    * - dead: the slot has no task, and nothing prevents a new task
    */
   readonly state: 'live' | 'finished' | 'dead';
+  /** Set when the changes withdraw a failed task of the update, and create another in its place. */
+  readonly isSecondTry?: true;
 }
 
 /** An active task that ended or can't stay on its node. */
@@ -78,7 +81,10 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
       ? stopForServing(context, task, serving)
       : stopTask(context, task, reasons.get(task) ?? stopReason(task, kept)),
   );
-  const replacement = source && !isPostponed ? replaceTask(context, slot, source, stopped, kept) : undefined;
+  const isSecondTry = source !== undefined && !isPostponed && getsSecondTry(context, source.task);
+  if (isSecondTry) changes.unshift(markTask(source.task, { IsWithdrawn: true }));
+  const replace = isSecondTry ? tryElsewhere : replaceTask;
+  const replacement = source && !isPostponed ? replace(context, slot, source, stopped, kept) : undefined;
   const isEmpty = kept.length === 0 && delayedUntil === undefined;
   const successor = replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot) : undefined);
   if (successor) changes.push(successor);
@@ -94,6 +100,7 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
     changes,
     wakeAt: tolerationEnds.reduce(earlier, earlier(delayedUntil, starts.wakeAt)),
     state: isLive ? 'live' : restState(context, slot),
+    ...(isSecondTry && { isSecondTry }),
   };
 }
 
@@ -218,6 +225,7 @@ function replaceTask(
     cause:
       isUpdate || awaitsAttempt(context, slot, kept) ? 'update' : endedByItself(task) ? 'failure' : 'node',
     failures: endedByItself(task) ? failuresWith(task) : undefined,
+    avoids: avoidedAfter(context, task),
     marks: {
       ...(task.Private.Eviction?.isPreemption && { IsDeferred: true }),
       ...(isUpdate && task.Private.WasSlotWaiting && { WasSlotWaiting: true }),
@@ -225,6 +233,25 @@ function replaceTask(
     startAt,
     waits: awaitsStop(context, slot, stopped),
     reason: loss ?? `task ${task.ID} ended (${task.Status.State})`,
+  });
+}
+
+/** The restart policy doesn't apply, because the program has not run. */
+function tryElsewhere(
+  context: ServiceContext,
+  slot: Slot,
+  { task }: FailedTask,
+  stopped: readonly Task[],
+  kept: readonly Task[],
+): Change {
+  return createTask(context, slot.place, {
+    replaces: task.ID,
+    takesOver: kept.find((other) => other.ID === task.Private.TakesOver)?.ID,
+    cause: 'update',
+    failures: failuresWith(task),
+    avoids: avoidedAfter(context, task),
+    waits: awaitsStop(context, slot, stopped),
+    reason: `task ${task.ID} could not start on its node`,
   });
 }
 

@@ -182,8 +182,8 @@ describe('manager/model/task-reason', () => {
     world.updateService('s', (spec) => ({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 1 } }));
     const reject = () =>
       world.settle().schedule().settle().report(world.active('s').at(-1)!.ID, 'rejected').settle();
-    reject();
-    reject();
+    // The update's task, its second try, and the first restart.
+    for (const _ of [1, 2, 3]) reject();
     const reason = explainUpdate(world.store, world.service('s'), world.now);
     assert.match(reason.kind === 'cause' ? reason.text : '', /^0 of 1 tasks updated; task \w+ is rejected/);
   });

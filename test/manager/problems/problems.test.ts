@@ -257,7 +257,10 @@ describe('the list of problems', () => {
       UpdateConfig: { Parallelism: 1, Order: 'start-first', FailureAction: 'rollback' },
     });
     scene.world.run().updateService('web', withImage('web:2')).settle().schedule();
-    scene.end(scene.world.active('web').at(-1)!, 'rejected', 'No such image: web:2');
+    for (const _try of [1, 2]) {
+      scene.end(scene.world.active('web').at(-1)!, 'rejected', 'No such image: web:2');
+      scene.world.settle().schedule();
+    }
     scene.world.runFor(minute);
     assert.match(
       scene.only().Cause,

@@ -14,6 +14,7 @@ const sentences = [
   /\.port_status\.ports\.name$/,
   /^LogBroker\/PublishLogs\.messages\.attrs\./,
   /^Usage\/Watch\.samples\.problems\.value$/,
+  /^Endpoints\/Watch\.(failed_tests|repairs)\.detail$/,
   /^Endpoints\/Watch\.(attachments\.network|answer\.ways\.targets\.name)$/,
   /^Volumes\/Watch\.inventory\.volumes\.stack$/,
 ];

@@ -85,7 +85,7 @@ describe('storing problems', () => {
       await settle();
     };
     const tell = async (...told: EndpointsProblem[]) => {
-      problems.report(id, told);
+      problems.report(id, { problems: told });
       await settle();
     };
     const words = () => (bed.node('n1').Problems ?? []).map(({ Message }) => Message);

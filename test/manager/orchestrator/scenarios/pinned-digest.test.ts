@@ -65,7 +65,7 @@ describe('update: a digest is added to the image', () => {
     const world = update(running(['sha256:a']), pinned);
     world.apply(changesFor(world, 'missing:1'));
     world.settle().schedule();
-    world.report(world.active('s').at(-1)!.ID, 'rejected').settle();
+    world.rejectTwice(world.active('s').at(-1)!.ID).settle();
     report(world, 0, { State: 'failed' });
     world.runFor(10_000);
     assert.deepEqual([world.service('s').UpdateStatus?.State, images(world)], ['paused', [pinned]]);

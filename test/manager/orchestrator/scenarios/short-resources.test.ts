@@ -236,13 +236,13 @@ describe('update: a slot without a suitable node', () => {
   it('is monitored for failures once the update makes its task schedulable', () => {
     const world = update(create(cluster(3), 's', 3, nowhere), only('node.role==worker')).settle();
     assert.equal(world.workable().length, 1);
-    assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
+    assert.equal(state(world.rejectTwice(world.workable()[0]!.ID).settle()), 'paused');
   });
 
   it('does not count towards the failure ratio', () => {
     const tolerant: Over = { UpdateConfig: { MaxFailureRatio: 0.4 } };
     const world = update(create(cluster(2), 's', 20, onePerNode, tolerant)).settle();
-    assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
+    assert.equal(state(world.rejectTwice(world.workable()[0]!.ID).settle()), 'paused');
   });
 
   it('its new task is rejected only once in a start-first update with the failure action "continue"', () => {

@@ -47,7 +47,7 @@ describe('manager/orchestrator: replacing a task in a stop-first update', () => 
 
   it('the old task is not stopped when its replacement can’t be prepared', () => {
     const [world, old, next] = swapping();
-    world.report(next, 'rejected').settle().pass(600_000);
+    world.rejectTwice(next).settle().pass(600_000);
     assert.equal(world.service('s').UpdateStatus?.State, 'paused');
     assert.deepEqual(
       world
@@ -71,7 +71,7 @@ describe('manager/orchestrator: replacing a task in a stop-first update', () => 
     const before = world.active('s').map(({ ID }) => ID);
     setImage(world, 'web:2').settle().schedule().settle();
     const [first, second] = world.active('s').filter(({ ID }) => !before.includes(ID));
-    world.report(first!.ID, 'rejected').settle().report(second!.ID, 'ready').run();
+    world.rejectTwice(first!.ID).settle().report(second!.ID, 'ready').run();
     assert.deepEqual(
       world.active('s').map(({ ID }) => ID),
       before,

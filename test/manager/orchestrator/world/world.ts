@@ -10,6 +10,7 @@ import type { Commit } from '../../../../manager/model/store-event.ts';
 import { slotKey } from '../../../../manager/model/tables.ts';
 import { autoscaler } from '../../../../manager/orchestrator/autoscale.ts';
 import { reconcilers as plain } from '../../../../manager/orchestrator/orchestrator.ts';
+import { avoidanceReconciler } from '../../../../manager/scheduler/avoidance.ts';
 import { schedulerReconciler } from '../../../../manager/scheduler/scheduler.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
@@ -50,7 +51,8 @@ export class World {
   /** When `hasRealScheduler` is true, the real scheduler and allocator place the tasks. */
   constructor(nodes: number | readonly ClusterNode[] = 3, { hasRealScheduler = false } = {}) {
     this.#hasRealScheduler = hasRealScheduler;
-    if (hasRealScheduler) this.#reconcilers.push(networkReconciler(), schedulerReconciler());
+    if (hasRealScheduler)
+      this.#reconcilers.push(networkReconciler(), schedulerReconciler(), avoidanceReconciler());
     this.#dirty = this.#reconcilers.map(() => new Set());
     this.store.onCommit((commit) => this.#hear(commit));
     const made =
@@ -271,6 +273,13 @@ export class World {
       },
     ]);
     return this;
+  }
+
+  /** Rejects an update's task, and then its second try on another node. */
+  rejectTwice(id: string): this {
+    this.report(id, 'rejected').settle().schedule().settle();
+    const second = this.store.list('task').find(({ Private }) => Private.Replaces === id)!;
+    return this.report(second.ID, 'rejected');
   }
 
   /** Returns the tasks that have not reached their desired state and whose agents are connected. */

@@ -1,0 +1,208 @@
+/** Turns the nodes' failed self-tests and their repairs into problems. Pure. */
+import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
+import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
+import type { FailedTest, Repair, RepairedPart } from '../../proto/objects/self-tests.ts';
+import { natRemedies, readOnly, withoutNat } from '../../proto/problems/remedies.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { hasFullDisk } from '../model/full-disk.ts';
+import {
+  type BrokenPaths,
+  brokenPathsOf,
+  failingNodes,
+  failuresOf,
+  type Impairments,
+  impairmentsOf,
+  reportedPaths,
+} from '../model/impairments.ts';
+import type { NamedNode } from '../model/named-nodes.ts';
+import { problemOf, serviceObject } from '../model/problem.ts';
+import type { View } from '../model/view.ts';
+
+interface Finding {
+  readonly kind?: ProblemKind;
+  readonly topic: string;
+  readonly cause: string;
+  readonly advice: readonly Remedy[];
+  readonly since: string;
+}
+
+export function selfTestProblems(view: View, nodes: readonly NamedNode[]): Problem[] {
+  const impairments = impairmentsOf(view);
+  const paths = brokenPathsOf(view);
+  const failing = new Set(failingNodes(view));
+  return nodes.flatMap((named) => {
+    const { node, name } = named;
+    if (node.Status.State !== 'ready') return [];
+    const failed = failing.has(node) ? node.FailedTests! : [];
+    const ofNode = [
+      ...failed.flatMap((failure) => ownFinding(named, failure) ?? []),
+      ...pathFindings(view, named, paths),
+    ];
+    const findings = [
+      ...ofNode.map((found) => withReaction(found, node.ID, impairments)),
+      ...(node.Repairs ?? []).map((repair) => repairFinding(nodeName(node), repair)),
+    ];
+    return [
+      ...findings.map(({ kind = 'self-test', topic, cause, advice, since }) =>
+        problemOf({ Type: 'node', ID: node.ID, Name: name }, kind, {
+          topic,
+          Cause: cause,
+          Advice: advice,
+          sinceMs: Date.parse(since),
+        }),
+      ),
+      ...failed.flatMap((failure) => taskProblem(view, named, failure, paths) ?? []),
+    ];
+  });
+}
+
+function withReaction(found: Finding, id: NodeId, { forStarts, forTraffic }: Impairments): Finding {
+  if (!forStarts.has(id) && !forTraffic.has(id)) return found;
+  const avoided = forTraffic.has(id) ? 'new tasks and traffic go' : 'new tasks go';
+  return { ...found, cause: `${found.cause}. Until that ends, ${avoided} to other nodes if possible` };
+}
+
+function ownFinding({ node }: NamedNode, { Test, Detail, Since }: FailedTest): Finding | undefined {
+  const Host = nodeName(node);
+  const found = (cause: string, ...advice: Remedy[]): Finding => ({
+    topic: Test,
+    cause,
+    advice,
+    since: Since,
+  });
+  const isEngineSilent = node.Description.Engine.Labels[engineUnavailableLabel] !== undefined;
+  switch (Test) {
+    case 'disk':
+      return found(
+        `it can’t write to ${Detail}`,
+        readOnly('to see the kernel’s errors about the disk', 'dmesg --level=err,crit | tail', Host),
+        { Text: `repair or replace the disk, and reboot ${Host}` },
+      );
+    case 'runtime': {
+      if (isEngineSilent) return undefined;
+      const restart = {
+        Text: 'to restart it',
+        Command: 'systemctl restart containerd',
+        Host,
+      };
+      const cause = `its container engine answers, but can’t use containerd: ${Detail}`;
+      return { ...found(cause, restart), kind: 'engine', topic: 'engine' };
+    }
+    case 'start':
+      if (isEngineSilent || hasFullDisk(node)) return undefined;
+      return found(
+        `it can’t start any container: ${Detail}`,
+        readOnly('to see the engine’s errors', 'journalctl -n 50 -u docker -u containerd', Host),
+      );
+    case 'settings':
+      return found(
+        `it doesn’t forward the packets of tasks and published ports, because it lacks the kernel setting ${Detail}`,
+        { Text: `on ${Host}, set it with sysctl -w, and correct it in /etc/sysctl.d` },
+      );
+    case 'names':
+      return found(
+        'DNS queries of its tasks get no answer',
+        readOnly('to find a firewall rule that drops them', 'shoal doctor'),
+        readOnly('to see the errors of shoal-names', 'journalctl -n 50 -u shoald', Host),
+      );
+    case 'resolver':
+      return found(
+        `its tasks can’t look up outside names, because its DNS servers have stopped answering: ${Detail}`,
+        { Text: `check these servers, and the firewall and /etc/resolv.conf of ${Host}` },
+      );
+    case 'link':
+      return found(
+        'it has lost its connection to the managers three times within two minutes',
+        readOnly('to see whether its link goes up and down', 'dmesg -T | grep -i "link is" | tail', Host),
+        { Text: `check the cable and the switch of ${Host}, and whether the managers are overloaded` },
+      );
+    case 'nat':
+      return found(withoutNat(Detail), ...natRemedies(Host));
+    default:
+      return undefined;
+  }
+}
+
+/** A node that is cut off is the cause of all its paths' failures. Any other path is listed at each end that has reported it. */
+function pathFindings(view: View, { node }: NamedNode, { ends, cutOff }: BrokenPaths): Finding[] {
+  if (!ends.has(node.ID)) return [];
+  const own = reportedPaths(view, node);
+  const ofOthers = () =>
+    failingNodes(view).flatMap((other) =>
+      reportedPaths(view, other).filter(({ Subject }) => Subject === node.ID),
+    );
+  const isCutOff = cutOff.has(node.ID);
+  const reports = isCutOff
+    ? [...own, ...ofOthers()]
+    : own.filter(({ Subject }) => !cutOff.has(Subject as NodeId));
+  if (reports.length === 0) return [];
+  const others = isCutOff ? [...ends.get(node.ID)!] : reports.map(({ Subject }) => Subject as NodeId);
+  const names = shortList([...new Set(others)].map((id) => nodeName(view.get('node', id)!)).sort());
+  const since = reports.map(({ Since }) => Since).sort()[0]!;
+  const large = reports.find(({ Test }) => Test === 'large-packets');
+  if (!large) {
+    const advice = [readOnly('to find the blocked port or the firewall rule', 'shoal doctor')];
+    return [{ topic: 'paths', cause: `its overlay networks have no connection to ${names}`, advice, since }];
+  }
+  const cause = `its overlay networks lose large packets to ${names}, although small packets arrive (${large.Detail})`;
+  const advice = [
+    {
+      Text: 'let the network between these hosts carry UDP packets of 1500 bytes, and check the MTU of their interfaces',
+    },
+    { Text: 'or create the networks again with a lower MTU: --opt com.docker.network.driver.mtu=1350' },
+  ];
+  return [{ topic: 'paths', cause, advice, since }];
+}
+
+function taskProblem(
+  view: View,
+  { node, name }: NamedNode,
+  { Test, Subject, Since }: FailedTest,
+  { ends }: BrokenPaths,
+): Problem | undefined {
+  if (Test !== 'task' && Test !== 'route') return undefined;
+  const task = view.get('task', Subject as TaskId);
+  const [service, host] = [view.get('service', task?.ServiceID), view.get('node', task?.NodeID)];
+  if (!task || !service || !host || host.Status.State !== 'ready') return undefined;
+  if (Test === 'task' && host !== node) return undefined;
+  const isUnreachable =
+    ends.get(node.ID)?.has(host.ID) || failuresOf(host, 'task').some((one) => one.Subject === Subject);
+  if (Test === 'route' && isUnreachable) return undefined;
+  const subject = `task ${service.Spec.Name}.${task.Slot ?? host.ID} on ${nodeName(host)}`;
+  const Cause =
+    Test === 'task'
+      ? `${subject} runs, but no packet reaches it`
+      : `${subject} runs, but has stopped answering the requests that ${name} sends it`;
+  const Advice = [
+    { Text: 'to replace the service’s tasks', Command: `shoal service update --force ${service.Spec.Name}` },
+    { Text: 'give the service a health check, so that such a task is replaced automatically' },
+  ];
+  const details = { topic: 'silent-task', Cause, Advice, sinceMs: Date.parse(Since), TaskID: task.ID };
+  return problemOf(serviceObject(service), 'silent-task', details);
+}
+
+const repairs: Record<RepairedPart, string> = {
+  rules: 'another program changed its nftables rules, and shoald has restored them',
+  interfaces:
+    'another program changed the interfaces or routes of its networks, and shoald has restored them',
+  settings: 'another program changed a kernel setting that its networks need, and shoald has set it again',
+  names: 'its DNS server shoal-names hung, and shoald has restarted it',
+  haproxy: 'its HAProxy hung, and shoald has restarted it',
+  keepalived: 'its keepalived hung, and shoald has restarted it',
+  shoald: 'its shoald hung, and the watchdog has restarted it',
+};
+
+function repairFinding(Host: string, { Part, Detail, Since }: Repair): Finding {
+  const advice =
+    Part === 'settings'
+      ? readOnly(
+          'to find a file that changes it',
+          'grep -rE "forward|bridge-nf" /etc/sysctl.conf /etc/sysctl.d',
+          Host,
+        )
+      : readOnly('if this happens again, see what ran at that time', 'journalctl --since=-10min', Host);
+  const cause = `${repairs[Part]}${Detail ? `: ${Detail}` : ''}`;
+  return { kind: 'repair', topic: `repair/${Part}`, cause, advice: [advice], since: Since };
+}

@@ -1,0 +1,197 @@
+/**
+ * Decides which tasks must not stay on an impaired node. In: the judged self-tests, and the node table. Out: marks on tasks, which their services'
+ * reconcilers then replace. A task is marked only if another node could run it, and never if it has data on its node.
+ *
+ * - A node that can't start or stop containers must not hold up a deploy, so nothing waits for its starting and stopping tasks.
+ * - A service whose tasks can't be reached gets a new task elsewhere. The old task runs until the new one does.
+ */
+import type { NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
+import { pathSettleMs } from '../../proto/objects/self-tests.ts';
+import { isActive, isAssigned, isLive, isStopping } from '../../proto/objects/task-state.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
+import { type Change, markTask } from '../model/change.ts';
+import { hasFullDisk } from '../model/full-disk.ts';
+import {
+  changesImpairments,
+  failingNodes,
+  failuresOf,
+  type Impairments,
+  impairmentsOf,
+  isImpaired,
+  reportedPaths,
+} from '../model/impairments.ts';
+import {
+  earlier,
+  nothing,
+  type Reconciler,
+  type Reconciliation,
+  reconciliation,
+} from '../model/reconciler-interface.ts';
+import { beganAt } from '../model/stored-time.ts';
+import type { View } from '../model/view.ts';
+import { hasDataOnNode } from '../model/volumes/claims.ts';
+import { hostPortsOf, NodeTable } from './node-table.ts';
+import { filtersFor } from './placement-filters.ts';
+
+const keys: readonly string[] = ['impaired'];
+
+interface Situation {
+  readonly view: View;
+  readonly impairments: Impairments;
+  readonly now: number;
+  readonly steadySince: number | undefined;
+  readonly table: () => NodeTable;
+}
+
+/** Why clients can't reach a task, and since when (ms since the epoch). */
+interface Isolation {
+  readonly reason: string;
+  readonly sinceMs: number;
+  /** The nodes on which a new task would have the same problem. */
+  readonly avoided: readonly NodeId[];
+}
+
+/** The reconciler has a node table only while a node fails a test. */
+export function avoidanceReconciler(): Reconciler {
+  let table: NodeTable | undefined;
+  let hasFailingNodes = false;
+  return {
+    name: 'avoidance',
+    keysFor(event, view) {
+      table?.apply(event, view);
+      const mayMatter = hasFailingNodes && ['task', 'node', 'service'].includes(event.kind);
+      return mayMatter || changesImpairments(event) ? keys : [];
+    },
+    allKeys() {
+      table = undefined;
+      return keys;
+    },
+    reconcile(view, _key, now, _newId, steadySince) {
+      hasFailingNodes = failingNodes(view).length > 0;
+      if (!hasFailingNodes) {
+        table = undefined;
+        return nothing;
+      }
+      const nodeTable = () => (table ??= NodeTable.build(view));
+      return avoid({ view, impairments: impairmentsOf(view), now, steadySince, table: nodeTable });
+    },
+  };
+}
+
+function avoid(situation: Situation): Reconciliation {
+  const { view, impairments, now } = situation;
+  const changes: Change[] = [];
+  let wakeAt: number | undefined;
+  const movedServices = new Set<Service>();
+  for (const nodeId of new Set([...failingNodes(view).map(({ ID }) => ID), ...impairments.forTraffic])) {
+    const node = view.get('node', nodeId)!;
+    for (const task of view.find('task', 'node', nodeId)) {
+      const service = view.get('service', task.ServiceID);
+      if (!service || !mayLeave(view, service, task)) continue;
+      const partitionWaitMs = serviceOption(service.Spec.Labels, 'partition').afterMs;
+      if (isHeldUp(situation, node, task)) {
+        if (isStopping(task) || hasBetterNode(situation, service, task, []))
+          changes.push(...evict(node, task, partitionWaitMs));
+        continue;
+      }
+      const isolation = movedServices.has(service) ? undefined : isolationOf(situation, service, node, task);
+      if (!isolation || partitionWaitMs === Number.POSITIVE_INFINITY) continue;
+      const dueAt = beganAt(isolation.sinceMs, situation) + Math.max(pathSettleMs, partitionWaitMs);
+      // Earlier nodes stay excluded, so that a task that is unreachable everywhere doesn't move for ever.
+      const Avoids = [...new Set([...(task.Private.Avoids ?? []), nodeId, ...isolation.avoided])];
+      if (dueAt > now) wakeAt = earlier(wakeAt, dueAt);
+      else if (hasBetterNode(situation, service, task, Avoids)) {
+        movedServices.add(service);
+        changes.push(markTask(task, { Move: { Reason: isolation.reason, Avoids } }));
+      }
+    }
+  }
+  return reconciliation(changes, wakeAt);
+}
+
+/** A task with the restart condition `none` would not be replaced. */
+function mayLeave(view: View, { Spec }: Service, task: Task): boolean {
+  if (!Spec.Mode.Replicated || Spec.TaskTemplate.RestartPolicy?.Condition === 'none') return false;
+  return (isStopping(task) || (isLive(task) && isAssigned(task))) && !hasDataOnNode(view, task);
+}
+
+/** Whether the task waits for a start or a stop that its node may never complete. */
+function isHeldUp({ impairments }: Situation, node: ClusterNode, task: Task): boolean {
+  if (!impairments.forStarts.has(node.ID)) return false;
+  if (!isStopping(task)) return task.Status.State !== 'running';
+  return failuresOf(node, 'runtime').length + failuresOf(node, 'disk').length > 0;
+}
+
+/** A service that waits for the tasks of lost nodes also waits until this node confirms the stop. */
+function evict(node: ClusterNode, task: Task, partitionWaitMs: number): Change[] {
+  const { Eviction } = task.Private;
+  const Reason = `node ${nodeName(node)} can’t start or stop containers`;
+  if (partitionWaitMs === 0)
+    return Eviction?.isUnreachable
+      ? []
+      : [markTask(task, { Eviction: { Reason, ...Eviction, isUnreachable: true } })];
+  return Eviction || isStopping(task) ? [] : [markTask(task, { Eviction: { Reason } })];
+}
+
+/** Returns undefined while the service has a task that clients can reach, or is about to get one. */
+function isolationOf(
+  situation: Situation,
+  service: Service,
+  node: ClusterNode,
+  task: Task,
+): Isolation | undefined {
+  const { view, impairments } = situation;
+  const { forTraffic, paths } = impairments;
+  if (!isActive(task) || task.Status.State !== 'running' || !servesFromAnyNode(service, task))
+    return undefined;
+  const tasks = view.find('task', 'service', service.ID).filter(isActive);
+  if (tasks.some(({ Private }) => Private.Move)) return undefined;
+  const working = tasks.filter(({ ID, NodeID }) => !forTraffic.has(NodeID!) && !impairments.tasks.has(ID));
+  const name = nodeName(node);
+  if (working.length === 0) {
+    const reason = `node ${name} has failed a test of its networks`;
+    const since = (node.FailedTests ?? []).map(({ Since }) => Date.parse(Since));
+    const sinceMs = since.length > 0 ? Math.min(...since) : cutOffSince(view, node.ID);
+    return { reason, sinceMs, avoided: [] };
+  }
+  const path = reportedPaths(view, node).find(({ Subject }) => {
+    const unreachable = paths.ends.get(Subject as NodeId);
+    return !forTraffic.has(Subject as NodeId) && working.every(({ NodeID }) => unreachable?.has(NodeID!));
+  });
+  if (!path) return undefined;
+  const reason = `the path between the nodes ${name} and ${nodeName(view.get('node', path.Subject as NodeId)!)} is broken`;
+  return { reason, sinceMs: Date.parse(path.Since), avoided: [...paths.ends.keys()] };
+}
+
+function cutOffSince(view: View, id: NodeId): number {
+  const reports = failingNodes(view).flatMap((node) => reportedPaths(view, node));
+  return Math.min(...reports.filter(({ Subject }) => Subject === id).map(({ Since }) => Date.parse(Since)));
+}
+
+/** Clients of a host port know the task's node, and a task that mounts anything writable may have data there. */
+function servesFromAnyNode({ Spec }: Service, task: Task): boolean {
+  const writes = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).some(
+    ({ Type, ReadOnly }) => Type !== 'tmpfs' && !ReadOnly,
+  );
+  return Boolean(task.NetworksAttachments?.length) && !writes && hostPortsOf(Spec).length === 0;
+}
+
+function hasBetterNode(
+  situation: Situation,
+  { Spec }: Service,
+  task: Task,
+  avoided: readonly NodeId[],
+): boolean {
+  const { view, impairments } = situation;
+  const table = situation.table();
+  const filters = filtersFor({ view, table, task, spec: Spec });
+  return [...table.nodes.values()].some(
+    (entry) =>
+      !avoided.includes(entry.id) &&
+      !isImpaired(impairments, entry.id) &&
+      !hasFullDisk(entry.node) &&
+      filters.every((filter) => filter.passes(entry)),
+  );
+}
