@@ -11,7 +11,7 @@ import type { Engine } from './engine/engine.ts';
 import type { KeepalivedOptions } from './entry-address/entry-address.ts';
 import type { RebootableHost } from './maintenance/maintenance.ts';
 import type { KernelRules } from './network/capability-probe.ts';
-import type { DataPlaneOptions } from './network/data-plane.ts';
+import type { DataPlaneOptions } from './network/data-plane-options.ts';
 import type { Kernel } from './network/kernel/kernel.ts';
 import type { HaproxyOptions } from './routes/host-checks.ts';
 import type { TaskFiles } from './tasks/secret-files.ts';

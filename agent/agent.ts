@@ -88,14 +88,10 @@ export class Agent {
       node: () => describer.forTasks(this.#nodeId),
       dockerSocket: this.#dockerSocket,
       onEngineEvent: (event) => this.#onEngineEvent(event),
+      onStartFailure: (imageId) => this.#network.selfTests?.onStartFailure(imageId),
     });
     this.#worker = worker;
-    const network = createNodeNetwork(options, {
-      networks: worker.networks,
-      remotes: this.#remotes,
-      nodeId,
-      hasSession: () => this.session.kind === 'established',
-    });
+    const network = this.#createNetwork();
     this.#network = network;
     this.#streams = agentStreams({
       ...options,
@@ -128,6 +124,21 @@ export class Agent {
     });
   }
 
+  #createNetwork(): NodeNetwork {
+    const [worker, describer] = [this.#worker, this.#describer];
+    const network = createNodeNetwork(this.#options, {
+      networks: worker.networks,
+      remotes: this.#remotes,
+      nodeId: () => this.#nodeId,
+      hasSession: () => this.session.kind === 'established',
+      engineRoot: () => describer.engine?.directories?.root,
+      isEngineAvailable: () => describer.isEngineAvailable,
+      pidOf: (taskId) => worker.pidOf(taskId),
+    });
+    worker.onTasks(() => network.selfTests?.onEngineWork());
+    return network;
+  }
+
   /**
    * Resumes the tasks that were running and opens a session. Resolves when both have been started. Throws `failed-precondition`
    * when the node has no certificate.
@@ -154,6 +165,8 @@ export class Agent {
       this.#session.reopen();
     });
     this.#session.start();
+    this.#network.repairs?.start();
+    this.#network.selfTests?.start();
     // A changed node description needs a new session, because the description is sent only when a session starts.
     this.#describer.watch(() => this.#session.reopen());
   }
@@ -172,6 +185,7 @@ export class Agent {
     this.#isRunning = false;
     this.#removeIdentityListener();
     this.#describer.stop();
+    this.#network.selfTests?.stop();
     this.#session.stop();
     for (const stream of this.#streams) stream.stop();
     this.#worker.stop();
@@ -180,6 +194,7 @@ export class Agent {
     this.#dockerSocket?.stop();
     this.#network.attachments?.stop();
     await Promise.all([this.#network.dataPlane?.stop(), this.#network.routes?.stop()]);
+    this.#network.repairs?.stop();
     await this.#taskStore.flush();
   }
 
@@ -191,6 +206,7 @@ export class Agent {
   async leave(isAnnounced = false): Promise<string[]> {
     if (isAnnounced) await announceLeave(this.#session, this.#options);
     this.#session.stop();
+    await this.#network.selfTests?.leave();
     await this.#network.entry?.leave();
     const leftovers = (await this.#network.routes?.leave()) ?? [];
     const left = this.#worker.leave().then(() => true);
@@ -214,6 +230,11 @@ export class Agent {
   /** The state of the session with the managers. */
   get session(): SessionState {
     return this.#session.state;
+  }
+
+  /** Whether the node knows the cluster's setting, and that allows repairs. */
+  get mayRepair(): boolean {
+    return this.#network.repairs?.isAllowed === true;
   }
 
   /** The data plane's metrics and status. Undefined when the node has no data plane. */

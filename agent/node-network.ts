@@ -1,4 +1,4 @@
-/** Assembles the node's networking: a data plane with its DNS server, or a proxy for published ports, or nothing. */
+/** Assembles the node's networking: a data plane with its DNS server and the node's self-tests, or a proxy for published ports, or nothing. */
 
 import { join } from 'node:path';
 import { within } from '../proto/runtime/runtime.ts';
@@ -18,6 +18,8 @@ import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import type { Remotes } from './remotes.ts';
 import { RouteServer } from './routes/route-server.ts';
+import { Repairs } from './self-tests/repairs.ts';
+import { SelfTests, type SelfTestsOptions } from './self-tests/self-tests.ts';
 
 /** How long a shutdown waits for an unresponsive engine. */
 const stopTimeoutMs = 2_000;
@@ -28,19 +30,19 @@ export interface NodeNetwork {
   readonly intruders?: Intruders;
   readonly routes?: RouteServer | undefined;
   readonly entry?: EntryAddress | undefined;
+  readonly selfTests?: SelfTests;
+  readonly repairs?: Repairs;
 }
 
-interface AgentParts {
+interface AgentParts extends Pick<SelfTestsOptions, 'engineRoot' | 'isEngineAvailable' | 'pidOf'> {
   readonly networks: TaskNetworks;
   readonly remotes: Remotes;
   readonly nodeId: () => string;
   readonly hasSession: () => boolean;
 }
 
-export function createNodeNetwork(
-  options: AgentOptions,
-  { networks, remotes, nodeId, hasSession }: AgentParts,
-): NodeNetwork {
+export function createNodeNetwork(options: AgentOptions, parts: AgentParts): NodeNetwork {
+  const { networks, remotes, nodeId, hasSession } = parts;
   const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
   const folder = join(dataDir, 'agent');
   if (dataPlane === undefined) {
@@ -55,23 +57,28 @@ export function createNodeNetwork(
     containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
     onContainers: (containers) => dns.setContainers('others', containers),
   });
-  const { namesProgram: program } = dataPlane;
-  const dns =
-    program === undefined
-      ? new DnsServer({ clock, log })
-      : new DnsSupervisor({
-          ...{ program, clock, log, folder: runDir, version: dnsProcessVersion },
-          onLost: () => plane.onNamesLost(),
-        });
-  const { haproxy, keepalived, kernel } = dataPlane;
-  const nodeKey = () => options.identity.current()?.identity.keyPem ?? '';
-  const onSessions = (): void => plane.onReportChange();
+  const { namesProgram: program, haproxy, keepalived, kernel } = dataPlane;
+  const onLost = (): void => plane.onNamesLost();
+  const supervisor =
+    program && new DnsSupervisor({ program, clock, log, folder: runDir, version: dnsProcessVersion, onLost });
+  const dns = supervisor ?? new DnsServer({ clock, log });
+  const { selfTests, repairs } = createSelfTests({ ...options, ...parts, kernel }, () => plane, supervisor);
   const routes =
-    haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, onSessions, clock, random, log });
-  const lacksRoutes = () => routes?.lacksRoutes === true;
+    haproxy &&
+    new RouteServer({
+      ...{ haproxy, dataDir, runDir, repairs, clock, random, log },
+      nodeKey: () => options.identity.current()?.identity.keyPem ?? '',
+      onSessions: () => plane.onReportChange(),
+      isImpaired: () => selfTests.isImpaired,
+      onStalled: (server, answers) => selfTests.onStalledServer(server, answers),
+    });
   const entry =
     keepalived &&
-    new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, hasSession, clock, log });
+    new EntryAddress({
+      ...{ ...keepalived, kernel, dataDir, runDir, hasSession, repairs, clock, log },
+      lacksRoutes: () => routes?.lacksRoutes === true,
+      impairment: () => selfTests.entryImpairment,
+    });
   const intruders = new Intruders({
     ...{ engine, folder, clock, log },
     assigned: () => attachments.addresses(),
@@ -83,11 +90,43 @@ export function createNodeNetwork(
     ...dataPlane,
     ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes, entry, engine },
     intruders,
+    repairs,
+    selfTests: {
+      follow: (update) => selfTests.follow(update),
+      avoiding: (desired) => selfTests.avoiding(desired),
+      report: () => ({ failed_tests: selfTests.reported, repairs: repairs.reported }),
+      onForeignChange: () => selfTests.onFirewallChange(),
+    },
     managers: () => remotes.list().map(({ address }) => address),
     hasContainers: async (desired) =>
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
   });
   const namespaces = new ContainerNamespaces(kernel, log);
   networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-  return { dataPlane: plane, attachments, intruders, routes, entry };
+  return { dataPlane: plane, attachments, intruders, routes, entry, selfTests, repairs };
+}
+
+function createSelfTests(
+  options: AgentOptions & AgentParts & Pick<SelfTestsOptions, 'kernel'>,
+  plane: () => DataPlane,
+  names: DnsSupervisor | undefined,
+) {
+  const repairs = new Repairs({
+    ...options,
+    isAllowed: () => !plane().withAllTasks.reportsOnly,
+    onChange: () => plane().onReportChange(),
+  });
+  const selfTests = new SelfTests({
+    ...options,
+    desired: () => plane().withAllTasks,
+    checkKernel: () => plane().checkKernel(),
+    restartHungNames: async () => {
+      if (repairs.isAllowed && (await names?.killIfHung())) repairs.record('names');
+    },
+    onChange: () => {
+      plane().onAvoidedTasks();
+      plane().onReportChange();
+    },
+  });
+  return { selfTests, repairs };
 }

@@ -161,6 +161,7 @@ const pureFiles = [
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|member-rules|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,
+  /^agent\/self-tests\/(avoided-tasks|probe-targets|verdict)\.ts$/,
   /^agent\/routes\/(route-table|served-state|haproxy-config|haproxy-commands|route-counters|request-log)\.ts$/,
   /\/(plan|bridge-plan|import-plan|plan-summary|message-conversion|container-spec|next-action|start-rules)\.ts$/,
 ];
@@ -195,9 +196,9 @@ function startsFunction(lines: readonly string[], start: number, indent: string)
 
 /** The files that may parse text: adapters for other programs' output, and the one file that parses messages of older releases. */
 const readersOfText = [
-  /^agent\/(engine\/(docker\/docker-(engine|volumes)|network-refusals|pull-failures)|images\/images)\.ts$/,
+  /^agent\/(engine\/(docker\/(docker-(engine|volumes)|runtime-tests)|network-refusals|pull-failures)|images\/images)\.ts$/,
   /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
-  /^agent\/(maintenance\/firewall-listings|volumes\/(transfer\/tar|backup\/paused-copy))\.ts$/,
+  /^agent\/(maintenance\/firewall-listings|self-tests\/host-tests|volumes\/(transfer\/tar|backup\/paused-copy))\.ts$/,
   /^cli\/(client\/local-docker|commands\/volume\/local-archive|daemon\/daemon-flags)\.ts$/,
   /^proto\/(api\/http-errors|backup\/restic.*|rpc\/grpc-server|objects\/older-sentences)\.ts$/,
 ];

@@ -293,7 +293,17 @@ export interface EngineCopies {
   ): Promise<void>;
 }
 
+/** Tests what an engine needs to start containers. */
+export interface RuntimeTests {
+  /** Doesn't resolve while the runtime hangs. */
+  isRuntimeUp(): Promise<boolean>;
+  /** Tries to start a container of a local image without running any program. Resolves with the error if the host is at fault. */
+  whyNothingStarts(imageId: string): Promise<string | undefined>;
+}
+
 export interface Engine {
+  /** Absent when the engine is simulated. */
+  readonly runtimeTests?: RuntimeTests;
   /** Absent when the engine has no images. */
   readonly copies?: EngineCopies;
   /** Absent when containers can't be paused. */

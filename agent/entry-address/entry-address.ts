@@ -10,13 +10,14 @@ import { join } from 'node:path';
 import type { EntrySetting } from '../../proto/generated/shoal/v1/EntrySetting.ts';
 import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
 import type { HostEntry } from '../../proto/objects/host-checks.ts';
+import type { RepairRecorder } from '../../proto/objects/self-tests.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { bindError } from '../routes/host-checks.ts';
 import { StepQueue } from '../routes/step-queue.ts';
-import { configForRestart, keepalivedConfig } from './keepalived-config.ts';
+import { configForRestart, type Impairment, keepalivedConfig } from './keepalived-config.ts';
 import { KeepalivedProcess } from './keepalived-process.ts';
 
 const checkMs = 1_000;
@@ -37,6 +38,8 @@ export interface EntryAddressOptions extends KeepalivedOptions, ClockAndLog {
   readonly runDir: string;
   readonly lacksRoutes: () => boolean;
   readonly hasSession: () => boolean;
+  readonly impairment?: () => Impairment;
+  readonly repairs?: RepairRecorder;
 }
 
 export class EntryAddress {
@@ -128,10 +131,16 @@ export class EntryAddress {
     const setting = { ...wanted, addresses };
     const config = keepalivedConfig(setting, {
       lacksRoutes: this.#options.lacksRoutes(),
+      impairment: this.#options.impairment?.(),
       heldInSession: this.#heldInSession(),
       heartbeatFile: this.#keepalived.heartbeatFile,
     });
     const running = await this.#keepalived.runningConfig();
+    const { repairs } = this.#options;
+    if (running !== undefined && repairs?.isAllowed && (await this.#keepalived.isHung())) {
+      await this.#keepalived.end();
+      return repairs.record('keepalived');
+    }
     if (running === config) return this.#keepalived.sendHeartbeat();
     if (running === undefined) await this.#keepalived.end();
     await this.#expectPeers(setting);

@@ -8,7 +8,13 @@ import type { EntrySetting } from '../../proto/generated/shoal/v1/EntrySetting.t
 import { entryInterfaceLabel } from '../../proto/networks/entry-address.ts';
 import { parseAddress } from '../../proto/syntax/ip-address.ts';
 
+/** With `path`, the node can't reach the tasks of some other node. With `node`, it may reach none. */
+export type Impairment = 'none' | 'path' | 'node';
+/** All penalties together leave a positive priority, and each outweighs the holder's advantage. */
+const penalties: Record<Impairment, number> = { none: 0, path: 10, node: 28 };
+
 export interface Fitness {
+  readonly impairment?: Impairment | undefined;
   /** Whether there are routes that this node doesn't answer. */
   readonly lacksRoutes: boolean;
   /** The host's addresses while it has a session with the managers, and otherwise none. */
@@ -25,9 +31,9 @@ const checkSeconds = 5;
 const toleratedSeconds = { silence: 15, restart: 60 };
 
 export function keepalivedConfig(setting: EntrySetting, fitness: Fitness): string {
-  const { lacksRoutes, heldInSession, heartbeatFile } = fitness;
+  const { lacksRoutes, impairment = 'none', heldInSession, heartbeatFile } = fitness;
   // An unfit node only lowers its priority, because it is better than no holder.
-  const priority = 200 - (setting.is_drained ? 20 : 0) - (lacksRoutes ? 100 : 0);
+  const priority = 200 - (setting.is_drained ? 20 : 0) - (lacksRoutes ? 100 : 0) - penalties[impairment];
   const instances = (setting.addresses ?? []).map(({ address = '', device, source, peers = [] }) => {
     const { family, value } = parseAddress(address)!;
     // The host never chooses such an address as a source, and host-listing.ts recognizes it by these marks.

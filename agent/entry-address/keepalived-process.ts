@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
+  isBusy,
   moveToOwnScope,
   pidInFile,
   sendSignal,
@@ -15,12 +16,16 @@ import { addressesIn } from './keepalived-config.ts';
 
 const stopTimeoutMs = 3_000;
 const pollMs = 20;
+/** keepalived removes the heartbeat's file every 5 s, and shoald looks once a second. */
+const mostUnreadHeartbeats = 15;
 
 export class KeepalivedProcess {
   readonly heartbeatFile: string;
   readonly #folder: string;
   readonly #config: string;
   readonly #clock: Clock;
+  /** How often in a row the last heartbeat was still there. Undefined until this keepalived has removed one, because its check may never work. */
+  #unreadHeartbeats: number | undefined;
 
   constructor(runDir: string, clock: Clock) {
     this.#folder = join(runDir, 'entry-address');
@@ -41,6 +46,7 @@ export class KeepalivedProcess {
 
   async start(program: string, config: string): Promise<void> {
     await this.#write(config);
+    this.#unreadHeartbeats = undefined;
     const pidFiles = ['--pid', this.#pidFile('main'), '--vrrp_pid', this.#pidFile('vrrp')];
     // keepalived doesn't inherit the daemon's environment, which may contain secrets.
     const command = ['env', '-i', program, '--dont-fork', '--vrrp', '-f', this.#config, ...pidFiles];
@@ -54,7 +60,18 @@ export class KeepalivedProcess {
   }
 
   async sendHeartbeat(): Promise<void> {
-    if (!existsSync(this.heartbeatFile)) await replaceFile(this.heartbeatFile, '', { flush: false });
+    if (existsSync(this.heartbeatFile)) {
+      if (this.#unreadHeartbeats !== undefined) this.#unreadHeartbeats += 1;
+      return;
+    }
+    this.#unreadHeartbeats = 0;
+    await replaceFile(this.heartbeatFile, '', { flush: false });
+  }
+
+  async isHung(): Promise<boolean> {
+    if ((this.#unreadHeartbeats ?? 0) < mostUnreadHeartbeats) return false;
+    const pid = await this.#pid('vrrp');
+    return pid !== undefined && !(await isBusy(pid, this.#clock));
   }
 
   /** A holder keeps its address during the reload. */

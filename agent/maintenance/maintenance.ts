@@ -160,7 +160,7 @@ const listNat = `iptables -w -t nat -S || exit
 if grep -qsx nat /proc/net/ip_tables_names; then iptables-legacy -w -t nat -S; fi`;
 
 /** Reads the parts of the host's firewall that can stop the traffic of tasks. It changes nothing. */
-async function readFirewall(kernel: Kernel): Promise<HostFirewall> {
+export async function readFirewall(kernel: Kernel): Promise<HostFirewall> {
   // Failed reads are left out of the report, because a tool may be missing and a table may be removed during the check.
   const read = (...command: Parameters<Kernel['run']>) => kernel.run(...command).catch(() => undefined);
   const [filter = '', nat, names = ''] = await Promise.all([

@@ -16,9 +16,8 @@ import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay, type Timer } from '../../proto/runtime/runtime.ts';
-import type { AttachmentRequests } from './bridge/container-attachments.ts';
 import { restoreEngineChains } from './bridge/iptables-chains.ts';
-import type { KernelRules } from './capability-probe.ts';
+import type { DataPlaneOptions } from './data-plane-options.ts';
 import {
   type DesiredDataPlane,
   emptyDataPlane,
@@ -27,23 +26,22 @@ import {
   withUpdate,
 } from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
-import { HostGuard, type HostGuardOptions } from './host/host-guard.ts';
-import type { Intruders } from './intruders/intruders.ts';
+import { HostGuard } from './host/host-guard.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
-import { type ContainerFinder, endConnections } from './lost/end-connections.ts';
+import { endConnections } from './lost/end-connections.ts';
 import { LostConnections } from './lost/lost-connections.ts';
 import { NetworkReadiness, type Problem } from './network-readiness.ts';
 import { ContactSignal } from './nftables/contact-signal.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
-import { PeerAddresses, type PeerAddressesOptions } from './overlay/peer-addresses.ts';
-import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
+import { PeerAddresses } from './overlay/peer-addresses.ts';
+import { WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import type { PlanOptions } from './reconcile-plan.ts';
-import { DataPlaneReconciler, periodMs, type ReconcilerOptions } from './reconciler.ts';
+import { DataPlaneReconciler, periodMs } from './reconciler.ts';
 import { RuleUpdates } from './rule-updates.ts';
 import { withoutSilentTasks } from './silent-tasks.ts';
 import { StateFile } from './state-file.ts';
@@ -59,35 +57,6 @@ const retryMs = 1_000;
 const portReportsMs = 3_000;
 
 export type SendReport = (report: EndpointsReport) => void;
-
-export interface DataPlaneOptions extends ReconcilerOptions, HostGuardOptions, PeerAddressesOptions {
-  /** Called with the time from an update's arrival until its rules were programmed. */
-  readonly onProgrammed?: ((tookMs: number) => void) | undefined;
-  /** The kind of encryption and the key rotation interval. When absent, encrypted networks don't reach other hosts. */
-  readonly encryption?: { readonly kind: EncryptionKind; readonly rotateEveryMs: number } | undefined;
-  /** The optional kernel features that the rules may use. When absent, the rules use only features that every kernel has. */
-  readonly rules?: KernelRules;
-  /** The server that answers DNS queries. Defaults to a server in this process. */
-  readonly dns?: DnsResponder;
-  /** Whether any container on this node is attached to one of the networks. Such containers keep running when the agent stops. */
-  readonly hasContainers?: (desired: DesiredDataPlane) => Promise<boolean>;
-  /** Finds the containers that may have connections to lost tasks. */
-  readonly engine?: ContainerFinder;
-  /** The address requests for standalone containers, and the handler for the managers' responses. */
-  readonly attachments?: Pick<AttachmentRequests, 'requests' | 'answered'>;
-  readonly intruders?: Intruders;
-  /** The route server, which receives the same desired state as the data plane. */
-  readonly routes?:
-    | {
-        restore(desired: DesiredDataPlane): Promise<void>;
-        follow(desired: DesiredDataPlane): void;
-        drained(): Promise<unknown> | undefined;
-        endSessions(addresses: readonly string[]): void;
-        readonly sessions: Pick<EndpointsReport, 'busy_addresses' | 'connected_addresses'>;
-      }
-    | undefined;
-  readonly entry?: { follow(setting: EndpointsUpdate['entry']): void } | undefined;
-}
 
 export class DataPlane {
   readonly #options: DataPlaneOptions;
@@ -129,8 +98,8 @@ export class DataPlane {
     this.#addresses = new PeerAddresses(options, () => this.#onPeerAddress());
     this.#tasks = new TaskWatch(
       options,
-      () => this.#guard.accept(this.#received),
-      () => this.#onSilentTasks(),
+      () => this.withAllTasks,
+      () => this.onAvoidedTasks(),
     );
     this.#contact = new ContactSignal(options.clock);
     this.#lost = new LostConnections(options, (lost) => this.#endConnections(lost));
@@ -139,7 +108,8 @@ export class DataPlane {
       () => this.#desired,
       () => this.#allProblems(),
     );
-    this.#rules = new RuleSync(options.kernel, options.clock, () => this.#planOptions());
+    const onRepair = () => options.repairs?.record('rules');
+    this.#rules = new RuleSync(options.kernel, options.clock, () => this.#planOptions(), onRepair);
     this.#latency = new ProgrammingLatency(options.clock, (tookMs) => options.onProgrammed?.(tookMs));
     this.#updates = new RuleUpdates(options, this.#rules, {
       desired: () => this.#desired,
@@ -168,7 +138,11 @@ export class DataPlane {
         this.#addresses.probeAll();
         this.onEngine();
       });
-    this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: () => this.#onKernel(), onHostRoute });
+    const onForeignChange = () => {
+      options.selfTests?.onForeignChange();
+      this.checkKernel();
+    };
+    this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: onForeignChange, onHostRoute });
   }
 
   /** Restores the state that the previous process saved, so that connections keep working. */
@@ -243,16 +217,19 @@ export class DataPlane {
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
     if (update.entry || update.complete) this.#options.entry?.follow(update.entry);
+    this.#options.selfTests?.follow(update);
     const [before, accepted] = [this.#received, this.#desired];
     this.#received = this.#addresses.choose(withUpdate(before, update));
     this.#desired = this.#accepted();
     this.#latency.received(this.#desired.revision, update.complete === true);
     const haveNetworksChanged =
       before.networks !== this.#received.networks || accepted.networks !== this.#desired.networks;
-    if (haveNetworksChanged) this.#invalidate();
+    if (haveNetworksChanged || before.reportsOnly !== this.#received.reportsOnly) this.#invalidate();
     // If networks are refused, send the DNS server the whole state, because the update may contain the refused networks.
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
-    this.#apply((haveNetworksChanged && hasRefusals) || this.#tasks.silent.size > 0 ? undefined : update);
+    const avoidsTasks =
+      accepted.services !== before.services || this.#desired.services !== this.#received.services;
+    this.#apply((haveNetworksChanged && hasRefusals) || avoidsTasks ? undefined : update);
     if (update.lost) this.#lost.follow(update.lost.addresses ?? []);
   }
 
@@ -277,7 +254,13 @@ export class DataPlane {
   }
 
   #accepted(): DesiredDataPlane {
-    return withoutSilentTasks(this.#guard.accept(this.#received), this.#tasks.silent);
+    const desired = withoutSilentTasks(this.withAllTasks, this.#tasks.silent);
+    return this.#options.selfTests?.avoiding(desired) ?? desired;
+  }
+
+  /** The desired state before any task is avoided. */
+  get withAllTasks(): DesiredDataPlane {
+    return this.#guard.accept(this.#received);
   }
 
   /** Passes the desired state on to DNS, the rules and routes. `update` is its only difference from the state before. */
@@ -300,7 +283,7 @@ export class DataPlane {
     this.onEngine();
   }
 
-  #onSilentTasks(): void {
+  onAvoidedTasks(): void {
     this.#desired = this.#accepted();
     this.#apply();
   }
@@ -311,8 +294,8 @@ export class DataPlane {
     this.onEngine();
   }
 
-  /** Called when another program may have changed the kernel's configuration. */
-  #onKernel(): void {
+  /** To be called when another program may have changed the kernel's configuration. */
+  checkKernel(): void {
     this.#reconciler.invalidateRules();
     this.#invalidate();
     this.#schedule(0);
@@ -484,6 +467,7 @@ export class DataPlane {
       problems: reportedProblems(this.#desired, this.#problemsToReport(), this.#rules.refusedPorts),
       host_networks: this.#guard.reported,
       ...this.#options.routes?.sessions,
+      ...this.#options.selfTests?.report(),
     });
   }
 

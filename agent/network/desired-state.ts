@@ -132,6 +132,8 @@ export interface DesiredDataPlane {
   readonly revision: string;
   /** UDP port of vxlan packets. */
   readonly dataPathPort: number;
+  /** Set while the cluster's setting forbids repairs and reactions after failed self-tests. */
+  readonly reportsOnly?: true;
   readonly networks: readonly DesiredNetwork[];
   readonly services: readonly DesiredService[];
 }
@@ -151,6 +153,7 @@ export function withUpdate(before: DesiredDataPlane, update: EndpointsUpdate): D
   return {
     revision: String(update.revision ?? ''),
     dataPathPort: update.data_path_port || defaultDataPathPort,
+    ...(update.reports_only && { reportsOnly: true }),
     networks: replaced(base.networks, withKeys(before, update.networks ?? []), update.removed_networks),
     services: replaced(base.services, (update.services ?? []).map(serviceOf), update.removed_services),
   };

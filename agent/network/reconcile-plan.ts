@@ -60,7 +60,7 @@ export type Operation =
 export type PlanOptions = RulesetOptions &
   LinkOptions & { readonly givenEndpoints?: GivenEndpoints | undefined };
 
-/** The host-wide settings that the desired state needs. */
+/** The host-wide settings that the data plane makes, and restores when it no longer needs them. */
 export function hostSettingsOf(desired: DesiredDataPlane): Map<string, string> {
   const settings = new Map<string, string>();
   if (desired.networks.length === 0) return settings;
@@ -73,9 +73,20 @@ export function hostSettingsOf(desired: DesiredDataPlane): Map<string, string> {
   return settings;
 }
 
-/** All settings that the desired state needs, including those of existing bridges. */
-export function settingsOf(desired: DesiredDataPlane, bridges: ReadonlySet<string>): Map<string, string> {
+/** The host-wide settings without which the networks don't work. The engine turns on forwarding and needs it too, so that is never turned off again. */
+export function neededSettings(desired: DesiredDataPlane): Map<string, string> {
   const settings = hostSettingsOf(desired);
+  return desired.networks.length === 0 ? settings : settings.set('net/ipv4/ip_forward', '1');
+}
+
+/** Writes a setting as sysctl takes it. */
+export function settingText([path, value]: readonly [string, string]): string {
+  return `${path.replaceAll('/', '.')}=${value}`;
+}
+
+/** All settings that the data plane keeps, including those of existing bridges. */
+export function settingsOf(desired: DesiredDataPlane, bridges: ReadonlySet<string>): Map<string, string> {
+  const settings = desired.reportsOnly ? hostSettingsOf(desired) : neededSettings(desired);
   for (const network of desired.networks) {
     const bridge = bridgeName(network);
     if (!bridges.has(bridge)) continue;
@@ -197,6 +208,25 @@ export function planWithoutRules(
   return [...operations, ...planFirewalls(desired, actual.firewalls)];
 }
 
+/** Compares the kernel with the state in which the last reconciliation left it, and returns what another program has changed. */
+export function foreignChanges(
+  desired: DesiredDataPlane,
+  left: StateWithoutRules,
+  actual: StateWithoutRules,
+): { readonly settings: string[]; readonly hasChangedLinks: boolean } {
+  const settings = [...settingsOf(desired, new Set())].filter(
+    ([path, value]) => left.settings.get(path) === value && (actual.settings.get(path) ?? value) !== value,
+  );
+  // The removal of a network takes its bridge away before the kernel is read.
+  const wanted = new Set(desired.networks.map(bridgeName));
+  const hasSameBridges = [...left.links.vxlans.values()].every(({ bridge }) => wanted.has(bridge));
+  const { ip, bridge } = linkCommands({ ...actual.links, learned: new Set() }, left.links);
+  return {
+    settings: settings.map(settingText),
+    hasChangedLinks: hasSameBridges && ip.length + bridge.length > 0,
+  };
+}
+
 /** The part of a plan that changes iptables. */
 export function planFirewalls(
   desired: DesiredDataPlane,
@@ -221,7 +251,7 @@ export function describeOperation(operation: Operation): string[] {
     case 'coalescing':
       return operation.names.map((name) => `set gro_flush_timeout of ${name}`);
     case 'settings':
-      return [...operation.settings].map(([path, value]) => `sysctl ${path.replaceAll('/', '.')}=${value}`);
+      return [...operation.settings].map((setting) => `sysctl ${settingText(setting)}`);
     case 'firewall':
       return operation.commands.map(
         (line) => `${operation.family === 'ipv4' ? 'iptables' : 'ip6tables'} ${line}`,

@@ -4,6 +4,7 @@
  * kernel in the desired state, or a list of problems. data-plane.ts decides when to reconcile and how to handle problems.
  */
 
+import type { RepairRecorder } from '../../proto/objects/self-tests.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { isIpv6, macAddressOf } from '../../proto/syntax/ip-address.ts';
@@ -19,6 +20,7 @@ import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { executePlan, readActual, readActualWithoutRules } from './plan-executor.ts';
 import {
   type ActualDataPlane,
+  foreignChanges,
   hasNoOther,
   hostSettingsOf,
   type PlanOptions,
@@ -56,6 +58,7 @@ export interface ReconcilerOptions extends ClockAndLog {
   readonly networks: EngineNetworks;
   /** The directory of the data plane's files: <data-dir>/agent. */
   readonly folder: string;
+  readonly repairs?: RepairRecorder | undefined;
 }
 
 /** The dependencies of a reconciliation, other than the kernel. */
@@ -84,6 +87,8 @@ export class DataPlaneReconciler {
   readonly #engineNames = new Map<string, string>();
   /** The cached state of the kernel, without its rules. Undefined when the state must be read again. */
   #cached: StateWithoutRules | undefined;
+  /** The state in which the last reconciliation left the kernel. Undefined if it has failed. */
+  #left: StateWithoutRules | undefined;
   /** Counts cache invalidations, to detect an invalidation that happens during a reconciliation. */
   #invalidations = 0;
   /** The bridges of the engine's networks for this cluster. Undefined until they have been read. */
@@ -183,7 +188,7 @@ export class DataPlaneReconciler {
     invalidations: number,
     isLast: boolean,
   ): Promise<void> {
-    const { kernel, log } = this.#options;
+    const { kernel, log, repairs } = this.#options;
     const { rules, keyring, planOptions } = this.#parts;
     const allowed = rules.allowed(desired);
     const found = this.#cached ?? (await readActualWithoutRules(kernel, desired, this.#sysctlBackup.values));
@@ -192,11 +197,16 @@ export class DataPlaneReconciler {
     const actual = { ...withOrphanBridges(found, desired, this.#engineBridges), priorSettings };
     this.#presentBridges = actual.bridges;
     const operations = planWithoutRules(allowed, actual, planOptions());
-    this.#cached = undefined;
+    const foreign =
+      this.#left && this.#left !== found ? foreignChanges(allowed, this.#left, found) : undefined;
+    this.#cached = this.#left = undefined;
     await executePlan(kernel, operations, keyring);
+    if (foreign?.settings.length) repairs?.record('settings', foreign.settings.join(', '));
+    if (foreign?.hasChangedLinks) repairs?.record('interfaces');
     if (canRestoreSettings) await this.#sysctlBackup.keepOnly(hostSettingsOf(desired));
     if (operations.length > 0) log.debug({ operations: operations.length }, 'data plane reconciled');
-    if (invalidations === this.#invalidations) this.#cached = this.#resultOf(allowed, actual);
+    this.#left = this.#resultOf(allowed, actual);
+    if (invalidations === this.#invalidations) this.#cached = this.#left;
   }
 
   async #reconcileBridges(desired: DesiredDataPlane, problems: Problem[]): Promise<void> {

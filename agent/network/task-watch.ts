@@ -15,7 +15,7 @@ const answerTimeoutMs = 2_000;
 /** Bounds the traffic in large clusters, where each ARP request is sent to all nodes. */
 const testsPerRound = 128;
 /** The port is almost always closed, so the task's kernel answers and its program sees nothing. */
-const discardPort = 9;
+export const discardPort = 9;
 
 export class TaskWatch {
   readonly #options: ClockAndLog;
@@ -79,7 +79,7 @@ export class TaskWatch {
   }
 }
 
-async function staysSilent({ address, source }: TaskTarget, clock: Clock): Promise<boolean> {
+export async function staysSilent({ address, source }: TaskTarget, clock: Clock): Promise<boolean> {
   const socket = connect({ host: address, port: discardPort, localAddress: source });
   const answered = once(socket, 'connect').then(
     () => true,

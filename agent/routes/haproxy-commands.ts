@@ -53,6 +53,27 @@ export function parseRequestCount(server: string, statistics: string, streams: s
   return Number(sessions ?? 0) - Number(/ conn_cur=(\d+)/.exec(streams)?.[1] ?? 0);
 }
 
+export interface ServerCounts {
+  readonly requests: number;
+  readonly responses: number;
+}
+
+/** Reads the rows of servers in `show stat`. Errors don't count as responses, because HAProxy may have made them. */
+export function parseServerCounts(statistics: string): Map<string, ServerCounts> {
+  const [header = [], ...rows] = statistics
+    .trim()
+    .split('\n')
+    .map((line) => line.split(','));
+  const sum = (row: readonly string[], ...names: string[]) =>
+    names.reduce((total, name) => total + Number(row[header.indexOf(name)]), 0);
+  return new Map(
+    rows.map((row) => [
+      row[1]!,
+      { requests: sum(row, 'stot'), responses: sum(row, 'hrsp_1xx', 'hrsp_2xx', 'hrsp_3xx') },
+    ]),
+  );
+}
+
 /** Reads `show sess`. */
 export function parseSessions(listing: string): { id: string; server: string }[] {
   return [...listing.matchAll(/^(0x\w+): .* srv=(\S+)/gm)].map(([, id = '', server = '']) => ({

@@ -26,6 +26,7 @@ export function planProxy(
   wanted: readonly Backend[],
   served: ServedState,
   refused: ReadonlyMap<string, string>,
+  isImpaired = false,
 ): ProxyPlan {
   const backends = wanted.map((one) =>
     refused.has(one.name) ? refusedFor(one, refused.get(one.name)!) : one,
@@ -42,6 +43,7 @@ export function planProxy(
     'secure.map': setOf(certificates.flatMap(({ hosts }) => hosts)),
     'challenges.map': new Map(served.challenges.map(([token, answer]) => [challengePath + token, answer])),
     'trusted.map': setOf(served.trustedProxies),
+    'impaired.map': setOf(isImpaired ? ['impaired'] : []),
     'services.map': new Map(backends.map(({ name, serviceId }) => [name, serviceId])),
     'waits.map': new Map(
       backends.flatMap(({ name, waitMs, refusal }) =>

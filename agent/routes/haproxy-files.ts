@@ -18,7 +18,14 @@ export const files = {
 } as const;
 
 /** The maps that change without a reload. */
-export const liveMaps = ['secure.map', 'challenges.map', 'trusted.map', 'waits.map', 'services.map'] as const;
+export const liveMaps = [
+  'secure.map',
+  'challenges.map',
+  'trusted.map',
+  'waits.map',
+  'services.map',
+  'impaired.map',
+] as const;
 export type LiveMaps = Readonly<Record<(typeof liveMaps)[number], ReadonlyMap<string, string>>>;
 
 /** The addresses and ports on which HAProxy listens. */

@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import {
   connected,
+  isBusy,
   moveToOwnScope,
   pidInFile,
   sendSignal,
@@ -194,6 +195,25 @@ export class HaproxyProcess {
     await this.#signalMaster('SIGUSR1', mayWait);
     await this.#signalMaster('SIGTERM');
     await removeFromMemory(this.#folder);
+  }
+
+  /** Kills all processes if the worker or the master is silent and computes nothing. Resolves with whether they were killed. */
+  async killIfHung(): Promise<boolean> {
+    const master = await this.#masterPid();
+    if (master === undefined) return false;
+    const isSilent = (question: Promise<unknown>) =>
+      question.then(
+        () => false,
+        () => true,
+      );
+    const children = await readFile(`/proc/${master}/task/${master}/children`, 'utf8').catch(() => '');
+    const newestWorker = Number(children.trim().split(' ').at(-1));
+    const isWorkerSilent = await isSilent(this.worker());
+    if (!isWorkerSilent && !(await isSilent(this.#processes()))) return false;
+    const suspect = isWorkerSilent ? newestWorker : master;
+    if (!suspect || (await isBusy(suspect, this.#clock))) return false;
+    sendSignal(-master, 'SIGKILL');
+    return true;
   }
 
   /** Signals the master and waits for it to exit. Without `mayWait`, it kills all processes that take too long. */

@@ -40,6 +40,7 @@ import {
   withServers,
 } from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
+import { StalledServers } from './stalled-servers.ts';
 
 /** How long the confirmation of a drain waits for requests in progress. A leader of 0.4.0 stops the task then, and a newer one waits for `sessions`. */
 const inFlightMs = 2_000;
@@ -54,11 +55,14 @@ export interface HaproxySyncOptions extends ClockAndLog {
   readonly folder: string;
   /** Whether a task has accepted a connection at this ADDRESS:PORT. */
   readonly isAccepted: (server: string) => boolean;
+  /** Whether the health path must tell load balancers to use other nodes. */
+  readonly isImpaired?: (() => boolean) | undefined;
 }
 
 export class HaproxySync {
   readonly requests: RecentRequests;
   readonly sessions: OpenSessions;
+  readonly stalled: StalledServers;
   readonly #options: HaproxySyncOptions;
   readonly #process: HaproxyProcess;
   #host: (HostSettings & { readonly program: string }) | undefined;
@@ -80,6 +84,7 @@ export class HaproxySync {
     this.#process = new HaproxyProcess(options.folder, options.clock);
     this.requests = new RecentRequests(this.#process, options.clock);
     this.sessions = new OpenSessions(this.#process);
+    this.stalled = new StalledServers(this.#process, options.clock);
   }
 
   get isServing(): boolean {
@@ -124,7 +129,7 @@ export class HaproxySync {
     // Servers are changed first, so that tasks are drained even if the later steps are slow or fail.
     const hasServers = worker !== undefined && (await this.#changeServers(backends, actual));
     if (served === undefined) return;
-    const plan = planProxy(backends, served, this.#refused);
+    const plan = this.#plan(backends, served);
     if (worker) this.#refusedRoutes = refusalProblems(plan.backends);
     const hasRest = worker !== undefined && (await this.#changeRest(plan));
     const host = await this.#examineHost();
@@ -138,10 +143,18 @@ export class HaproxySync {
     } finally {
       await this.#process.removeKeyFiles();
     }
-    const { backends: loaded } = planProxy(backends, served, this.#refused);
+    const { backends: loaded } = this.#plan(backends, served);
     const isPartial = !worker && this.isServing && loaded.some(({ refusal }) => refusal);
     if (isPartial) await this.apply(all, served, services);
     else this.#refusedRoutes = refusalProblems(loaded);
+  }
+
+  #plan(backends: readonly Backend[], served: ServedState): ProxyPlan {
+    return planProxy(backends, served, this.#refused, this.#options.isImpaired?.());
+  }
+
+  killIfHung(): Promise<boolean> {
+    return this.#process.killIfHung();
   }
 
   /** Returns a problem for each certificate in `served` and each route that HAProxy can't load. */
@@ -277,7 +290,7 @@ export class HaproxySync {
     host: HostSettings & { program: string },
   ) {
     for (;;) {
-      const plan = planProxy(backends, served, this.#refused);
+      const plan = this.#plan(backends, served);
       const contents = configFiles(plan, host);
       const errors = await this.#process.check(host.program, contents);
       if (errors === undefined) return;

@@ -8,6 +8,7 @@ import { existsSync } from 'node:fs';
 import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts';
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import type { RepairRecorder } from '../../proto/objects/self-tests.ts';
 import type { RouteFigures } from '../../proto/routes/figures.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
@@ -21,7 +22,7 @@ import { RoutesWatch } from './routes-watch.ts';
 import { ServedFile, type ServedFileOptions } from './served-file.ts';
 import { type ServedState, withRoutesUpdate } from './served-state.ts';
 import { StepQueue } from './step-queue.ts';
-import { TaskProbes } from './task-probes.ts';
+import { answersRequest, TaskProbes } from './task-probes.ts';
 
 /** How often a running HAProxy is checked. */
 const checkMs = 1_000;
@@ -38,6 +39,10 @@ export interface RouteServerOptions extends ServedFileOptions {
   readonly clock: Clock;
   /** Called when `sessions` has changed. */
   readonly onSessions?: () => void;
+  readonly isImpaired?: () => boolean;
+  readonly repairs?: RepairRecorder;
+  /** Called when the task at ADDRESS:PORT gives no responses. `answers` sends it a request. */
+  readonly onStalled?: (server: string, answers: () => Promise<boolean>) => void;
 }
 
 /** An open stream to the leader. Its revision numbers are valid only on this stream. */
@@ -67,6 +72,8 @@ export class RouteServer {
   #isKnown = false;
   #failure: RouteProblem | undefined;
   #drained: Promise<unknown> | undefined;
+  /** The result of `isImpaired` at the last change of HAProxy. */
+  #wasImpaired = false;
   /** The addresses of removed services' tasks. They are no endpoints any more, but may be finishing requests, as after a rename. */
   #leaving: readonly string[] = [];
 
@@ -199,6 +206,8 @@ export class RouteServer {
     await step().catch((error: unknown) => this.#onFailure(error));
     this.#report();
     this.#probe();
+    const { repairs } = this.#options;
+    if (this.#failure && repairs?.isAllowed && (await this.#haproxy.killIfHung())) repairs.record('haproxy');
     if (steps.isStopped || !this.#isInUse) return;
     steps.setTimer(this.#failure ? retryMs : checkMs, () => {
       void (this.#failure ? this.#sync() : steps.add(() => this.#run(() => this.#check())));
@@ -214,6 +223,7 @@ export class RouteServer {
   async #apply(): Promise<void> {
     const [served, connection] = [this.#served, this.#connection];
     const revision = connection?.receivedRevision ?? '';
+    this.#wasImpaired = this.#options.isImpaired?.() ?? false;
     if (this.#isUnwanted) {
       await this.#end(graceMs, () => this.#steps.isStopped || this.#served?.serves === true);
     } else if (this.#routes.isCurrent || (this.#hasRoutes && (await this.#haproxy.look()) === undefined)) {
@@ -234,7 +244,11 @@ export class RouteServer {
   }
 
   async #check(): Promise<void> {
-    if (await this.#haproxy.hasChanged()) return this.#apply();
+    const { isImpaired, onStalled, clock } = this.#options;
+    if ((await this.#haproxy.hasChanged()) || this.#wasImpaired !== (isImpaired?.() ?? false))
+      return this.#apply();
+    for (const { backend, server } of await this.#haproxy.stalled.find(this.#routes.table.backends))
+      onStalled?.(server, () => answersRequest(server, backend.definition, clock));
     await this.#save();
     await this.#haproxy.requests.releaseFinished();
     if (this.sessions.connected_addresses.length > 0) await this.#readSessions();

@@ -4,7 +4,7 @@
  */
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { formatRoutes, type RouteProtocol } from '../../proto/routes/route.ts';
+import { formatRoutes, type Route, type RouteProtocol } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
@@ -110,6 +110,17 @@ export class TaskProbes {
   }
 }
 
+/** Whether the task at `server` reacts to a request in any way. */
+export async function answersRequest(
+  server: string,
+  { host, protocol = 'http' }: Route,
+  clock: Clock,
+): Promise<boolean> {
+  return (
+    (await exchange(server, clock, protocols[protocol].greeting(host.replace('*', 'www')))) !== undefined
+  );
+}
+
 interface Greeting {
   readonly text?: string;
   readonly servername?: string;
@@ -133,24 +144,24 @@ const protocols: Record<RouteProtocol, { name: string; greeting(host: string): G
   },
 };
 
-/** Resolves with the first bytes of the answer, which are empty for a greeting without text. Resolves with undefined when there is no answer. */
+/** Resolves with the first bytes of the answer, which are empty for a greeting without text. Resolves with undefined on a timeout. */
 async function exchange(
   server: string,
   clock: Clock,
   { text, servername }: Greeting,
-): Promise<Buffer | 'refused' | undefined> {
+): Promise<Buffer | 'refused' | 'closed' | undefined> {
   const { host, port } = splitHostPort(server);
   const address = { host, port: Number(port) };
   const socket = servername
     ? connectTls({ ...address, servername, rejectUnauthorized: false })
     : connect(address);
-  const result = new Promise<Buffer | 'refused' | undefined>((resolve) => {
+  const result = new Promise<Buffer | 'refused' | 'closed'>((resolve) => {
     socket.on(servername ? 'secureConnect' : 'connect', () =>
       text ? socket.write(text) : resolve(Buffer.alloc(0)),
     );
-    socket.on('data', resolve).on('close', () => resolve(undefined));
+    socket.on('data', resolve).on('close', () => resolve('closed'));
     socket.on('error', ({ code }: NodeJS.ErrnoException) =>
-      resolve(code === 'ECONNREFUSED' ? 'refused' : undefined),
+      resolve(code === 'ECONNREFUSED' ? 'refused' : 'closed'),
     );
   });
   socket.unref();

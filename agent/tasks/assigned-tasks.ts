@@ -155,6 +155,11 @@ export class Worker {
     }));
   }
 
+  /** Returns the first process of a task, or 0 if it has none. */
+  pidOf(taskId: string): number {
+    return this.#tasks.get(taskId)?.status.container?.pid ?? 0;
+  }
+
   /** Calls `listener` whenever a task is added or its status changes. Returns a function that removes the listener. */
   onTasks(listener: () => void): () => void {
     this.#taskListeners.add(listener);

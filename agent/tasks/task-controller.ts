@@ -44,6 +44,8 @@ export interface TaskControllerOptions extends PreparationOptions, ClockAndLog {
   readonly semaphore: LimitFunction;
   /** Absent when the node can't have copies of replicated volumes. */
   readonly mirrors?: Pick<Mirrors, 'has'> | undefined;
+  /** Called with the container's image when the engine couldn't start a container. */
+  readonly onStartFailure?: (imageId: string | undefined) => void;
 }
 
 export interface TaskListener {
@@ -352,6 +354,7 @@ export class TaskController {
       // Inspect the container to get the exit code of the failed start, such as 127 for an unknown program.
       await this.#inspect();
       this.#status.setStartFailure();
+      if (typeof this.#view === 'object') this.#options.onStartFailure?.(this.#view.imageId);
       this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
     }
   }

@@ -37,6 +37,7 @@ import { DockerImages } from './docker-images.ts';
 import { DockerPauses } from './docker-pauses.ts';
 import { DockerStorage } from './docker-storage.ts';
 import { DockerVolumes } from './docker-volumes.ts';
+import { DockerRuntimeTests } from './runtime-tests.ts';
 
 const removalRetryMs = 100;
 const networkRetryMs = [25, 50, 100, 200, 400, 800];
@@ -68,6 +69,7 @@ export interface DockerEngineOptions {
 export class DockerEngine implements Engine {
   readonly copies: EngineCopies;
   readonly execs: DockerExecs;
+  readonly runtimeTests: DockerRuntimeTests;
   readonly host: DockerHost;
   readonly meter: DockerStats;
   readonly pauses: DockerPauses | undefined;
@@ -88,6 +90,7 @@ export class DockerEngine implements Engine {
     this.#address = options.address;
     this.#api = new EngineClient({ clock: options.clock, connectEngine: () => this.connect() });
     this.execs = new DockerExecs(this.#api);
+    this.runtimeTests = new DockerRuntimeTests(this.#api, (container) => this.remove(container));
     this.host = new DockerHost(this.#api);
     this.meter = new DockerStats(this.#api);
     const { pauseProgram, address } = options;

@@ -9,7 +9,7 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { connected, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
+import { connected, isBusy, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
@@ -92,6 +92,17 @@ export class DnsSupervisor implements DnsResponder {
       link.ask({ kind: 'listen', networks }),
     );
     return problems ?? ['DNS queries may not be answered: the DNS process is busy'];
+  }
+
+  /** Kills the DNS process if it answers no message and computes nothing. Resolves with whether it was killed. */
+  async killIfHung(): Promise<boolean> {
+    const { clock } = this.#options;
+    const link = this.#link;
+    if (!link?.pid) return false;
+    const answer = link.ask({ kind: 'state', desired: this.#desired }).catch(() => []);
+    if ((await within(clock, helloTimeoutMs, answer)) || (await isBusy(link.pid, clock))) return false;
+    sendSignal(link.pid, 'SIGKILL');
+    return true;
   }
 
   async #endPredecessors(): Promise<void> {

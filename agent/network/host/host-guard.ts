@@ -3,13 +3,14 @@
  * resolvers. Out: the state without the refused networks, the reasons, and the host's networks for the managers.
  */
 import type { EndpointsHostNetwork } from '../../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
+import type { RepairRecorder } from '../../../proto/objects/self-tests.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
-import type { DesiredDataPlane, DesiredNetwork } from '../desired-state.ts';
+import { bridgeName, type DesiredDataPlane, type DesiredNetwork } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import type { Problem } from '../network-readiness.ts';
 import { type HostListing, readHost } from './host-listing.ts';
-import { bridgeAddressCommands, subnetRefusal } from './subnet-refusal.ts';
+import { bridgeAddressCommands, isDamaged, subnetRefusal } from './subnet-refusal.ts';
 
 /** Route changes within this time are handled together, because bringing an interface up changes several routes. */
 const gatherMs = 1_000;
@@ -18,6 +19,7 @@ export interface HostGuardOptions extends ClockAndLog {
   readonly kernel: Kernel;
   /** Returns the managers' addresses as host:port. A network's subnet must not contain any of these addresses. */
   readonly managers?: (() => readonly string[]) | undefined;
+  readonly repairs?: RepairRecorder | undefined;
 }
 
 export class HostGuard {
@@ -72,6 +74,8 @@ export class HostGuard {
     const commands = this.#host && bridgeAddressCommands(this.#judged ?? [], this.#refusals, this.#host);
     try {
       await this.#options.kernel.ip(commands ?? []);
+      if (this.#accepted.some((network) => isDamaged(this.#host?.bridges.get(bridgeName(network)))))
+        this.#options.repairs?.record('interfaces');
       return [];
     } catch (error) {
       return [{ message: messageOf(error) }];

@@ -15,11 +15,17 @@ import type { Kernel } from '../kernel/kernel.ts';
 /** The alias of a bridge whose addresses were removed because its subnet is refused. */
 export const refusedAlias = 'shoal-refused';
 
+export interface BridgeState {
+  readonly hasAddress: boolean;
+  readonly isRefused: boolean;
+  readonly isDown: boolean;
+}
+
 export interface HostListing {
   /** The host's networks, most important first. */
   readonly networks: readonly HostNetwork[];
   /** The data plane's bridges by name. */
-  readonly bridges: ReadonlyMap<string, { readonly hasAddress: boolean; readonly isRefused: boolean }>;
+  readonly bridges: ReadonlyMap<string, BridgeState>;
 }
 
 const separator = '== next ==';
@@ -61,7 +67,12 @@ export function parseHost(output: string): HostListing {
   const bridges = links.flatMap((line) => {
     const name = /^\d+: (shoal\d+):/.exec(line)?.[1];
     const hasAddress = addresses.some(({ Device }) => Device === name);
-    return name ? [[name, { hasAddress, isRefused: line.includes(`alias ${refusedAlias}`) }] as const] : [];
+    const state = {
+      hasAddress,
+      isRefused: line.includes(`alias ${refusedAlias}`),
+      isDown: !/[<,]UP[,>]/.test(line),
+    };
+    return name ? [[name, state] as const] : [];
   });
   return { networks: mostImportant(distinct), bridges: new Map(bridges) };
 }

@@ -3,7 +3,7 @@ import { overlapWithHost, type ReachedNode, subnetRemedy } from '../../../proto/
 import { ingressVxlanId } from '../../../proto/objects/host-networks.ts';
 import { parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName, type DesiredNetwork } from '../desired-state.ts';
-import { type HostListing, refusedAlias } from './host-listing.ts';
+import { type BridgeState, type HostListing, refusedAlias } from './host-listing.ts';
 
 /**
  * Returns why the node refuses `network`, or undefined if it accepts the network. `managers` are addresses without ports.
@@ -34,7 +34,8 @@ export function subnetRefusal(
 
 /**
  * Returns `ip -batch` commands that remove a refused network's addresses, and thus its routes, from its bridge. This is needed
- * because the engine keeps a network that containers use. The addresses are restored when the network is accepted again.
+ * because the engine keeps a network that containers use. The addresses are restored when the network is accepted again, or
+ * when another program has removed them.
  */
 export function bridgeAddressCommands(
   networks: readonly DesiredNetwork[],
@@ -51,8 +52,13 @@ export function bridgeAddressCommands(
         ? []
         : [`link set ${name} alias ${refusedAlias}`, `address flush dev ${name} scope global`];
     }
-    if (!bridge.isRefused) return [];
     const addresses = network.gateways.map((gateway) => `address replace ${gateway} dev ${name}`);
-    return [...addresses, `link set ${name} alias shoal`];
+    if (bridge.isRefused) return [...addresses, `link set ${name} alias shoal`];
+    return isDamaged(bridge) ? [...addresses, `link set ${name} up`] : [];
   });
+}
+
+/** Whether another program has taken a bridge down, or has removed its addresses. */
+export function isDamaged(bridge: BridgeState | undefined): boolean {
+  return bridge !== undefined && !bridge.isRefused && (bridge.isDown || !bridge.hasAddress);
 }

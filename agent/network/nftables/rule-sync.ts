@@ -37,6 +37,7 @@ interface Listing {
 export class RuleSync {
   readonly #kernel: Kernel;
   readonly #options: () => RulesetOptions;
+  readonly #onRepair: () => void;
   readonly #ports = new PortReservations();
   readonly #proxy: TcpProxy;
   #programmedState: DesiredDataPlane | undefined;
@@ -46,7 +47,9 @@ export class RuleSync {
   /** Incremented when a change starts and when it ends, to detect changes that happen during a read. */
   #turns = 0;
 
-  constructor(kernel: Kernel, clock: Clock, options: () => RulesetOptions) {
+  /** `onRepair` is called after rules that another program had changed were restored. */
+  constructor(kernel: Kernel, clock: Clock, options: () => RulesetOptions, onRepair = () => {}) {
+    this.#onRepair = onRepair;
     this.#kernel = kernel;
     this.#proxy = new TcpProxy(clock, bothFamilies);
     this.#options = options;
@@ -127,9 +130,13 @@ export class RuleSync {
     const programmed = listing === undefined ? this.#programmedState : undefined;
     const options = this.#options();
     let commands: readonly string[];
+    let wasChanged = false;
     if (programmed === undefined) {
       const { text } = listing && this.#isCurrent(listing) ? listing : await this.#readRuleset();
-      commands = rulesetCommands(parseRuleset(text), buildRuleset(allowed, options));
+      const [actual, left] = [parseRuleset(text), this.#programmedState];
+      commands = rulesetCommands(actual, buildRuleset(allowed, options));
+      if (left && commands.length > 0)
+        wasChanged = rulesetCommands(actual, buildRuleset(left, options)).length > 0;
     } else {
       commands = ruleChanges(programmed, allowed, options);
     }
@@ -142,6 +149,7 @@ export class RuleSync {
       });
     }
     this.#programmedState = allowed;
+    if (wasChanged) this.#onRepair();
     if (commands.length > 0) this.#onPublished(programmed, allowed);
     return desired;
   }

@@ -28,7 +28,10 @@ describe('the network listing of a host', () => {
         'default via fe80::1 dev eth0 proto ra metric 100 pref medium',
       ],
       ['# nameserver 10.1.1.1', 'nameserver 127.0.0.53', 'nameserver 10.2.0.2', 'nameserver 10.2.0.2'],
-      ['5: shoal5700000: <UP> mtu 1450', '6: shoal4097: <UP> mtu 1450\\    alias shoal-refused'],
+      [
+        '5: shoal5700000: <UP> mtu 1450',
+        '6: shoal4097: <BROADCAST,LOWER_UP> mtu 1450\\    alias shoal-refused',
+      ],
     );
     assert.deepEqual(
       networks.map(({ Kind, Address }) => `${Kind} ${Address}`),
@@ -50,8 +53,8 @@ describe('the network listing of a host', () => {
       ],
     );
     assert.deepEqual(Object.fromEntries(bridges), {
-      shoal5700000: { hasAddress: true, isRefused: false },
-      shoal4097: { hasAddress: false, isRefused: true },
+      shoal5700000: { hasAddress: true, isRefused: false, isDown: false },
+      shoal4097: { hasAddress: false, isRefused: true, isDown: true },
     });
   });
 

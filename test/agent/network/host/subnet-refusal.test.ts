@@ -46,7 +46,9 @@ describe('the subnet check', () => {
   for (const [title, subnet, when, reason] of cases) {
     it(`refuses a subnet that ${title}: ${when}`, () => {
       const refusal = (vxlanId: number, bridge?: { isRefused: boolean }) => {
-        const bridges = new Map(bridge ? [[`shoal${vxlanId}`, { ...bridge, hasAddress: true }]] : []);
+        const bridges = new Map(
+          bridge ? [[`shoal${vxlanId}`, { ...bridge, hasAddress: true, isDown: false }]] : [],
+        );
         return subnetRefusal(network(vxlanId, { subnets: [subnet] }), { networks, bridges }, ['10.4.0.9']);
       };
       const [unused, inUse] = [

@@ -1,0 +1,101 @@
+/** The tests of what a node needs to start containers: its disks, its container runtime, and the start itself. */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type Clock, within } from '../../proto/runtime/runtime.ts';
+import type { Engine } from '../engine/engine.ts';
+import { ShellPool } from '../network/kernel/shell-pool.ts';
+import type { SelfTest } from './test-runner.ts';
+import type { Failure } from './verdict.ts';
+
+const diskEveryMs = 10_000;
+/** The engine starts several programs for each test of the runtime or of a start. */
+const runtimeEveryMs = 60_000;
+const soonMs = 10_000;
+/** Three attempts wait for the same work, which thus has about 20 s. By then, an engine that hangs as a whole is known to be silent. */
+const attemptMs = 6_000;
+/** A full disk is a problem of its own, and the engine replaces its directory for temporary files when it starts. */
+const harmlessWriteError = /No space left|quota exceeded|No such file/;
+
+export interface HostTestsOptions {
+  readonly clock: Clock;
+  readonly engine: Pick<Engine, 'runtimeTests'>;
+  readonly dataDir: string;
+  readonly engineRoot: () => string | undefined;
+  readonly isEngineAvailable: () => boolean;
+}
+
+export class HostTests {
+  /** The image of the last task that couldn't start. */
+  suspectImage: string | undefined;
+  readonly #options: HostTestsOptions;
+  /** A write to a stalled disk never returns, and would occupy one of Node's four threads for files. */
+  readonly #shells = new ShellPool();
+  /** The files that could be written once. A daemon in a container may see the engine's directory read-only, or not at all. */
+  readonly #written = new Set<string>();
+  /** The work that has not ended yet, by test. */
+  readonly #pending = new Map<string, Promise<string>>();
+
+  constructor(options: HostTestsOptions) {
+    this.#options = options;
+  }
+
+  group(): SelfTest[] {
+    return [
+      ...this.#disks().map(({ directory, file }) => ({
+        id: `disk ${directory}`,
+        everyMs: diskEveryMs,
+        run: () => this.#testDisk(directory, file),
+      })),
+      { id: 'runtime', everyMs: runtimeEveryMs, soonMs, run: () => this.#testRuntime() },
+      { id: 'start', everyMs: Number.POSITIVE_INFINITY, soonMs, run: () => this.#testStart() },
+    ];
+  }
+
+  async removeFiles(): Promise<void> {
+    for (const file of this.#written) await rm(file, { force: true }).catch(() => {});
+  }
+
+  #disks(): { directory: string; file: string }[] {
+    const { dataDir, engineRoot } = this.#options;
+    const root = engineRoot();
+    return [
+      { directory: dataDir, file: join(dataDir, 'agent', 'write-test') },
+      ...(root ? [{ directory: root, file: join(root, 'tmp', 'shoal-write-test') }] : []),
+    ];
+  }
+
+  async #testDisk(directory: string, file: string): Promise<Failure | undefined> {
+    const write = async () => {
+      const command = ['dd', 'if=/dev/zero', `of=${file}`, 'count=1', 'conv=notrunc,fdatasync'];
+      const { code, errors } = await this.#shells.run(command, '');
+      if (code === 0) this.#written.add(file);
+      return code === 0 || harmlessWriteError.test(errors)
+        ? ''
+        : (errors.split('\n')[0]?.split(': ').at(-1) ?? '');
+    };
+    const error = (await this.#await(file, write)) ?? 'a write does not return';
+    return error && this.#written.has(file)
+      ? { test: 'disk', subject: '', detail: `${directory}: ${error}` }
+      : undefined;
+  }
+
+  async #testRuntime(): Promise<Failure | undefined> {
+    const { engine, isEngineAvailable } = this.#options;
+    const ask = async () => ((await engine.runtimeTests?.isRuntimeUp()) === false ? 'it is not running' : '');
+    const detail = (await this.#await('runtime', ask)) ?? 'it hangs';
+    return detail && isEngineAvailable() ? { test: 'runtime', subject: '', detail } : undefined;
+  }
+
+  async #testStart(): Promise<Failure | undefined> {
+    const detail =
+      this.suspectImage && (await this.#options.engine.runtimeTests?.whyNothingStarts(this.suspectImage));
+    return detail ? { test: 'start', subject: '', detail } : undefined;
+  }
+
+  /** Resolves with undefined on a timeout. Work that an earlier attempt has begun is not begun again. */
+  #await(key: string, begin: () => Promise<string>): Promise<string | undefined> {
+    const work = this.#pending.get(key) ?? begin().finally(() => this.#pending.delete(key));
+    this.#pending.set(key, work);
+    return within(this.#options.clock, attemptMs, work);
+  }
+}

@@ -1,0 +1,138 @@
+/** The tests of what a node's tasks need from their host: kernel settings, DNS, and NAT for outside addresses. */
+import { readFileSync } from 'node:fs';
+import { dnsServerPort } from '../../proto/options/ports.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
+import { isIpv6 } from '../../proto/syntax/ip-address.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { readFirewall } from '../maintenance/maintenance.ts';
+import type { DesiredDataPlane } from '../network/desired-state.ts';
+import { HostResolver } from '../network/dns/host-resolver.ts';
+import { engineResolver } from '../network/dns/resolver-settings.ts';
+import type { Kernel } from '../network/kernel/kernel.ts';
+import { runProbe } from '../network/probe/probe.ts';
+import { neededSettings, settingText } from '../network/reconcile-plan.ts';
+import { answersQuery, probeTask } from './packet-probes.ts';
+import type { ProbeTarget } from './probe-targets.ts';
+import { roundMs, type SelfTest } from './test-runner.ts';
+import type { Failure } from './verdict.ts';
+
+/** These tests start processes, so they run mainly after another program has changed the firewall. */
+export const firewallTestIds = ['nat', 'names in a task'] as const;
+const afterFirewallChanges = { everyMs: 300_000, soonMs: 15_000 };
+const resolverEveryMs = 10_000;
+const queryTimeoutMs = 2_000;
+const dnsPort = 53;
+
+export interface NetworkTestsOptions {
+  readonly clock: Clock;
+  readonly kernel: Kernel;
+  readonly checkKernel: () => void;
+  readonly restartHungNames: () => Promise<void>;
+  /** Returns the first process of one of the node's tasks, or 0 if it has none. */
+  readonly pidOf: (taskId: string) => number;
+}
+
+export class NetworkTests {
+  readonly #options: NetworkTestsOptions;
+  readonly #resolver: HostResolver;
+  /** A host may never have had a DNS server. */
+  #hasResolverAnswered = false;
+  #turn = 0;
+
+  constructor(options: NetworkTestsOptions) {
+    this.#options = options;
+    this.#resolver = new HostResolver(options.clock);
+  }
+
+  /** `own` are the node's own tasks. */
+  group(desired: DesiredDataPlane, own: readonly ProbeTarget[]): SelfTest[] {
+    const { checkKernel, restartHungNames } = this.#options;
+    const named = own.filter(({ network }) => !network.isIngress);
+    const [natId, namesId] = firewallTestIds;
+    const tests: SelfTest[] = [
+      { id: 'settings', everyMs: roundMs, run: async () => testSettings(desired), repair: checkKernel },
+    ];
+    if (desired.services.length > 0)
+      tests.push({ id: 'resolver', everyMs: resolverEveryMs, run: () => this.#testResolver() });
+    if (own.length > 0) tests.push({ id: natId, ...afterFirewallChanges, run: () => this.#testNat(own) });
+    if (named.length > 0)
+      tests.push(
+        { id: 'names', everyMs: roundMs, run: () => this.#testNames(named), repair: restartHungNames },
+        { id: namesId, ...afterFirewallChanges, run: () => this.#testNamesInTask(named) },
+      );
+    return tests;
+  }
+
+  #next(targets: readonly ProbeTarget[]): ProbeTarget {
+    this.#turn += 1;
+    return targets[this.#turn % targets.length]!;
+  }
+
+  async #testNames(targets: readonly ProbeTarget[]): Promise<Failure | undefined> {
+    const { source, address } = this.#next(targets);
+    // Unlike the service's name, a task's address is in the zone even while an update takes the service off the network.
+    const name = `${address.split('.').reverse().join('.')}.in-addr.arpa`;
+    const server = { address: source, port: dnsServerPort };
+    return (await answersQuery(server, { type: 'PTR', name }, this.#options.clock))
+      ? undefined
+      : failure('names');
+  }
+
+  /** Only a query from a task passes the host's firewall. */
+  async #testNamesInTask(targets: readonly ProbeTarget[]): Promise<Failure | undefined> {
+    const { kernel, clock, pidOf } = this.#options;
+    const target = this.#next(targets);
+    const pid = pidOf(target.taskId);
+    if (pid === 0) return undefined;
+    const probe = {
+      pid,
+      own_address: target.address,
+      name: `tasks.${target.service.name}`,
+      timeout_ms: queryTimeoutMs,
+    };
+    const { lookup, dns_server } = await runProbe(kernel, probe);
+    if (dns_server !== engineResolver || (lookup !== 'timeout' && lookup !== 'refused')) return undefined;
+    // A task that has lost its whole network says nothing about the node.
+    return (await probeTask(target, clock)) === 'answers' ? failure('names') : undefined;
+  }
+
+  async #testResolver(): Promise<Failure | undefined> {
+    const { nameservers } = await this.#resolver.settings();
+    for (const address of nameservers) {
+      if (!(await answersQuery({ address, port: dnsPort }, { type: 'NS', name: '.' }, this.#options.clock)))
+        continue;
+      this.#hasResolverAnswered = true;
+      return undefined;
+    }
+    return this.#hasResolverAnswered
+      ? failure('resolver', nameservers.join(', ') || 'none is configured')
+      : undefined;
+  }
+
+  async #testNat(targets: readonly ProbeTarget[]): Promise<Failure | undefined> {
+    const { MasqueradedSubnets: masqueraded } = await readFirewall(this.#options.kernel);
+    if (masqueraded === undefined) return undefined;
+    const lacking = [...new Set(targets.map(({ network }) => network))].filter(
+      ({ isInternal, subnets }) =>
+        !isInternal && !subnets.some((one) => !isIpv6(one) && masqueraded.includes(one)),
+    );
+    return lacking.length === 0 ? undefined : failure('nat', shortList(lacking.map(({ name }) => name)));
+  }
+}
+
+/** These files never block. One is missing if the kernel lacks its module, which the node reports otherwise. */
+function testSettings(desired: DesiredDataPlane): Failure | undefined {
+  const read = (path: string) => {
+    try {
+      return readFileSync(`/proc/sys/${path}`, 'utf8').trim();
+    } catch {
+      return undefined;
+    }
+  };
+  const wrong = [...neededSettings(desired)].filter(([path, value]) => (read(path) ?? value) !== value);
+  return wrong.length === 0 ? undefined : failure('settings', wrong.map(settingText).join(', '));
+}
+
+function failure(test: Failure['test'], detail = ''): Failure {
+  return { test, subject: '', detail };
+}
