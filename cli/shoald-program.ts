@@ -48,6 +48,7 @@ import {
   takeReadyNotifier,
   writesToJournal,
 } from './daemon/service/systemd.ts';
+import { startWatchdog } from './daemon/service/watchdog.ts';
 import { proxyVariableAdvice, proxyVariableOf } from './proxy-settings.ts';
 import { realClock, realRandom } from './runtime.ts';
 import { UsageError } from './usage-error.ts';
@@ -182,6 +183,7 @@ async function run(flags: Flags): Promise<void> {
   });
   const metrics = serveMonitoring(flags.metricsAddr, daemon, log);
   endOnSignal(daemon, api, metrics, log);
+  startWatchdog({ clock: realClock, log, runDir, mayBeRestarted: () => daemon.mayBeRestarted });
   await notifyReady();
 }
 

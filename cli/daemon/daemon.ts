@@ -153,6 +153,12 @@ export class Daemon implements ApiHost {
     await this.#member?.stop(true, end);
   }
 
+  /** Whether a watchdog may kill this daemon. With autolock, a manager would return locked. */
+  get mayBeRestarted(): boolean {
+    if (this.#isEnding || !this.#member?.agent.mayRepair) return false;
+    return this.#member.manager?.manager.sealedUnder() === undefined;
+  }
+
   membership(): Membership {
     return membershipOf(this.#state, () => this.#requireIdentity().certificate.nodeId as NodeId);
   }

@@ -14,6 +14,7 @@ export const shellPrograms = [
   'agent/volumes/mirrors/flusher.sh',
   'agent/volumes/transfer/without-links.sh',
   'cli/daemon/audit/local-client.pl',
+  'cli/daemon/service/watchdog.pl',
   ...[
     'detached.sh',
     'facts.sh',

@@ -15,6 +15,7 @@ const slowFolders = [
   'cli/client',
   'cli/clusters',
   'cli/daemon/addresses',
+  'cli/daemon/service',
   'cli/notify',
   'cli/routes',
   'cli/setup/package',
