@@ -4,6 +4,7 @@ import type { Bench } from './bench-options.ts';
 import { convergence } from './convergence.ts';
 import { dashboard } from './dashboard/dashboard.ts';
 import { dataplane } from './dataplane/dataplane.ts';
+import { degraded } from './degraded.ts';
 import { dependencies } from './dependencies.ts';
 import { failover } from './failover.ts';
 import { images } from './images/images.ts';
@@ -25,6 +26,7 @@ import { volumes } from './volumes/volumes.ts';
 export const benches: readonly Bench[] = [
   startup,
   failover,
+  degraded,
   raft,
   raftGrowth,
   raftScale,

@@ -110,6 +110,8 @@ export interface ShoaldOptions {
   readonly flags?: readonly string[];
   /** Additional environment variables for the daemon, each as NAME=VALUE. */
   readonly environment?: readonly string[];
+  /** A command that gets the daemon's command line as its arguments. */
+  readonly launcher?: readonly string[];
   /** Starts the daemon without --listen-addr and --advertise-addr, as the package does. */
   readonly choosesAddresses?: true;
 }
@@ -210,7 +212,10 @@ export class LabHost {
     mkdirSync(this.dataDir, { recursive: true });
     if (!this.#hasOwnKernel) rmSync(this.shoalSocket, { force: true });
     const log = openSync(this.logPath, 'a');
-    const set = options.environment ? ['env', ...options.environment] : [];
+    const set = [
+      ...(options.environment ? ['env', ...options.environment] : []),
+      ...(options.launcher ?? []),
+    ];
     this.#daemon = spawn(script, ['exec', this.name, ...set, ...this.#shoaldProgram(options)], {
       env: this.#lab.environment,
       stdio: ['ignore', log, log],

@@ -17,7 +17,7 @@ const scheduling = [
 const cluster = [
   ...scheduling,
   ...below('manager', 'api exec logs port problems reports usage'),
-  ...below('agent', 'docker-socket network streams'),
+  ...below('agent', 'docker-socket network self-tests streams'),
   ...below('cli', '* client commands daemon flags output'),
   'deploy/*',
 ];
@@ -91,7 +91,7 @@ export const table: readonly Row[] = [
   },
   { checks: ['cli/setup'], covers: clusterWith(setup) },
   { checks: ['lab/volumes'], covers: clusterWith(compose, dashboard, diagnosis, volumes) },
-  { checks: below('lab', 'nat networks'), covers: clusterWith(compose, diagnosis, routes) },
+  { checks: below('lab', 'degraded nat networks'), covers: clusterWith(compose, diagnosis, routes) },
   {
     checks: [...below('lab', 'comparison services'), 'campaign/flags'],
     covers: clusterWith(compose, diagnosis, images, volumes),
