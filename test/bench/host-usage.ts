@@ -16,19 +16,7 @@ const tickMs = 10;
 
 /** Adds up the usage of all processes on the host whose executable has the name `program`. */
 export function usageOf(host: LabHost, program: string): Usage {
-  const init = Number.parseInt(readFileSync(join(dirname(host.dockerSocket), 'pid'), 'utf8'), 10);
-  const namespace = readlinkSync(`/proc/${init}/ns/pid`);
-  const processes = readdirSync('/proc').flatMap((pid) => {
-    try {
-      if (readlinkSync(`/proc/${pid}/ns/pid`) !== namespace) return [];
-      if (basename(readlinkSync(`/proc/${pid}/exe`)) !== program) return [];
-      const read = (name: string) => readFileSync(`/proc/${pid}/${name}`, 'utf8');
-      return [{ fields: read('stat').split(') ').at(-1)!.split(' '), status: read('status') }];
-    } catch {
-      // The entry is not a process, or the process has exited.
-      return [];
-    }
-  });
+  const processes = processesOn(host).filter((one) => one.program === program);
   const sum = (valueIn: (one: (typeof processes)[number]) => number) =>
     processes.reduce((total, one) => total + valueIn(one), 0);
   const megabytes = (field: string) =>
@@ -39,4 +27,26 @@ export function usageOf(host: LabHost, program: string): Usage {
     resident: megabytes('VmRSS'),
     anonymous: megabytes('RssAnon'),
   };
+}
+
+/** The CPU time of all processes on the host, including those that have ended. Containers don't count. */
+export function cpuMsOfHost(host: LabHost): number {
+  const ticks = processesOn(host).flatMap(({ fields }) => fields.slice(11, 15));
+  return ticks.reduce((total, one) => total + Number(one) * tickMs, 0);
+}
+
+function processesOn(host: LabHost): { program: string; fields: string[]; status: string }[] {
+  const init = Number.parseInt(readFileSync(join(dirname(host.dockerSocket), 'pid'), 'utf8'), 10);
+  const namespace = readlinkSync(`/proc/${init}/ns/pid`);
+  return readdirSync('/proc').flatMap((pid) => {
+    try {
+      if (readlinkSync(`/proc/${pid}/ns/pid`) !== namespace) return [];
+      const program = basename(readlinkSync(`/proc/${pid}/exe`));
+      const read = (name: string) => readFileSync(`/proc/${pid}/${name}`, 'utf8');
+      return [{ program, fields: read('stat').split(') ').at(-1)!.split(' '), status: read('status') }];
+    } catch {
+      // The entry is not a process, or the process has exited.
+      return [];
+    }
+  });
 }

@@ -9,6 +9,7 @@ import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { usageOf } from '../host-usage.ts';
 import { labUp, MeasuredCluster, type Side } from '../measured-cluster.ts';
 import type { Limit, Metric } from '../report.ts';
+import { measureGrowth } from './idle-growth.ts';
 
 const { managers, workers } = sized({ managers: 3, workers: 2 }, { managers: 2, workers: 1 });
 /** V8 and Go release their startup memory only after some idle time. */
@@ -40,9 +41,12 @@ type Figure = Exclude<keyof Sample, 'side' | 'role'>;
 
 export const idle: Bench = {
   name: 'idle',
-  description: `CPU time and memory of ${managers} managers and ${workers} workers at rest; peer: Docker Swarm`,
+  description: `CPU time and memory of ${managers} managers and ${workers} workers at rest; peers: Docker Swarm, and the previous release`,
   missing: labMissing,
-  run: measure,
+  run: async (options) => [
+    ...(await measure(options)),
+    ...(options.withPeer ? await measureGrowth(options) : []),
+  ],
 };
 
 async function measure({ runs = 1, withPeer, progress }: BenchOptions): Promise<Metric[]> {
