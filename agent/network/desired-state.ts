@@ -90,6 +90,8 @@ export interface Endpoint {
   readonly addresses: Readonly<Record<string, readonly string[]>>;
   /** Whether the endpoint is excluded from new connections. */
   readonly isDraining: boolean;
+  /** Set if it is this node that has excluded the endpoint, after a test. */
+  readonly isAvoided?: true;
   /** The endpoint's share of new connections, relative to the service's other endpoints. Defaults to 1. */
   readonly weight?: number;
   /** HOST[/PATH] → the task's port for that route, if it differs from the port in the service's label. */

@@ -31,7 +31,9 @@ export function withoutSilentTasks(desired: DesiredDataPlane, silent: ReadonlySe
     const isSilent = servingOf(service).map(({ taskId }) => silent.has(taskId));
     if (!isSilent.includes(true) || !isSilent.includes(false)) return service;
     const endpoints = service.endpoints.map((one) =>
-      silent.has(one.taskId) ? { ...one, isDraining: true } : one,
+      silent.has(one.taskId) && !one.isDraining
+        ? { ...one, isDraining: true, isAvoided: true as const }
+        : one,
     );
     return { ...service, endpoints };
   });

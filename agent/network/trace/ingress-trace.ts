@@ -16,6 +16,7 @@ import {
   sendsProxyHeader,
 } from '../proxy/proxied-ports.ts';
 import {
+  avoidedAddresses,
   brokenPath,
   brokenStep,
   choiceAmong,
@@ -76,9 +77,19 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
   const { steps, targets } = isByProxy
     ? throughProxy(connection, service, network, context)
     : throughRules(connection, service, network, context);
+  const avoided = avoidedAddresses(service.endpoints, network, false)
+    .filter((one) => targets.length > 0 && !targets.some((target) => target.address === one))
+    .map((one) =>
+      targetOf(one, network, endpointAt([service], network.id, one), (endpoint) =>
+        stepsToNode(endpoint, network, context),
+      ),
+    );
   const family = connection.isIpv6 ? 'IPv6' : 'IPv4';
   const address = `${family}, port ${port}/${protocol}`;
-  return { steps: [...driftWarning(context), known], ways: [{ address, steps, targets }] };
+  return {
+    steps: [...driftWarning(context), known],
+    ways: [{ address, steps, targets: [...targets, ...avoided] }],
+  };
 }
 
 function keyOf({ port, protocol }: Pick<PublishedConnection, 'port' | 'protocol'>): string {

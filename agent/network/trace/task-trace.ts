@@ -195,16 +195,16 @@ function pathTo(found: Found, connection: Connection, context: TraceContext): Tr
   if (!isAnswered) return brokenPath(`this node does not answer for ${address} on bridge ${bridge}`);
   const table = actual.ruleset.get(inetTable);
   const map = six ? 'shoal_vips6' : 'shoal_vips4';
-  const serves = desired.services
+  const endpoints = desired.services
     .filter(
       ({ name, networks }) =>
         name === serviceName && networks.some(({ networkId }) => networkId === network.id),
     )
-    .flatMap(({ endpoints }) => endpoints)
-    .some(
-      ({ isDraining, addresses }) =>
-        !isDraining && (addresses[network.id] ?? []).some((one) => isIpv6(one) === six),
-    );
+    .flatMap((service) => service.endpoints);
+  const serves = endpoints.some(
+    ({ isDraining, addresses }) =>
+      !isDraining && (addresses[network.id] ?? []).some((one) => isIpv6(one) === six),
+  );
   if (!isLookedUp(table, map)) {
     return brokenPath(
       'the rules for virtual addresses are missing in the kernel (chain shoal_pre of table inet shoal)',
@@ -223,7 +223,19 @@ function pathTo(found: Found, connection: Connection, context: TraceContext): Tr
   const rules = table?.chains.get(chain)?.rules ?? [];
   const addresses = destinationsOf(rules);
   if (addresses.length === 0) return brokenPath(`chain ${chain} of table inet shoal is empty`);
-  return { steps: [passingStep(sentOnTo(addresses, rules, chain))], targets: addresses.map(targetAt) };
+  const targets = [...new Set([...addresses, ...avoidedAddresses(endpoints, network, six)])].map(targetAt);
+  return { steps: [passingStep(sentOnTo(addresses, rules, chain))], targets };
+}
+
+/** The rules leave these tasks out, but the reason for that is what a trace should find. */
+export function avoidedAddresses(
+  endpoints: readonly Endpoint[],
+  network: DesiredNetwork,
+  six: boolean,
+): string[] {
+  return endpoints
+    .flatMap(({ isAvoided, addresses }) => (isAvoided ? (addresses[network.id] ?? []) : []))
+    .filter((one) => isIpv6(one) === six);
 }
 
 /** Describes where a chain's rules send connections. */
@@ -289,8 +301,9 @@ function stepsToward(
 }
 
 export function stepsToNode(endpoint: Endpoint, network: DesiredNetwork, context: TraceContext): Step[] {
-  const draining =
-    'the task is stopping, or does not answer this node: it gets no new connections once the rules are updated';
+  const draining = endpoint.isAvoided
+    ? 'the task gets no new connections from this node, because it or its node has failed a self-test'
+    : 'the task is stopping: it gets no new connections once the rules are updated';
   const rest =
     endpoint.nodeId === context.options.nodeId
       ? passingStep(`stays on this node, on bridge ${bridgeName(network)}`)
