@@ -30,12 +30,11 @@ export class StalledServers {
     this.#lookedAtMs = nowMs;
     const before = this.#busy;
     this.#busy = new Map();
-    const busy = groupBy(
-      parseBusyServers(await this.#process.ask('show servers conn')),
-      (id) => id.split('/')[0]!,
-    );
+    const busy = new Set(parseBusyServers(await this.#process.ask('show servers conn')));
+    // The clients of the last look may have given up meanwhile.
+    const watched = groupBy([...new Set([...before.keys(), ...busy])], (id) => id.split('/')[0]!);
     const stalled = [];
-    for (const [name, ids] of [...busy].filter(([name]) => shared.has(name)).slice(0, mostBackends)) {
+    for (const [name, ids] of [...watched].filter(([name]) => shared.has(name)).slice(0, mostBackends)) {
       const backend = shared.get(name)!;
       for (const [server, counts] of parseServerCounts(await this.#process.ask(`show stat ${name} 4 -1`))) {
         const id = `${name}/${server}`;
@@ -43,7 +42,8 @@ export class StalledServers {
         const { responses, suspectedAt } = before.get(id) ?? {};
         const isStalled = responses === counts.responses && suspectedAt !== counts.requests;
         if (isStalled) stalled.push({ backend, server });
-        this.#busy.set(id, { ...counts, suspectedAt: isStalled ? counts.requests : suspectedAt });
+        if (busy.has(id))
+          this.#busy.set(id, { ...counts, suspectedAt: isStalled ? counts.requests : suspectedAt });
       }
     }
     return stalled;

@@ -160,7 +160,7 @@ export class Worker {
     return this.#tasks.get(taskId)?.status.container?.pid ?? 0;
   }
 
-  /** Calls `listener` whenever a task is added or its status changes. Returns a function that removes the listener. */
+  /** Calls `listener` whenever a task is added, or its status or desired state changes. Returns a function that removes the listener. */
   onTasks(listener: () => void): () => void {
     this.#taskListeners.add(listener);
     return () => this.#taskListeners.delete(listener);
@@ -239,8 +239,10 @@ export class Worker {
   #assign(task: WireTask): void {
     const controller = this.#tasks.get(task.id ?? '');
     if (controller !== undefined) {
+      const hasNewGoal = controller.task.desired_state !== task.desired_state;
       controller.update(task);
       this.#options.taskStore.put({ task, status: controller.status });
+      if (hasNewGoal) this.#notifyListeners();
       return;
     }
     const stored = this.#storedStatuses.get(task.id ?? '');
