@@ -118,6 +118,7 @@ function createSelfTests(
   });
   const selfTests = new SelfTests({
     ...options,
+    repairs,
     desired: () => plane().withAllTasks,
     checkKernel: () => plane().checkKernel(),
     restartHungNames: async () => {

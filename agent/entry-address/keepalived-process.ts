@@ -3,13 +3,13 @@ import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
-  isBusy,
   moveToOwnScope,
   pidInFile,
   sendSignal,
   startDetached,
 } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
+import { isBusy } from '../../proto/runtime/process-activity.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { addressesIn } from './keepalived-config.ts';

@@ -8,7 +8,6 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import {
   connected,
-  isBusy,
   moveToOwnScope,
   pidInFile,
   sendSignal,
@@ -16,6 +15,7 @@ import {
 } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { isBusy } from '../../proto/runtime/process-activity.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { keepInMemory, removeFromMemory } from '../tasks/secret-files.ts';

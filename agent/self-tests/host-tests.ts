@@ -2,6 +2,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
+import { lacksRoom } from '../engine/disk-fullness.ts';
+import { readDiskUse } from '../engine/disk-use.ts';
 import type { Engine } from '../engine/engine.ts';
 import { ShellPool } from '../network/kernel/shell-pool.ts';
 import type { SelfTest } from './test-runner.ts';
@@ -13,7 +15,7 @@ const runtimeEveryMs = 60_000;
 const soonMs = 10_000;
 /** Three attempts wait for the same work, which thus has about 20 s. By then, an engine that hangs as a whole is known to be silent. */
 const attemptMs = 6_000;
-/** A full disk is a problem of its own, and the engine replaces its directory for temporary files when it starts. */
+/** A full disk is measured instead, and the engine replaces its directory for temporary files when it starts. */
 const harmlessWriteError = /No space left|quota exceeded|No such file/;
 
 export interface HostTestsOptions {
@@ -69,6 +71,7 @@ export class HostTests {
       const command = ['dd', 'if=/dev/zero', `of=${file}`, 'count=1', 'conv=notrunc,fdatasync'];
       const { code, errors } = await this.#shells.run(command, '');
       if (code === 0) this.#written.add(file);
+      if (await this.#isOwnDiskFull(directory)) return 'the disk is full';
       return code === 0 || harmlessWriteError.test(errors)
         ? ''
         : (errors.split('\n')[0]?.split(': ').at(-1) ?? '');
@@ -77,6 +80,14 @@ export class HostTests {
     return error && this.#written.has(file)
       ? { test: 'disk', subject: '', detail: `${directory}: ${error}` }
       : undefined;
+  }
+
+  /** A full disk of the engine is a problem of its own. It is usually the same disk. */
+  async #isOwnDiskFull(directory: string): Promise<boolean> {
+    const { dataDir, engineRoot } = this.#options;
+    const isFull = async (path: string | undefined) =>
+      lacksRoom([(await readDiskUse(path)) ?? []].flat(), false);
+    return directory === dataDir && (await isFull(dataDir)) && !(await isFull(engineRoot()));
   }
 
   async #testRuntime(): Promise<Failure | undefined> {

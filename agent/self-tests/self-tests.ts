@@ -5,12 +5,18 @@
 import type { Avoidance } from '../../proto/generated/shoal/v1/Avoidance.ts';
 import type { EndpointsFailedTest } from '../../proto/generated/shoal/v1/EndpointsFailedTest.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { isPathTest, pathSettleMs, testsOfTraffic } from '../../proto/objects/self-tests.ts';
+import {
+  isPathTest,
+  pathSettleMs,
+  type RepairRecorder,
+  testsOfTraffic,
+} from '../../proto/objects/self-tests.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { Impairment } from '../entry-address/keepalived-config.ts';
 import type { DesiredDataPlane } from '../network/desired-state.ts';
 import { withoutAvoidedTasks } from './avoided-tasks.ts';
+import { commandTest } from './command-test.ts';
 import { HostTests, type HostTestsOptions } from './host-tests.ts';
 import { firewallTestIds, NetworkTests, type NetworkTestsOptions } from './network-tests.ts';
 import { PacketTests } from './packet-tests.ts';
@@ -22,6 +28,7 @@ import { type SelfTest, TestRunner } from './test-runner.ts';
 const trustedWithoutSessionMs = 30_000;
 
 export interface SelfTestsOptions extends ClockAndLog, HostTestsOptions, NetworkTestsOptions {
+  readonly repairs: RepairRecorder;
   readonly nodeId: () => string;
   readonly hasSession: () => boolean;
   /** The desired state with all of its tasks. */
@@ -55,11 +62,12 @@ export class SelfTests {
     this.#network = new NetworkTests(options);
     this.#packets = new PacketTests(options.clock, options.checkKernel);
     this.#gaps = new SessionGaps(options.clock, options.hasSession);
+    const commands = commandTest(options.kernel.openRequests, options.clock, options.repairs);
     this.#runner = new TestRunner({
       ...options,
       groups: () => [
         ...this.#currentPlan().groups,
-        [...this.#host.group(), this.#gaps.test],
+        [...this.#host.group(), this.#gaps.test, commands],
         [...this.#routeTests.values()],
       ],
       onRound: () => this.#checkSession(),

@@ -23,7 +23,7 @@ export const untested: Verdict = { kind: 'passes', recoveredAtMs: Number.NEGATIV
 
 /** A failure within this time after a recovery is a relapse. */
 export const relapseWithinMs = 120_000;
-/** After a relapse, the test must pass for this long, which doubles each time. Otherwise tasks and traffic would go back and forth. */
+/** After the second relapse, the test must pass for this long, which doubles each time. Otherwise tasks and traffic would go back and forth. */
 const firstHoldMs = 30_000;
 const longestHoldMs = 240_000;
 
@@ -37,6 +37,6 @@ export function nextVerdict(before: Verdict, failure: Failure | undefined, nowMs
   // The first finding stays, because an error's text may differ each time, and each change is a log entry.
   if (failure) return { ...before, lastFailedAtMs: nowMs };
   const { relapses, lastFailedAtMs } = before;
-  const holdMs = relapses === 0 ? 0 : backoffMs(relapses - 1, firstHoldMs, longestHoldMs);
+  const holdMs = relapses < 2 ? 0 : backoffMs(relapses - 2, firstHoldMs, longestHoldMs);
   return nowMs - lastFailedAtMs < holdMs ? before : { kind: 'passes', recoveredAtMs: nowMs, relapses };
 }

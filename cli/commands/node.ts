@@ -194,6 +194,7 @@ function pretty(node: ListedNode): string {
     ...(Status.Message ? [` Message:\t\t${capital(Status.Message)}`] : []),
     ` Availability:         \t${capital(Spec.Availability)}`,
     ` Address:\t\t${Status.Addr}`,
+    ...selfTestLines(node),
     ...managerAndPlatformLines(node),
     'Resources:',
     ` CPUs:\t\t\t${Resources.NanoCPUs / 1e9}`,
@@ -206,8 +207,14 @@ function pretty(node: ListedNode): string {
   ].join('\n');
 }
 
+function selfTestLines({ FailedTests = [], Status }: ListedNode): string[] {
+  if (FailedTests.length === 0 || Status.State !== 'ready') return [];
+  const names = [...new Set(FailedTests.map(({ Test }) => Test))].join(', ');
+  return [` Failed self-tests:\t${names} (for causes and remedies, run: shoal doctor)`];
+}
+
 /** Describes the node's support for overlay networks, with its limits and problems. Returns no lines for a stock engine. */
-function networkLines({ Description, Problems = [] }: ListedNode): string[] {
+function networkLines({ Description, Problems = [], FailedTests = [] }: ListedNode): string[] {
   const labels = Description.Engine.Labels ?? {};
   const missing = labels[dataPlaneMissingLabel];
   const plane = labels[dataPlaneLabel]
@@ -217,12 +224,13 @@ function networkLines({ Description, Problems = [] }: ListedNode): string[] {
   const noEncryption = labels[encryptionMissingLabel];
   const encryption = labels[encryptionLabel] ?? (noEncryption && `none: ${noEncryption}`);
   if (plane === undefined && Problems.length === 0) return [];
+  const withoutProblems = FailedTests.length === 0 ? 'none' : 'none besides the failed self-tests';
   return [
     'Networks between hosts:',
     ...(plane === undefined ? [] : [` Data plane:\t\t${plane}`]),
     ...(encryption === undefined ? [] : [` Encryption:\t\t${encryption}`]),
     ...(limits === undefined ? [] : [` Limits:\t\t${limits}`]),
-    ...(Problems.length === 0 ? [' Problems:\t\tnone'] : [' Problems:']),
+    ...(Problems.length > 0 ? [' Problems:'] : [` Problems:\t\t${withoutProblems}`]),
     ...Problems.map(
       ({ Message, Service, Since }) =>
         `  - ${Service ? `service ${Service}: ` : ''}${Message} (since ${Since})`,

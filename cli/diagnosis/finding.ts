@@ -42,13 +42,13 @@ export function findingOf(problem: Problem): Finding {
   };
 }
 
-export function findingText({ where, what, advice, since, note }: Finding, nowMs: number): string {
+export function findingText({ where, what, advice, since, note, kind }: Finding, nowMs: number): string {
   const lastedMs = since === undefined ? 0 : nowMs - Date.parse(since);
-  const lasted =
-    lastedMs >= 1_000 ? [`for ${spanOf(lastedMs)}, since ${since!.replace(/\.\d+Z$/, 'Z')}`] : [];
+  const [span, time] = [spanOf(lastedMs), since?.replace(/\.\d+Z$/, 'Z')];
+  const when = kind === 'repair' ? `${span} ago, at ${time}` : `for ${span}, since ${time}`;
   return [
     `${note ? 'note: ' : ''}${where}: ${what}`,
     ...advice.map((one) => `→ ${remedyLine(one, nowMs)}`),
-    ...lasted,
+    ...(lastedMs >= 1_000 ? [when] : []),
   ].join('\n    ');
 }

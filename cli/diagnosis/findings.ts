@@ -5,6 +5,7 @@ import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { adviceOf, doctorCommand } from '../../proto/problems/remedies.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, finding, findingOf } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
@@ -28,16 +29,14 @@ export function examine(
     ...nodes.filter((node) => !hasRegistered(node)).map((node) => unregisteredFinding(node, nowMs)),
     ...(hasFailed ? [failureFinding(checks)] : hostFindings(nodes, withoutMovedManagers(nodes, checks))),
   ];
-  const lackNat = hasFailed
-    ? []
-    : checks.Hosts.filter(({ NetworksWithoutNat }) => NetworksWithoutNat?.length);
+  const explained = new Set(hasFailed ? [] : explainedSelfTests(checks));
   const listed = problems
-    .filter(({ ID }) => !lackNat.some(({ NodeID }) => ID === `node/${NodeID}/nat`))
-    .map(findingOf);
+    .filter(({ ID }) => !explained.has(ID))
+    .map((problem) => findingOf(withoutDoctor(problem)));
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
   // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
   const hasClocks = measured.some(({ kind }) => kind === 'clock');
-  return [
+  const all = [
     ...nodes.flatMap((node) => movedManagerFindings(node, hasFailed ? [] : checks.BlockedPorts)),
     ...nodes.flatMap(nonVoterFindings),
     // Drop a listed problem when the same fault was measured, because the measurement is more exact.
@@ -48,6 +47,26 @@ export function examine(
     }),
     ...(hasFailed ? [] : unencryptedNotes(nodes, checks)),
   ];
+  return [...all.filter(({ note }) => !note), ...all.filter(({ note }) => note)];
+}
+
+/** Returns the IDs of the failed self-tests for which the checks have a finding of their own, which also has the cause. */
+function explainedSelfTests({ Hosts, FailedProbes = [], BlockedPorts }: HostChecks): string[] {
+  const paths = [
+    ...FailedProbes.filter(({ Kind }) => Kind === 'task'),
+    ...BlockedPorts.filter(({ Use }) => Use === 'vxlan' || Use === 'wireguard'),
+  ];
+  return [
+    ...Hosts.flatMap(({ NodeID, NetworksWithoutNat }) =>
+      NetworksWithoutNat?.length ? `node/${NodeID}/nat` : [],
+    ),
+    ...FailedProbes.flatMap(({ Kind, From }) => (Kind === 'dns' ? `node/${From}/names` : [])),
+    ...paths.flatMap(({ From, To }) => [`node/${From}/paths`, `node/${To}/paths`]),
+  ];
+}
+
+function withoutDoctor(problem: Problem): Problem {
+  return { ...problem, Advice: adviceOf(problem).filter(({ Command }) => Command !== doctorCommand) };
 }
 
 /** Whether the finding makes `shoal doctor` exit with 1. Scripts rely on that status to wait for a restarting node. */

@@ -1,7 +1,7 @@
 /** Evaluates the test DNS queries and connections that were sent from tasks, and finds the cause of each failure. Pure. */
 import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { natRemedies, readOnly, withoutNat } from '../../proto/problems/remedies.ts';
+import { hungNamesRemedy, natRemedies, readOnly, withoutNat } from '../../proto/problems/remedies.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, finding } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
@@ -70,7 +70,14 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
     'to compare its network configuration with the desired state',
     `shoal network diff ${where}`,
   );
-  return finding(where, symptoms, compare, readOnly(search, 'journalctl -u shoald; nft list ruleset', where));
+  const restart = probes[0]?.Kind === 'dns' ? [hungNamesRemedy(where)] : [];
+  return finding(
+    where,
+    symptoms,
+    compare,
+    readOnly(search, 'journalctl -u shoald; nft list ruleset', where),
+    ...restart,
+  );
 }
 
 function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: NameOf): string[] {

@@ -57,7 +57,7 @@ export function problemsOf(
   const all = [
     ...clusterProblems(nodes, now),
     ...nodes.flatMap((node) => nodeProblems(node, nodes, now, hasAutolock)),
-    ...selfTestProblems(view, nodes),
+    ...selfTestProblems(view, nodes, now),
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),

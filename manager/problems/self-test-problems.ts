@@ -4,7 +4,16 @@ import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { FailedTest, Repair, RepairedPart } from '../../proto/objects/self-tests.ts';
-import { natRemedies, readOnly, withoutNat } from '../../proto/problems/remedies.ts';
+import { isLive } from '../../proto/objects/task-state.ts';
+import { healsItself } from '../../proto/options/cluster-settings.ts';
+import {
+  doctorCommand,
+  hungNamesRemedy,
+  natRemedies,
+  readOnly,
+  withoutNat,
+} from '../../proto/problems/remedies.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
 import {
@@ -19,6 +28,7 @@ import {
 import type { NamedNode } from '../model/named-nodes.ts';
 import { problemOf, serviceObject } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
+import { hasDataOnNode } from '../model/volumes/claims.ts';
 
 interface Finding {
   readonly kind?: ProblemKind;
@@ -28,7 +38,14 @@ interface Finding {
   readonly since: string;
 }
 
-export function selfTestProblems(view: View, nodes: readonly NamedNode[]): Problem[] {
+const selfHealingRemedy: Remedy = {
+  Text: 'self-healing is off; to let Shoal repair or avoid such a node',
+  Command: 'shoal swarm update --self-healing=true',
+};
+/** The text comes from a node, and goes into a command. */
+const settingForm = /^net\.[\w.-]+=\d+$/;
+
+export function selfTestProblems(view: View, nodes: readonly NamedNode[], now: number): Problem[] {
   const impairments = impairmentsOf(view);
   const paths = brokenPathsOf(view);
   const failing = new Set(failingNodes(view));
@@ -38,10 +55,10 @@ export function selfTestProblems(view: View, nodes: readonly NamedNode[]): Probl
     const failed = failing.has(node) ? node.FailedTests! : [];
     const ofNode = [
       ...failed.flatMap((failure) => ownFinding(named, failure) ?? []),
-      ...pathFindings(view, named, paths),
+      ...pathFindings(view, named, paths, now),
     ];
     const findings = [
-      ...ofNode.map((found) => withReaction(found, node.ID, impairments)),
+      ...ofNode.map((found) => withReaction(view, found, node.ID, impairments)),
       ...(node.Repairs ?? []).map((repair) => repairFinding(nodeName(node), repair)),
     ];
     return [
@@ -54,11 +71,18 @@ export function selfTestProblems(view: View, nodes: readonly NamedNode[]): Probl
         }),
       ),
       ...failed.flatMap((failure) => taskProblem(view, named, failure, paths) ?? []),
+      ...(paths.cutOff.has(node.ID) ? cutOffServices(view, named, now) : []),
     ];
   });
 }
 
-function withReaction(found: Finding, id: NodeId, { forStarts, forTraffic }: Impairments): Finding {
+function withReaction(
+  view: View,
+  found: Finding,
+  id: NodeId,
+  { forStarts, forTraffic }: Impairments,
+): Finding {
+  if (!healsItself(view.cluster())) return { ...found, advice: [...found.advice, selfHealingRemedy] };
   if (!forStarts.has(id) && !forTraffic.has(id)) return found;
   const avoided = forTraffic.has(id) ? 'new tasks and traffic go' : 'new tasks go';
   return { ...found, cause: `${found.cause}. Until that ends, ${avoided} to other nodes if possible` };
@@ -77,8 +101,9 @@ function ownFinding({ node }: NamedNode, { Test, Detail, Since }: FailedTest): F
     case 'disk':
       return found(
         `it can’t write to ${Detail}`,
+        readOnly('to see whether the disk is full', 'df -h; df -i', Host),
         readOnly('to see the kernel’s errors about the disk', 'dmesg --level=err,crit | tail', Host),
-        { Text: `repair or replace the disk, and reboot ${Host}` },
+        { Text: `after such errors, repair or replace the disk, and reboot ${Host}` },
       );
     case 'runtime': {
       if (isEngineSilent) return undefined;
@@ -96,16 +121,25 @@ function ownFinding({ node }: NamedNode, { Test, Detail, Since }: FailedTest): F
         `it can’t start any container: ${Detail}`,
         readOnly('to see the engine’s errors', 'journalctl -n 50 -u docker -u containerd', Host),
       );
-    case 'settings':
+    case 'settings': {
+      const settings = Detail.split(', ').filter((one) => settingForm.test(one));
       return found(
         `it doesn’t forward the packets of tasks and published ports, because it lacks the kernel setting ${Detail}`,
-        { Text: `on ${Host}, set it with sysctl -w, and correct it in /etc/sysctl.d` },
+        ...settings.map((one) => ({ Text: 'to set it', Command: `sysctl -w ${one}`, Host })),
+        findSettingRemedy(Host),
       );
+    }
+    case 'command':
+      return found(`it can’t change its networks, because a command hangs: ${Detail}`, {
+        Text: 'to end the command',
+        Command: 'systemctl restart shoald',
+        Host,
+      });
     case 'names':
       return found(
         'DNS queries of its tasks get no answer',
-        readOnly('to find a firewall rule that drops them', 'shoal doctor'),
-        readOnly('to see the errors of shoal-names', 'journalctl -n 50 -u shoald', Host),
+        readOnly('to find a firewall rule that drops them', doctorCommand),
+        hungNamesRemedy(Host),
       );
     case 'resolver':
       return found(
@@ -126,7 +160,12 @@ function ownFinding({ node }: NamedNode, { Test, Detail, Since }: FailedTest): F
 }
 
 /** A node that is cut off is the cause of all its paths' failures. Any other path is listed at each end that has reported it. */
-function pathFindings(view: View, { node }: NamedNode, { ends, cutOff }: BrokenPaths): Finding[] {
+function pathFindings(
+  view: View,
+  { node, reference }: NamedNode,
+  { ends, cutOff }: BrokenPaths,
+  now: number,
+): Finding[] {
   if (!ends.has(node.ID)) return [];
   const own = reportedPaths(view, node);
   const ofOthers = () =>
@@ -140,10 +179,17 @@ function pathFindings(view: View, { node }: NamedNode, { ends, cutOff }: BrokenP
   if (reports.length === 0) return [];
   const others = isCutOff ? [...ends.get(node.ID)!] : reports.map(({ Subject }) => Subject as NodeId);
   const names = shortList([...new Set(others)].map((id) => nodeName(view.get('node', id)!)).sort());
-  const since = reports.map(({ Since }) => Since).sort()[0]!;
+  // While a cut-off node recovers, another node's last report looks like a broken path. It must not count as an old problem, which is announced at once.
+  const since = isCutOff ? reports.map(({ Since }) => Since).sort()[0]! : new Date(now).toISOString();
   const large = reports.find(({ Test }) => Test === 'large-packets');
   if (!large) {
-    const advice = [readOnly('to find the blocked port or the firewall rule', 'shoal doctor')];
+    const advice = [
+      readOnly('to find the blocked port or the firewall rule', doctorCommand),
+      readOnly(
+        'to compare its network configuration with the desired state',
+        `shoal network diff ${reference}`,
+      ),
+    ];
     return [{ topic: 'paths', cause: `its overlay networks have no connection to ${names}`, advice, since }];
   }
   const cause = `its overlay networks lose large packets to ${names}, although small packets arrive (${large.Detail})`;
@@ -151,9 +197,29 @@ function pathFindings(view: View, { node }: NamedNode, { ends, cutOff }: BrokenP
     {
       Text: 'let the network between these hosts carry UDP packets of 1500 bytes, and check the MTU of their interfaces',
     },
-    { Text: 'or create the networks again with a lower MTU: --opt com.docker.network.driver.mtu=1350' },
+    {
+      Text: 'or create the networks again with an MTU that is 50 bytes below the largest packet that arrives, for example --opt com.docker.network.driver.mtu=1200',
+    },
   ];
   return [{ topic: 'paths', cause, advice, since }];
+}
+
+/** Returns a problem for each service that has no task on another node. */
+function cutOffServices(view: View, { node, name }: NamedNode, now: number): Problem[] {
+  const tasks = view
+    .find('task', 'node', node.ID)
+    .filter((task) => isLive(task) && task.NetworksAttachments?.length);
+  return [...groupBy(tasks, ({ ServiceID }) => ServiceID)].flatMap(([id, own]) => {
+    const service = view.get('service', id);
+    if (!service || view.find('task', 'service', id).filter(isLive).length > own.length) return [];
+    const stays = own.some((task) => hasDataOnNode(view, task)) ? '. It stays there because of its data' : '';
+    return problemOf(serviceObject(service), 'silent-task', {
+      topic: 'cut-off',
+      Cause: `it runs only on ${name}, which other nodes can’t reach${stays}`,
+      Advice: [{ Text: `repair the connection of ${name}` }, readOnly('to find the cause', doctorCommand)],
+      sinceMs: now,
+    });
+  });
 }
 
 function taskProblem(
@@ -188,21 +254,25 @@ const repairs: Record<RepairedPart, string> = {
   interfaces:
     'another program changed the interfaces or routes of its networks, and shoald has restored them',
   settings: 'another program changed a kernel setting that its networks need, and shoald has set it again',
+  command: 'a command that changes its networks hung, and shoald has killed it',
   names: 'its DNS server shoal-names hung, and shoald has restarted it',
   haproxy: 'its HAProxy hung, and shoald has restarted it',
   keepalived: 'its keepalived hung, and shoald has restarted it',
   shoald: 'its shoald hung, and the watchdog has restarted it',
 };
 
+function findSettingRemedy(Host: string): Remedy {
+  const search = 'grep -rE "forward|bridge-nf" /etc/sysctl.conf /etc/sysctl.d';
+  return readOnly('to find a file that changes it', search, Host);
+}
+
 function repairFinding(Host: string, { Part, Detail, Since }: Repair): Finding {
+  // The message may be read much later.
+  const shortlyBefore = new Date(Date.parse(Since) - 120_000).toISOString().replace(/T(.{8}).*/, ' $1 UTC');
   const advice =
     Part === 'settings'
-      ? readOnly(
-          'to find a file that changes it',
-          'grep -rE "forward|bridge-nf" /etc/sysctl.conf /etc/sysctl.d',
-          Host,
-        )
-      : readOnly('if this happens again, see what ran at that time', 'journalctl --since=-10min', Host);
+      ? findSettingRemedy(Host)
+      : readOnly('to see what ran at that time', `journalctl --since "${shortlyBefore}"`, Host);
   const cause = `${repairs[Part]}${Detail ? `: ${Detail}` : ''}`;
   return { kind: 'repair', topic: `repair/${Part}`, cause, advice: [advice], since: Since };
 }

@@ -42,6 +42,8 @@ interface Situation {
   readonly impairments: Impairments;
   readonly now: number;
   readonly steadySince: number | undefined;
+  /** When a node last withdrew its report of a broken path. */
+  readonly pathRecoveredAt: number;
   readonly table: () => NodeTable;
 }
 
@@ -57,6 +59,7 @@ interface Isolation {
 export function avoidanceReconciler(): Reconciler {
   let table: NodeTable | undefined;
   let hasFailingNodes = false;
+  let paths = { reports: 0, recoveredAt: Number.NEGATIVE_INFINITY };
   return {
     name: 'avoidance',
     keysFor(event, view) {
@@ -69,13 +72,24 @@ export function avoidanceReconciler(): Reconciler {
       return keys;
     },
     reconcile(view, _key, now, _newId, steadySince) {
-      hasFailingNodes = failingNodes(view).length > 0;
+      const failing = failingNodes(view);
+      const reports = failing.flatMap((node) => reportedPaths(view, node)).length;
+      paths = { reports, recoveredAt: reports < paths.reports ? now : paths.recoveredAt };
+      hasFailingNodes = failing.length > 0;
       if (!hasFailingNodes) {
         table = undefined;
         return nothing;
       }
       const nodeTable = () => (table ??= NodeTable.build(view));
-      return avoid({ view, impairments: impairmentsOf(view), now, steadySince, table: nodeTable });
+      const impairments = impairmentsOf(view);
+      return avoid({
+        view,
+        impairments,
+        now,
+        steadySince,
+        pathRecoveredAt: paths.recoveredAt,
+        table: nodeTable,
+      });
     },
   };
 }
@@ -98,7 +112,11 @@ function avoid(situation: Situation): Reconciliation {
       }
       const isolation = movedServices.has(service) ? undefined : isolationOf(situation, service, node, task);
       if (!isolation || partitionWaitMs === Number.POSITIVE_INFINITY) continue;
-      const dueAt = beganAt(isolation.sinceMs, situation) + Math.max(pathSettleMs, partitionWaitMs);
+      const dueAt = Math.max(
+        beganAt(isolation.sinceMs, situation) + Math.max(pathSettleMs, partitionWaitMs),
+        // The nodes also find the end of a fault at different times, and the last report would look like a fault of its own.
+        situation.pathRecoveredAt + pathSettleMs,
+      );
       // Earlier nodes stay excluded, so that a task that is unreachable everywhere doesn't move for ever.
       const Avoids = [...new Set([...(task.Private.Avoids ?? []), nodeId, ...isolation.avoided])];
       if (dueAt > now) wakeAt = earlier(wakeAt, dueAt);

@@ -5,6 +5,7 @@
  * - `runtime`: the engine answers, but its container runtime doesn't
  * - `start`: the engine can't start any container
  * - `settings`: a kernel setting keeps the host from forwarding the tasks' packets
+ * - `command`: a program that configures the kernel hangs
  * - `names`: tasks get no answer from the node's DNS server
  * - `resolver`: the host's own DNS servers have stopped answering
  * - `nat`: the engine's rules for traffic to the outside are missing
@@ -18,6 +19,7 @@ export const selfTestNames = [
   'runtime',
   'start',
   'settings',
+  'command',
   'names',
   'resolver',
   'nat',
@@ -31,7 +33,14 @@ export type SelfTestName = (typeof selfTestNames)[number];
 
 /** After one of these has failed, the node's running tasks may still work. */
 export const testsOfStarts: readonly SelfTestName[] = ['disk', 'runtime', 'start'];
-export const testsOfTraffic: readonly SelfTestName[] = ['settings', 'names', 'resolver', 'nat', 'link'];
+export const testsOfTraffic: readonly SelfTestName[] = [
+  'settings',
+  'command',
+  'names',
+  'resolver',
+  'nat',
+  'link',
+];
 
 export interface FailedTest {
   readonly Test: SelfTestName;
@@ -47,6 +56,7 @@ export const repairedParts = [
   'rules',
   'interfaces',
   'settings',
+  'command',
   'names',
   'haproxy',
   'keepalived',
@@ -56,7 +66,7 @@ export type RepairedPart = (typeof repairedParts)[number];
 
 export interface Repair {
   readonly Part: RepairedPart;
-  /** The names of the settings. Empty for other parts. */
+  /** The names of the settings, or of the command. Empty for other parts. */
   readonly Detail: string;
   /** When the node first reported the repair, in RFC 3339. */
   readonly Since: string;

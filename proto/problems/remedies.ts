@@ -17,6 +17,8 @@ export function readOnly(Text: string, Command: string, Host?: string): Remedy {
   return { Text, Command, ...(Host && { Host }), IsReadOnly: true };
 }
 
+export const doctorCommand = 'shoal doctor';
+
 export const pruneRemedy: Remedy = {
   Text: 'to remove unused untagged images',
   Command: 'shoal doctor --fix',
@@ -27,6 +29,10 @@ export function clockRemedies(Text: string, Host: string): Remedy[] {
     { Text, Command: 'timedatectl set-ntp true', Host },
     { Text: 'if that says "NTP not supported"', Command: 'apt-get install systemd-timesyncd', Host },
   ];
+}
+
+export function hungNamesRemedy(Host: string): Remedy {
+  return { Text: 'if shoal-names hangs, to have it restarted', Command: 'pkill -KILL -x shoal-names', Host };
 }
 
 export function withoutNat(networks: string): string {

@@ -10,7 +10,6 @@ import { type Clock, delay } from './runtime.ts';
 
 const startTimeoutMs = 15_000;
 const retryMs = 20;
-const busySampleMs = 1_000;
 
 /**
  * Starts `command` and calls `connect` until it returns a connection. When the program exits or takes too long, calls `failure`
@@ -50,20 +49,6 @@ export async function pidInFile(file: string, argument: string): Promise<number 
   const pid = Number(await readFile(file, 'utf8').catch(() => ''));
   const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
   return commandLine.includes(argument) ? pid : undefined;
-}
-
-/** Whether a process computes, or waits for a processor. A silent process that does neither is hung. */
-export async function isBusy(pid: number, clock: Clock): Promise<boolean> {
-  const sample = async () => {
-    const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
-    // The fields follow the program's name, which may contain spaces.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    return { isRunnable: fields[0] === 'R', cpuTicks: fields.slice(11, 13).join() };
-  };
-  const first = await sample();
-  await delay(clock, busySampleMs);
-  const second = await sample();
-  return first.isRunnable || second.isRunnable || first.cpuTicks !== second.cpuTicks;
 }
 
 export function sendSignal(pid: number, name: NodeJS.Signals): void {

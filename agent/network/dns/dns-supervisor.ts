@@ -9,8 +9,9 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { connected, isBusy, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
+import { connected, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isBusy } from '../../../proto/runtime/process-activity.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
@@ -91,7 +92,7 @@ export class DnsSupervisor implements DnsResponder {
       listenTimeoutMs,
       link.ask({ kind: 'listen', networks }),
     );
-    return problems ?? ['DNS queries may not be answered: the DNS process is busy'];
+    return problems ?? ['DNS queries may not be answered: the process shoal-names is busy or hangs'];
   }
 
   /** Kills the DNS process if it answers no message and computes nothing. Resolves with whether it was killed. */

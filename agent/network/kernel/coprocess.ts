@@ -12,12 +12,19 @@ export interface Printed {
   readonly errors: Socket;
 }
 
+/** A request that a child has not answered yet. It fails when the child is killed. */
+export interface OpenRequest {
+  readonly pid: number;
+}
+
 export class Coprocess {
   readonly #process: ChildProcessByStdio<Socket, Socket, Socket>;
+  readonly #open: Set<OpenRequest>;
   #fail: (error: Error) => void = () => {};
 
-  /** `onEnd` is called when the child has exited or could not be started. */
-  constructor([program = '', ...parameters]: readonly string[], onEnd: () => void) {
+  /** `onEnd` is called when the child has exited or could not be started. Each request is in `open` while it lasts. */
+  constructor([program = '', ...parameters]: readonly string[], open: Set<OpenRequest>, onEnd: () => void) {
+    this.#open = open;
     // The child gets its own session, so that a terminal signal to the daemon doesn't kill it. The daemon still needs the child
     // while it shuts down.
     this.#process = spawn(program, parameters, {
@@ -44,9 +51,12 @@ export class Coprocess {
     });
     const result = read({ output: stdout, errors: stderr });
     stdin.write(text);
+    const request = { pid: this.#process.pid ?? -1 };
+    this.#open.add(request);
     try {
       return await Promise.race([result, failure]);
     } finally {
+      this.#open.delete(request);
       for (const part of parts) part.unref();
     }
   }

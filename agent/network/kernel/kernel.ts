@@ -6,6 +6,7 @@
 
 import { spawn } from 'node:child_process';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { OpenRequest } from './coprocess.ts';
 import { NftSession, withFailedCommand } from './nft-session.ts';
 import { ShellPool } from './shell-pool.ts';
 
@@ -51,6 +52,11 @@ export class Kernel {
   /** How often each tool has been run with data on its standard input. All rule changes are made this way. */
   get changes(): ReadonlyMap<Tool, number> {
     return this.#changes;
+  }
+
+  /** The commands that have not ended yet. */
+  get openRequests(): ReadonlySet<OpenRequest> {
+    return this.#shells.openRequests;
   }
 
   /**

@@ -64,7 +64,7 @@ export class NftSession {
     }
     if (this.#program !== undefined) return this.#program;
     this.#lines = 1;
-    const program: Coprocess = new Coprocess(this.#command, () => {
+    const program: Coprocess = new Coprocess(this.#command, this.#shells.openRequests, () => {
       if (this.#program === program) this.#program = undefined;
     });
     this.#program = program;

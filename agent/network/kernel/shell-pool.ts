@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { Coprocess } from './coprocess.ts';
+import { Coprocess, type OpenRequest } from './coprocess.ts';
 
 export interface CommandResult {
   readonly code: number;
@@ -22,6 +22,7 @@ const lastLine = new RegExp(`\\n${mark} (\\d+)\\n$`);
 const printMark = `printf '\\n${mark} %s\\n' $?`;
 
 export class ShellPool {
+  readonly openRequests = new Set<OpenRequest>();
   readonly #idle = new Set<Coprocess>();
 
   /** Runs `command` with `input` as its standard input. Rejects when the shell can't be started or exits before the command does. */
@@ -42,7 +43,9 @@ export class ShellPool {
   }
 
   #start(): Coprocess {
-    const shell: Coprocess = new Coprocess(['sh', '-c', loop], () => this.#idle.delete(shell));
+    const shell: Coprocess = new Coprocess(['sh', '-c', loop], this.openRequests, () =>
+      this.#idle.delete(shell),
+    );
     return shell;
   }
 }

@@ -54,7 +54,7 @@ describe('running self-tests', () => {
       isBroken = !isBroken;
       await pass(isBroken ? 10 : 45);
     }
-    assert.deepEqual(changes, [1, 0, 1, 0, 1]);
+    assert.deepEqual(changes, [1, 0, 1, 0, 1, 0, 1]);
     await pass(30);
     assert.equal(changes.at(-1), 0);
   });

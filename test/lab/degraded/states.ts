@@ -66,6 +66,19 @@ const frozen = (disk: string) => ({
   begin: onHost(`fsfreeze -f $DATA/${disk}`),
   end: onHost(`fsfreeze -u $DATA/${disk}`),
 });
+/** Unlike after an error of the file system, files that are already open stay writable. */
+const readOnly = (disk: string) => ({
+  begin: onHost(
+    `cd $DATA; mount --rbind ${disk} ${disk}; mount --make-rprivate ${disk}; mount -o remount,bind,ro ${disk}`,
+  ),
+  end: onHost(`umount -l $DATA/${disk}`),
+});
+const full = (disk: string) => ({
+  begin: onHost(
+    `fallocate -l $(($(df -B1 --output=avail $DATA/${disk} | tail -n 1) - 65536)) $DATA/${disk}/ballast`,
+  ),
+  end: onHost(`rm $DATA/${disk}/ballast`),
+});
 const forEach = (kind: 'vx' | 'shoal', command: string) =>
   onHost(`for name in $(ls /sys/class/net | grep -E '^${kind}[0-9]+$'); do ${command}; done`);
 
@@ -89,6 +102,9 @@ export const hostStates = {
   'killed HAProxy': { begin: signal('KILL', 'haproxy') },
   'hung keepalived': { ...hung('keepalived'), cause: /keepalived hung/ },
   'killed keepalived': { begin: signal('KILL', 'keepalived') },
+  'hung nft': { ...hung('nft'), cause: /a command .* hung/ },
+  'restarted dockerd': { begin: restartEngine, isCommon: true },
+  'pruned engine': { begin: onHost('docker system prune --force --volumes'), isCommon: true },
   'hung dockerd': { ...hung('dockerd'), cause: /engine does not answer/, isCommon: true },
   'killed dockerd': {
     begin: signal('KILL', 'dockerd'),
@@ -118,14 +134,8 @@ export const hostStates = {
     isCommon: true,
   },
 
-  'full disk of the engine': {
-    begin: onHost(
-      'fallocate -l $(($(df -B1 --output=avail $DATA/docker | tail -n 1) - 65536)) $DATA/docker/ballast',
-    ),
-    end: onHost('rm $DATA/docker/ballast'),
-    cause: /% full/,
-    isCommon: true,
-  },
+  'full disk of the engine': { ...full('docker'), cause: /% full/, isCommon: true },
+  'full disk of shoald': { ...full('shoal'), cause: /shoal: the disk is full/ },
   'no inodes for the engine': {
     begin: onHost(
       'mkdir $DATA/docker/ballast; cd $DATA/docker/ballast; seq 20000 | xargs touch 2>/dev/null || true',
@@ -136,6 +146,8 @@ export const hostStates = {
   },
   'stalled disk of the engine': { ...frozen('docker'), cause: /can’t write to .*docker/, isCommon: true },
   'stalled disk of shoald': { ...frozen('shoal'), cause: /write to .*shoal/ },
+  'read-only disk of the engine': { ...readOnly('docker'), cause: /can’t write to .*docker/, isCommon: true },
+  'read-only disk of shoald': { ...readOnly('shoal'), cause: /write to .*shoal/ },
 
   'deleted vxlan interfaces': { begin: forEach('vx', 'ip link delete $name'), cause: /interfaces/ },
   'vxlan interfaces down': { begin: forEach('vx', 'ip link set $name down'), cause: /interfaces/ },

@@ -39,9 +39,10 @@ describe('lab: diagnosis of firewalls', function () {
   const trace = (...words: string[]) => run('network', 'trace', ...words);
   const onH2 = (script: string) => h2.exec('sh', '-ec', script);
 
+  /** Repairs are left out, because they are listed for minutes. */
   async function findings(): Promise<Finding[]> {
     const { stdout, stderr } = await run('doctor', '--format', 'json');
-    return JSON.parse(stdout || assert.fail(stderr));
+    return (JSON.parse(stdout || assert.fail(stderr)) as Finding[]).filter(({ kind }) => kind !== 'repair');
   }
 
   function waitUntilHealthy(): Promise<boolean> {
@@ -53,7 +54,12 @@ describe('lab: diagnosis of firewalls', function () {
 
   /** Expects exactly these findings for h2, and runs each finding's printed command. */
   async function repair(...expected: RegExp[]): Promise<void> {
-    const found = await findings();
+    // A self-test passes a few seconds after its fault has ended.
+    const found = await waitFor('no other finding', 60_000, async () => {
+      const all = await findings();
+      assert.ok(all.length <= expected.length, JSON.stringify(all, undefined, 2));
+      return all;
+    });
     assert.equal(found.length, expected.length, JSON.stringify(found, undefined, 2));
     for (const [at, { where, what, advice }] of found.entries()) {
       assert.match(`${where}: ${what}`, expected[at]!);
@@ -133,6 +139,9 @@ describe('lab: diagnosis of firewalls', function () {
 
   it('doctor prints the missing rules when an nftables forward chain drops everything', async () => {
     await withDroppingChain('forward', '', async () => {
+      await waitFor('h1 to avoid the task on h2', 60_000, async () =>
+        /no new connections .* failed a self-test/.test((await trace('web.h1', 'web:80')).stdout),
+      );
       const { stdout } = await trace('web.h1', 'web:80');
       assert.match(stdout, /✘ web\S* \S+ on h2(\n {6}.*)*\n {6}✘ h1: a TCP connection .* got no answer/);
       assert.match(stdout, /^The connection reaches 1 of 2 tasks\.$/m);

@@ -166,6 +166,27 @@ describe('tasks and impaired nodes', () => {
     assert.deepEqual([world.places('one'), world.places('two')], ['n3', 'n2 n3']);
   });
 
+  it('moves nothing while the nodes find the end of a fault, one after the other', () => {
+    const world = new ImpairedWorld().add('one', 1);
+    world.fail('n3', ['path', 'n1'], ['path', 'n2']).fail('n2', ['path', 'n3']).fail('n1', ['path', 'n3']);
+    world.runFor(longerThanAnyWaitMs).fail('n3').fail('n2').runFor(5_000);
+    const [listed] = problemsOf(world.store, world.now);
+    assert.deepEqual([listed?.Object.ID, Date.parse(listed!.Since)], ['n1', world.now]);
+    assert.equal(world.fail('n1').runFor(longerThanAnyWaitMs).tasks('one').length, 1);
+  });
+
+  it('names a service that stays on a cut-off node', () => {
+    const Mounts = [{ Type: 'volume', Source: 'data', Target: '/data' } as const];
+    const world = new ImpairedWorld().add('db', 1, { TaskTemplate: { ContainerSpec: { Mounts } } });
+    world.add('web', 3).fail('n1', ['path', 'n2'], ['path', 'n3']).runFor(longerThanAnyWaitMs);
+    const listed = problemsOf(world.store, world.now).filter(({ Kind }) => Kind === 'silent-task');
+    assert.equal(listed.length, 1);
+    assert.match(
+      `${listed[0]!.Object.Name}: ${listed[0]!.Cause}`,
+      /^db: it runs only on n1.* because of its data$/,
+    );
+  });
+
   it('moves no task of another node for one node’s word', () => {
     const world = new ImpairedWorld().add('one', 1);
     world.fail('n2', ['path', 'n1'], ['task', world.running('one')[0]!.ID]).runFor(longerThanAnyWaitMs);
@@ -228,7 +249,11 @@ describe('tasks and impaired nodes', () => {
     const world = new ImpairedWorld().onlyReport().add('one', 1).fail('n1', 'settings').add('web', 3);
     world.runFor(longerThanAnyWaitMs);
     assert.deepEqual([world.places('one'), world.places('web')], ['n1', 'n1 n2 n3']);
-    assert.equal(problemsOf(world.store, world.now).filter(({ Kind }) => Kind === 'self-test').length, 1);
+    const listed = problemsOf(world.store, world.now).filter(({ Kind }) => Kind === 'self-test');
+    const commands = listed.map(({ Advice }) =>
+      Advice.filter((one) => !one.IsReadOnly).map((one) => one.Command),
+    );
+    assert.deepEqual(commands, [['shoal swarm update --self-healing=true']]);
   });
 });
 

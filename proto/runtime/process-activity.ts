@@ -1,0 +1,42 @@
+/** Tells a busy process from a hung one, by its entry in /proc. */
+import { readdir, readFile } from 'node:fs/promises';
+import { type Clock, delay } from './runtime.ts';
+
+const sampleMs = 1_000;
+
+export interface ProcessStatus {
+  readonly pid: number;
+  readonly name: string;
+  /** R for a process that computes or waits for a processor, and D for one that waits inside the kernel. */
+  readonly state: string;
+  readonly parent: number;
+  readonly cpuTicks: number;
+}
+
+/** Whether a process computes, or waits for a processor. A silent process that does neither is hung. */
+export async function isBusy(pid: number, clock: Clock): Promise<boolean> {
+  const first = await statusOf(pid);
+  await delay(clock, sampleMs);
+  const second = await statusOf(pid);
+  return first.state === 'R' || second.state === 'R' || first.cpuTicks !== second.cpuTicks;
+}
+
+/** Returns the process and its descendants, parents first. */
+export async function processTree(pid: number): Promise<ProcessStatus[]> {
+  const all: ProcessStatus[] = [];
+  for (const name of await readdir('/proc')) if (/^\d+$/.test(name)) all.push(await statusOf(Number(name)));
+  const tree = all.filter((one) => one.pid === pid);
+  for (const member of tree) tree.push(...all.filter(({ parent }) => parent === member.pid));
+  return tree;
+}
+
+/** A process that has exited has no name and no state. */
+async function statusOf(pid: number): Promise<ProcessStatus> {
+  const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
+  // The name may contain spaces and parentheses.
+  const nameEnd = stat.lastIndexOf(')');
+  const [state = '', parent = 0, ...rest] = stat.slice(nameEnd + 2).split(' ');
+  const [userTicks = 0, systemTicks = 0] = rest.slice(9);
+  const name = stat.slice(stat.indexOf('(') + 1, nameEnd);
+  return { pid, name, state, parent: Number(parent), cpuTicks: Number(userTicks) + Number(systemTicks) };
+}
