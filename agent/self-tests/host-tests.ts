@@ -9,9 +9,9 @@ import { ShellPool } from '../network/kernel/shell-pool.ts';
 import type { SelfTest } from './test-runner.ts';
 import type { Failure } from './verdict.ts';
 
-const diskEveryMs = 10_000;
-/** The engine starts several programs for each test of the runtime or of a start. */
-const runtimeEveryMs = 60_000;
+/** These tests start processes, so they run mainly when the node's tasks change. */
+const diskEveryMs = 60_000;
+const runtimeEveryMs = 120_000;
 const soonMs = 10_000;
 /** Three attempts wait for the same work, which thus has about 20 s. By then, an engine that hangs as a whole is known to be silent. */
 const attemptMs = 6_000;
@@ -46,11 +46,17 @@ export class HostTests {
       ...this.#disks().map(({ directory, file }) => ({
         id: `disk ${directory}`,
         everyMs: diskEveryMs,
+        soonMs,
         run: () => this.#testDisk(directory, file),
       })),
       { id: 'runtime', everyMs: runtimeEveryMs, soonMs, run: () => this.#testRuntime() },
       { id: 'start', everyMs: Number.POSITIVE_INFINITY, soonMs, run: () => this.#testStart() },
     ];
+  }
+
+  /** The tests of what any change of a task needs. */
+  get idsForChanges(): string[] {
+    return ['runtime', ...this.#disks().map(({ directory }) => `disk ${directory}`)];
   }
 
   async removeFiles(): Promise<void> {

@@ -18,8 +18,8 @@ import type { Failure } from './verdict.ts';
 
 /** These tests start processes, so they run mainly after another program has changed the firewall. */
 export const firewallTestIds = ['nat', 'names in a task'] as const;
-const afterFirewallChanges = { everyMs: 300_000, soonMs: 15_000 };
-const resolverEveryMs = 10_000;
+const afterFirewallChanges = { everyMs: 900_000, soonMs: 10_000 };
+const dnsEveryMs = 10_000;
 const queryTimeoutMs = 2_000;
 const dnsPort = 53;
 
@@ -53,11 +53,11 @@ export class NetworkTests {
       { id: 'settings', everyMs: roundMs, run: async () => testSettings(desired), repair: checkKernel },
     ];
     if (desired.services.length > 0)
-      tests.push({ id: 'resolver', everyMs: resolverEveryMs, run: () => this.#testResolver() });
+      tests.push({ id: 'resolver', everyMs: dnsEveryMs, run: () => this.#testResolver() });
     if (own.length > 0) tests.push({ id: natId, ...afterFirewallChanges, run: () => this.#testNat(own) });
     if (named.length > 0)
       tests.push(
-        { id: 'names', everyMs: roundMs, run: () => this.#testNames(named), repair: restartHungNames },
+        { id: 'names', everyMs: dnsEveryMs, run: () => this.#testNames(named), repair: restartHungNames },
         { id: namesId, ...afterFirewallChanges, run: () => this.#testNamesInTask(named) },
       );
     return tests;

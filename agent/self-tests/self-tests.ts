@@ -134,7 +134,7 @@ export class SelfTests {
 
   /** To be called when the engine is about to get work. */
   onEngineWork(): void {
-    this.#runner.request('runtime');
+    for (const id of this.#host.idsForChanges) this.#runner.request(id);
   }
 
   onStartFailure(imageId: string | undefined): void {

@@ -16,7 +16,6 @@ import { type Metric, ownMetric } from '../report.ts';
 /** A cluster has one host for each role, and the first manager leads. */
 const roles = ['leader', 'follower', 'worker'] as const;
 const settleMs = sized(60_000, 0);
-/** Each self-test runs at least once in this time. */
 const measureMs = sized(300_000, 500);
 const mostGrowthPercent = 0.2;
 
