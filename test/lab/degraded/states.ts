@@ -166,6 +166,7 @@ export const hostStates = {
   'bridges without addresses': { begin: forEach('shoal', 'ip address flush dev $name'), cause: /interfaces/ },
   'tasks’ interfaces down': {
     begin: onHost('for name in $(ls /sys/class/net | grep ^veth); do ip link set $name down; done'),
+    end: onHost('for name in $(ls /sys/class/net | grep ^veth); do ip link set $name up || true; done'),
     cause: /no packet reaches it|interfaces/,
   },
 
