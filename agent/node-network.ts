@@ -15,6 +15,7 @@ import { TaskResolvers } from './network/dns/task-resolvers.ts';
 import { requestAnnouncements } from './network/intruders/announcements.ts';
 import { Intruders } from './network/intruders/intruders.ts';
 import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
+import { killHungTunnels } from './network/overlay/hung-tunnels.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import type { Remotes } from './remotes.ts';
 import { RouteServer } from './routes/route-server.ts';
@@ -123,6 +124,9 @@ function createSelfTests(
     checkKernel: () => plane().checkKernel(),
     restartHungNames: async () => {
       if (repairs.isAllowed && (await names?.killIfHung())) repairs.record('names');
+    },
+    restartHungTunnels: async () => {
+      if (repairs.isAllowed && (await killHungTunnels(options.clock))) repairs.record('wireguard');
     },
     onChange: () => {
       plane().onAvoidedTasks();

@@ -5,17 +5,21 @@ import { probeTask, type Reach } from './packet-probes.ts';
 import type { ProbeTarget } from './probe-targets.ts';
 import { roundMs, type SelfTest } from './test-runner.ts';
 
+export interface PacketTestsOptions {
+  readonly clock: Clock;
+  readonly checkKernel: () => void;
+  readonly restartHungTunnels: () => Promise<void>;
+}
+
 export class PacketTests {
-  readonly #clock: Clock;
-  readonly #checkKernel: () => void;
+  readonly #options: PacketTestsOptions;
   /** The services of which a task has answered. The silence of other tasks proves nothing, because they may have a firewall of their own. */
   #answering = new Set<string>();
   /** How often each test has run, so that its targets take turns. */
   readonly #turns = new Map<string, number>();
 
-  constructor(clock: Clock, checkKernel: () => void) {
-    this.#clock = clock;
-    this.#checkKernel = checkKernel;
+  constructor(options: PacketTestsOptions) {
+    this.#options = options;
   }
 
   /** Returns the tests of the node's own tasks, and those of paths. */
@@ -39,7 +43,7 @@ export class PacketTests {
     return {
       id,
       everyMs: roundMs,
-      repair: this.#checkKernel,
+      repair: this.#options.checkKernel,
       run: async () => {
         const { target, reach } = await this.#probeNext(id, targets);
         return reach === 'answers' ? undefined : { test: 'task', subject: target.taskId, detail: '' };
@@ -51,7 +55,10 @@ export class PacketTests {
     return {
       id,
       everyMs: roundMs,
-      repair: this.#checkKernel,
+      repair: async () => {
+        if (targets[0]!.network.isEncrypted) await this.#options.restartHungTunnels();
+        this.#options.checkKernel();
+      },
       run: async () => {
         const known = targets.filter(({ service }) => this.#answering.has(service.id));
         const { target, reach } = await this.#probeNext(id, known.length > 0 ? known : targets);
@@ -70,7 +77,7 @@ export class PacketTests {
     const turn = this.#turns.get(id) ?? 0;
     this.#turns.set(id, turn + 1);
     const target = targets[turn % targets.length]!;
-    const reach = await probeTask(target, this.#clock);
+    const reach = await probeTask(target, this.#options.clock);
     if (reach === 'answers') this.#answering.add(target.service.id);
     const provesNothing = reach === 'silent' && !this.#answering.has(target.service.id);
     return { target, reach: provesNothing ? 'answers' : reach };

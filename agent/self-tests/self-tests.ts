@@ -19,7 +19,7 @@ import { withoutAvoidedTasks } from './avoided-tasks.ts';
 import { commandTest } from './command-test.ts';
 import { HostTests, type HostTestsOptions } from './host-tests.ts';
 import { firewallTestIds, NetworkTests, type NetworkTestsOptions } from './network-tests.ts';
-import { PacketTests } from './packet-tests.ts';
+import { PacketTests, type PacketTestsOptions } from './packet-tests.ts';
 import { type ProbeTarget, probeTargets } from './probe-targets.ts';
 import { SessionGaps } from './session-gaps.ts';
 import { type SelfTest, TestRunner } from './test-runner.ts';
@@ -27,7 +27,11 @@ import { type SelfTest, TestRunner } from './test-runner.ts';
 /** The managers' conclusions lapse after this time without a session. This node may be the last that works. */
 const trustedWithoutSessionMs = 30_000;
 
-export interface SelfTestsOptions extends ClockAndLog, HostTestsOptions, NetworkTestsOptions {
+export interface SelfTestsOptions
+  extends ClockAndLog,
+    HostTestsOptions,
+    NetworkTestsOptions,
+    PacketTestsOptions {
   readonly repairs: RepairRecorder;
   readonly nodeId: () => string;
   readonly hasSession: () => boolean;
@@ -60,7 +64,7 @@ export class SelfTests {
     this.#options = options;
     this.#host = new HostTests(options);
     this.#network = new NetworkTests(options);
-    this.#packets = new PacketTests(options.clock, options.checkKernel);
+    this.#packets = new PacketTests(options);
     this.#gaps = new SessionGaps(options.clock, options.hasSession);
     const commands = commandTest(options.kernel.openRequests, options.clock, options.repairs);
     this.#runner = new TestRunner({

@@ -258,6 +258,7 @@ const repairs: Record<RepairedPart, string> = {
   names: 'its DNS server shoal-names hung, and shoald has restarted it',
   haproxy: 'its HAProxy hung, and shoald has restarted it',
   keepalived: 'its keepalived hung, and shoald has restarted it',
+  wireguard: 'its wireguard-go hung, and shoald has restarted it',
   shoald: 'its shoald hung, and the watchdog has restarted it',
 };
 

@@ -60,6 +60,7 @@ export const repairedParts = [
   'names',
   'haproxy',
   'keepalived',
+  'wireguard',
   'shoald',
 ] as const;
 export type RepairedPart = (typeof repairedParts)[number];

@@ -1,5 +1,6 @@
 /** Tells a busy process from a hung one, by its entry in /proc. */
 import { readdir, readFile } from 'node:fs/promises';
+import { sendSignal } from './detached-process.ts';
 import { type Clock, delay } from './runtime.ts';
 
 const sampleMs = 1_000;
@@ -21,13 +22,34 @@ export async function isBusy(pid: number, clock: Clock): Promise<boolean> {
   return first.state === 'R' || second.state === 'R' || first.cpuTicks !== second.cpuTicks;
 }
 
+/** To be called for a process that doesn't answer. Resolves with whether it was killed. */
+export async function killUnlessBusy(pid: number | undefined, clock: Clock): Promise<boolean> {
+  if (!pid || (await isBusy(pid, clock))) return false;
+  sendSignal(pid, 'SIGKILL');
+  return true;
+}
+
+/** Returns the pid of the process with this name that has `argument` in its command line. */
+export async function findProcess(name: string, argument: string): Promise<number | undefined> {
+  for (const { pid } of (await allProcesses()).filter((one) => one.name === name)) {
+    const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    if (commandLine.split('\0').includes(argument)) return pid;
+  }
+  return undefined;
+}
+
 /** Returns the process and its descendants, parents first. */
 export async function processTree(pid: number): Promise<ProcessStatus[]> {
-  const all: ProcessStatus[] = [];
-  for (const name of await readdir('/proc')) if (/^\d+$/.test(name)) all.push(await statusOf(Number(name)));
+  const all = await allProcesses();
   const tree = all.filter((one) => one.pid === pid);
   for (const member of tree) tree.push(...all.filter(({ parent }) => parent === member.pid));
   return tree;
+}
+
+async function allProcesses(): Promise<ProcessStatus[]> {
+  const all: ProcessStatus[] = [];
+  for (const name of await readdir('/proc')) if (/^\d+$/.test(name)) all.push(await statusOf(Number(name)));
+  return all;
 }
 
 /** A process that has exited has no name and no state. */

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { connected, sendSignal, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { isBusy } from '../../../proto/runtime/process-activity.ts';
+import { findProcess, killUnlessBusy } from '../../../proto/runtime/process-activity.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
@@ -43,6 +43,8 @@ export class DnsSupervisor implements DnsResponder {
   /** Processes of other versions that still answer queries. */
   #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
+  /** The socket of a process that an earlier agent started, and that has not answered. */
+  #silentSocket: string | undefined;
   #desired: DesiredDataPlane = emptyDataPlane;
   /** This node's containers by kind. A kind has no entry until the agent has listed it, and the DNS process keeps its old list until then. */
   readonly #containers = new Map<ContainerKind, readonly LocalContainer[]>();
@@ -99,11 +101,12 @@ export class DnsSupervisor implements DnsResponder {
   async killIfHung(): Promise<boolean> {
     const { clock } = this.#options;
     const link = this.#link;
-    if (!link?.pid) return false;
+    if (!link) {
+      const pid = this.#silentSocket ? await findProcess('shoal-names', this.#silentSocket) : undefined;
+      return killUnlessBusy(pid, clock);
+    }
     const answer = link.ask({ kind: 'state', desired: this.#desired }).catch(() => []);
-    if ((await within(clock, helloTimeoutMs, answer)) || (await isBusy(link.pid, clock))) return false;
-    sendSignal(link.pid, 'SIGKILL');
-    return true;
+    return !(await within(clock, helloTimeoutMs, answer)) && killUnlessBusy(link.pid, clock);
   }
 
   async #endPredecessors(): Promise<void> {
@@ -211,6 +214,7 @@ export class DnsSupervisor implements DnsResponder {
       helloTimeoutMs,
       Promise.race([link.ready, link.closed]),
     );
+    this.#silentSocket = outcome === undefined ? path : undefined;
     // The process was already exiting when the connection was opened.
     if (outcome === 'ended') return undefined;
     if (outcome === undefined) {

@@ -94,7 +94,7 @@ const handshakeRetrySeconds = 5;
 /** Routers forget an idle UDP flow after 30 s at the earliest. */
 const remoteKeepaliveSeconds = 20;
 const groupCount = 5;
-const slots: readonly KeySlot[] = [0, 1];
+export const slots: readonly KeySlot[] = [0, 1];
 /** Fields of a peer's line in the output of `wg show all dump`. */
 const handshakeField = 5;
 const keepaliveField = 8;

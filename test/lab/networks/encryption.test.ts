@@ -225,6 +225,17 @@ describe('lab: an encrypted network', () => {
     });
   });
 
+  it('works again after wireguard-go hangs', async () => {
+    const host = lab.host(2);
+    // A kernel with WireGuard needs no such process.
+    const { stdout: stopped } = await host.exec('sh', '-c', 'pkill -e -STOP -x wireguard-go || true');
+    await waitFor('the repair to be reported', 60_000, async () => {
+      const repairs = (await nodesSeenBy(lab.host(1))).flatMap(({ Repairs = [] }) => Repairs);
+      return stopped === '' || repairs.some(({ Part }) => Part === 'wireguard');
+    });
+    await whole(host);
+  });
+
   it('recovers after WireGuard is stopped and all rules are flushed', async () => {
     const host = lab.host(1);
     // Even without our rules, unencrypted packets must have no route.
