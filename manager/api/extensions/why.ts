@@ -1,9 +1,11 @@
 /** /tasks/{id}/why and /services/{id}/why: explains the state of tasks. Not part of Docker's API. */
 
+import { objectText, type Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { stoppedText } from '../../../proto/objects/service.ts';
+import { isLive } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
@@ -25,11 +27,14 @@ export function addWhyHandlers(router: ApiRouter, host: ApiHost): void {
   });
   router.answer('get', '/services/:id/why', ({ store, problems }, request) => {
     const service = lookup(store, 'service', pathParameter(request, 'id'));
+    const listed = problems();
     return {
       ID: service.ID,
       Name: service.Spec.Name,
-      Reasons: service.IsStopped ? [stoppedText(service)] : serviceReasons(store, service, host.clock.now()),
-      Problems: problems().filter((problem) => problem.Object.ID === service.ID),
+      Reasons: service.IsStopped
+        ? [stoppedText(service)]
+        : [...serviceReasons(store, service, host.clock.now()), ...impairedNodes(store, service, listed)],
+      Problems: listed.filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
     } satisfies ServiceWhy;
@@ -43,6 +48,14 @@ function serviceReasons(view: View, service: Service, now: number): string[] {
     ...problemsWith(view, service),
     ...clockProblems(view),
   ];
+}
+
+/** A task on such a node is in its desired state, but may not work. */
+function impairedNodes(view: View, { ID }: Service, problems: readonly Problem[]): string[] {
+  const tasks = view.find('task', 'service', ID).filter(isLive);
+  return problems
+    .filter((one) => one.Kind === 'self-test' && tasks.some(({ NodeID }) => NodeID === one.Object.ID))
+    .map((one) => `it has a task on node ${objectText(one.Object)}, which fails a self-test: ${one.Cause}`);
 }
 
 /** Returns the reasons why the whole service is waiting, as opposed to its individual tasks. */
