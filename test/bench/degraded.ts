@@ -2,6 +2,8 @@
  * Puts one of three hosts into each state of the campaign `lab/degraded`, and measures the requests of one client. For Shoal, that host holds the entry
  * address. Docker Swarm has no such address, and its routing mesh needs IPVS, so its client asks a healthy host's own task, which finds `api` by DNS.
  */
+import { realClock } from '../../cli/runtime.ts';
+import { delay } from '../../proto/runtime/runtime.ts';
 import {
   Client,
   DegradedCluster,
@@ -11,15 +13,16 @@ import {
   webPath,
 } from '../lab/degraded/degraded-cluster.ts';
 import { longestRecoverySeconds } from '../lab/degraded/round.ts';
-import { type HostState, hostStates, type Place } from '../lab/degraded/states.ts';
+import { type HostState, hostStates, type Place, packetLoss } from '../lab/degraded/states.ts';
 import { type Lab, labMissing } from '../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Metric } from './report.ts';
 
-/** A state lasts until the requests work again, and at most this long. */
+/** A state lasts until the requests work again, within these bounds. A reaction may also cost requests, so it must have time to happen. */
+const shortestStateMs = sized(30_000, 0);
 const longestStateMs = 45_000;
-const states = Object.entries<HostState>(hostStates).filter(([name]) =>
+const states = Object.entries<HostState>({ ...hostStates, 'packet loss': packetLoss }).filter(([name]) =>
   sized(true, name === 'forwarding off'),
 );
 
@@ -49,19 +52,20 @@ async function measure({ withPeer, progress }: BenchOptions): Promise<Metric[]> 
     measureSide('ours', progress),
     withPeer ? measureSide('peer', progress) : undefined,
   ]);
-  return states.flatMap(([state]): Metric[] => {
+  return states.flatMap(([name, state]): Metric[] => {
     const metric = (figure: keyof Sample, unit: string) => {
-      const samplesOf = (side: Map<string, Sample> | undefined) => [side?.get(state)?.[figure] ?? []].flat();
+      const samplesOf = (side: Map<string, Sample> | undefined) => [side?.get(name)?.[figure] ?? []].flat();
       return {
-        name: `${state.replaceAll(/\W+/g, '-')}-${figure}`,
+        name: `${name.replaceAll(/\W+/g, '-')}-${figure}`,
         unit,
         ours: samplesOf(ours),
         peer: samplesOf(peer),
       };
     };
+    const limit = { kind: 'worst', atMost: longestRecoverySeconds } as const;
     return [
       metric('failed', 'requests'),
-      { ...metric('seconds', 's'), limit: { kind: 'worst', atMost: longestRecoverySeconds } },
+      { ...metric('seconds', 's'), ...(state !== packetLoss && { limit }) },
     ];
   });
 }
@@ -88,7 +92,10 @@ async function measureState({ client, place, settle }: Subject, { begin, end }: 
   const where = await place();
   const beganMs = Date.now();
   await begin(where);
-  const seconds = await client.recovery(beganMs, longestStateMs).catch(() => longestStateMs / 1000);
+  await delay(realClock, shortestStateMs);
+  const seconds = await client
+    .recovery(beganMs, longestStateMs - shortestStateMs)
+    .catch(() => longestStateMs / 1000);
   const failed = client.failuresSince(beganMs).filter(({ url }) => url.includes(`:${ports.web}/`)).length;
   await end?.(where);
   await settle();

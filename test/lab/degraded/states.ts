@@ -90,6 +90,10 @@ const restartEngine: Action = async (place) => {
   await startEngine(place);
 };
 
+const setLiveRestore = (isOn: boolean) =>
+  onHost(`mountpoint -q /etc/docker; echo '{"live-restore": ${isOn}}' >/etc/docker/daemon.json; pkill -HUP -x dockerd
+    until docker info | grep -q 'Live Restore Enabled: ${isOn}'; do sleep 0.1; done`);
+
 const webTask = '$(docker ps -q -f name=web | head -n 1)';
 const failingRunc = String.raw`#!/bin/sh\ncase " $* " in *" create "*) echo "no runtime" >&2; exit 1;; esac\nexec %s "$@"\n`;
 
@@ -97,6 +101,11 @@ export const hostStates = {
   'hung shoald': { ...hung('shoald'), cause: /watchdog/ },
   'killed shoald': { begin: signal('KILL', 'shoald') },
   'hung shoal-names': { ...hung('shoal-names'), cause: /shoal-names hung/ },
+  'hung shoal-names at a restart of shoald': {
+    ...hung('shoal-names'),
+    begin: onHost('pkill -STOP -x shoal-names; pkill -KILL -x shoald'),
+    cause: /shoal-names hung/,
+  },
   'killed shoal-names': { begin: signal('KILL', 'shoal-names') },
   'hung HAProxy': { ...hung('haproxy'), cause: /HAProxy hung/ },
   'killed HAProxy': { begin: signal('KILL', 'haproxy') },
@@ -104,6 +113,13 @@ export const hostStates = {
   'killed keepalived': { begin: signal('KILL', 'keepalived') },
   'hung nft': { ...hung('nft'), cause: /a command .* hung/ },
   'restarted dockerd': { begin: restartEngine, isCommon: true },
+  'restarted dockerd with live-restore': {
+    begin: async (place) => {
+      await setLiveRestore(true)(place);
+      await restartEngine(place);
+    },
+    end: setLiveRestore(false),
+  },
   'pruned engine': { begin: onHost('docker system prune --force --volumes'), isCommon: true },
   'hung dockerd': { ...hung('dockerd'), cause: /engine does not answer/, isCommon: true },
   'killed dockerd': {
@@ -235,5 +251,8 @@ export const hostStates = {
     isCommon: true,
   },
 } as const satisfies Record<string, HostState>;
+
+/** Shoal doesn't react to this state, so only the benchmark has it. */
+export const packetLoss: HostState = { ...dropped('numgen random mod 100 < 15', 'host'), isCommon: true };
 
 export type StateName = keyof typeof hostStates;
