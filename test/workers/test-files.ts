@@ -89,6 +89,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'proto/backup/restic': { seconds: 19 },
   'proto/backup/targets': { seconds: 20 },
   'proto/backup/upkeep': { seconds: 22 },
+  'simulation/half-alive/half-alive': { seconds: 25, isLong: true, isBackground: true },
   'simulation/planted-bugs': { seconds: 52, isLong: true, isBackground: true },
   'simulation/replication/stories': { seconds: 8 },
   'simulation/rollout/rollout': { seconds: 14, isLong: true },

@@ -57,6 +57,10 @@ class WatchedEngine extends ControlledEngine {
   /** Extra time for pulling an image, creating a container and starting it. */
   slowdownMs = 0;
 
+  /** If set, every start fails with this message. */
+  startFailure: string | undefined;
+  failedStarts = 0;
+
   /** The engine's labels and images, in runs in which hosts differ. */
   traits: { labels: Labels; has(image: string): boolean; pull(image: string): Promise<void> } | undefined;
 
@@ -81,6 +85,10 @@ class WatchedEngine extends ControlledEngine {
 
   override async start(containerId: string): Promise<void> {
     await this.#slowDown();
+    if (this.startFailure) {
+      this.failedStarts += 1;
+      throw new ShoalError('internal', this.startFailure);
+    }
     await super.start(containerId);
     this.#onStart(containerId);
   }
