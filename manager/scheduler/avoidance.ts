@@ -36,6 +36,9 @@ import { hostPortsOf, NodeTable } from './node-table.ts';
 import { filtersFor } from './placement-filters.ts';
 
 const keys: readonly string[] = ['impaired'];
+/** The self-tests find an unreachable task within this time. */
+const foundWithinMs = 30_000;
+const excludedMs = 300_000;
 
 interface Situation {
   readonly view: View;
@@ -117,16 +120,23 @@ function avoid(situation: Situation): Reconciliation {
         // The nodes also find the end of a fault at different times, and the last report would look like a fault of its own.
         situation.pathRecoveredAt + pathSettleMs,
       );
-      // Earlier nodes stay excluded, so that a task that is unreachable everywhere doesn't move for ever.
-      const Avoids = [...new Set([...(task.Private.Avoids ?? []), nodeId, ...isolation.avoided])];
+      const excludedUntil = earlierNodesExcludedUntil(task, isolation, now);
+      const earlierNodes = now < excludedUntil ? (task.Private.Avoids ?? []) : [];
+      const Avoids = [...new Set([...earlierNodes, nodeId, ...isolation.avoided])];
       if (dueAt > now) wakeAt = earlier(wakeAt, dueAt);
       else if (hasBetterNode(situation, service, task, Avoids)) {
         movedServices.add(service);
         changes.push(markTask(task, { Move: { Reason: isolation.reason, Avoids } }));
-      }
+      } else if (earlierNodes.length > 0) wakeAt = earlier(wakeAt, excludedUntil);
     }
   }
   return reconciliation(changes, wakeAt);
+}
+
+/** A task that was unreachable from its start may be so on every node, and must not move all the time. Any later fault is a new one. */
+function earlierNodesExcludedUntil({ Private }: Task, { sinceMs }: Isolation, now: number): number {
+  const startedAt = beganAt(Private.RunningSince ?? 0, { now });
+  return sinceMs - startedAt < foundWithinMs ? startedAt + excludedMs : 0;
 }
 
 /** A task with the restart condition `none` would not be replaced. */

@@ -193,16 +193,26 @@ describe('tasks and impaired nodes', () => {
     assert.equal(world.tasks('one').length, 1);
   });
 
-  it('tries each node once for a task that is unreachable everywhere', () => {
+  it('tries each node once in 5 minutes for a task that is unreachable everywhere', () => {
     const world = new ImpairedWorld().add('one', 1);
-    for (let round = 0; round < 5; round += 1) {
+    const tried = () => world.tasks('one').map(({ NodeID }) => NodeID);
+    for (let round = 0; round < 3; round += 1) {
       const [{ ID, NodeID }] = world.running('one') as [ReturnType<typeof world.task>];
-      world.fail(NodeID!, ['task', ID]).runFor(longerThanAnyWaitMs).fail(NodeID!);
+      world.fail(NodeID!, ['task', ID]).runFor(longerThanAnyWaitMs);
     }
-    assert.deepEqual(
-      world.tasks('one').map(({ NodeID }) => NodeID),
-      ['n1', 'n2', 'n3'],
-    );
+    world.runFor(200_000);
+    assert.deepEqual(tried(), ['n1', 'n2', 'n3']);
+    assert.equal(world.runFor(100_000).places('one'), 'n1');
+  });
+
+  it('moves a task back to a node that an earlier fault has made it leave', () => {
+    const world = new ImpairedWorld().add('one', 1);
+    for (let fault = 0; fault < 5; fault += 1) {
+      const node = world.places('one');
+      world.fail(node, 'settings').runFor(longerThanAnyWaitMs);
+      assert.notEqual(world.places('one'), node, `fault ${fault}`);
+      world.fail(node).runFor(longerThanAnyWaitMs);
+    }
   });
 
   const staying: [string, Parameters<ImpairedWorld['add']>[2]][] = [
