@@ -122,6 +122,7 @@ function createSelfTests(
     repairs,
     desired: () => plane().withAllTasks,
     checkKernel: () => plane().checkKernel(),
+    isNamesProcessSilent: async () => (await names?.isSilent()) ?? false,
     restartHungNames: async () => {
       if (repairs.isAllowed && (await names?.killIfHung())) repairs.record('names');
     },

@@ -27,6 +27,7 @@ export interface NetworkTestsOptions {
   readonly clock: Clock;
   readonly kernel: Kernel;
   readonly checkKernel: () => void;
+  readonly isNamesProcessSilent: () => Promise<boolean>;
   readonly restartHungNames: () => Promise<void>;
   /** Returns the first process of one of the node's tasks, or 0 if it has none. */
   readonly pidOf: (taskId: string) => number;
@@ -51,15 +52,13 @@ export class NetworkTests {
     const [natId, namesId] = firewallTestIds;
     const tests: SelfTest[] = [
       { id: 'settings', everyMs: roundMs, run: async () => testSettings(desired), repair: checkKernel },
+      { id: 'names', everyMs: dnsEveryMs, run: () => this.#testNames(named), repair: restartHungNames },
     ];
     if (desired.services.length > 0)
       tests.push({ id: 'resolver', everyMs: dnsEveryMs, run: () => this.#testResolver() });
     if (own.length > 0) tests.push({ id: natId, ...afterFirewallChanges, run: () => this.#testNat(own) });
     if (named.length > 0)
-      tests.push(
-        { id: 'names', everyMs: dnsEveryMs, run: () => this.#testNames(named), repair: restartHungNames },
-        { id: namesId, ...afterFirewallChanges, run: () => this.#testNamesInTask(named) },
-      );
+      tests.push({ id: namesId, ...afterFirewallChanges, run: () => this.#testNamesInTask(named) });
     return tests;
   }
 
@@ -69,6 +68,9 @@ export class NetworkTests {
   }
 
   async #testNames(targets: readonly ProbeTarget[]): Promise<Failure | undefined> {
+    // A node without tasks has no name to ask for, but must not get its first task while the process hangs.
+    if (targets.length === 0)
+      return (await this.#options.isNamesProcessSilent()) ? failure('names') : undefined;
     const { source, address } = this.#next(targets);
     // Unlike the service's name, a task's address is in the zone even while an update takes the service off the network.
     const name = `${address.split('.').reverse().join('.')}.in-addr.arpa`;

@@ -97,16 +97,27 @@ export class DnsSupervisor implements DnsResponder {
     return problems ?? ['DNS queries may not be answered: the process shoal-names is busy or hangs'];
   }
 
-  /** Kills the DNS process if it answers no message and computes nothing. Resolves with whether it was killed. */
+  /** Whether there is a DNS process that answers no message. */
+  async isSilent(): Promise<boolean> {
+    if (!this.#link) return (await this.#pid()) !== undefined;
+    // Older processes know no message that does nothing. This one changes nothing, and doesn't grow with the cluster.
+    const [listed] = this.#containers;
+    if (!listed) return false;
+    const answer = this.#link
+      .ask({ kind: 'containers', of: listed[0], containers: listed[1] })
+      .catch(() => []);
+    return !(await within(this.#options.clock, helloTimeoutMs, answer));
+  }
+
+  /** Kills the DNS process if it is silent and computes nothing. Resolves with whether it was killed. */
   async killIfHung(): Promise<boolean> {
-    const { clock } = this.#options;
-    const link = this.#link;
-    if (!link) {
-      const pid = this.#silentSocket ? await findProcess('shoal-names', this.#silentSocket) : undefined;
-      return killUnlessBusy(pid, clock);
-    }
-    const answer = link.ask({ kind: 'state', desired: this.#desired }).catch(() => []);
-    return !(await within(clock, helloTimeoutMs, answer)) && killUnlessBusy(link.pid, clock);
+    const pid = await this.#pid();
+    return (await this.isSilent()) && killUnlessBusy(pid, this.#options.clock);
+  }
+
+  async #pid(): Promise<number | undefined> {
+    if (this.#link) return this.#link.pid;
+    return this.#silentSocket ? findProcess('shoal-names', this.#silentSocket) : undefined;
   }
 
   async #endPredecessors(): Promise<void> {
