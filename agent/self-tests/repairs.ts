@@ -5,6 +5,8 @@ import type { EndpointsRepair } from '../../proto/generated/shoal/v1/EndpointsRe
 import { type RepairedPart, type RepairRecorder, repairShownMs } from '../../proto/objects/self-tests.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 
+const tunnelRestartMs = 15_000;
+
 /** The watchdog creates this file before it kills the daemon. */
 export function watchdogMarker(runDir: string): string {
   return join(runDir, 'killed-by-watchdog');
@@ -19,6 +21,7 @@ export interface RepairsOptions extends ClockAndLog {
 export class Repairs implements RepairRecorder {
   readonly #options: RepairsOptions;
   readonly #recent = new Map<RepairedPart, { readonly detail: string; readonly expiry: Timer }>();
+  #tunnelsKilledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RepairsOptions) {
     this.#options = options;
@@ -45,6 +48,9 @@ export class Repairs implements RepairRecorder {
 
   record(part: RepairedPart, detail = ''): void {
     const { clock, log, onChange } = this.#options;
+    if (part === 'wireguard') this.#tunnelsKilledAtMs = clock.monotonicMs();
+    // The tunnels' interfaces end with their processes, and no other program is to blame for that.
+    if (part === 'interfaces' && clock.monotonicMs() - this.#tunnelsKilledAtMs < tunnelRestartMs) return;
     log.warn(
       { part, ...(detail && { detail }) },
       'a part of this node was changed or hung, and has been repaired',

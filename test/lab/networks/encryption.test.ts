@@ -234,6 +234,8 @@ describe('lab: an encrypted network', () => {
       return stopped === '' || repairs.some(({ Part }) => Part === 'wireguard');
     });
     await whole(host);
+    const sinceRepair = readFileSync(host.logPath, 'utf8').split('"part":"wireguard"').slice(1).join('');
+    assert.doesNotMatch(sinceRepair, /"interfaces"/);
   });
 
   it('recovers after WireGuard is stopped and all rules are flushed', async () => {
