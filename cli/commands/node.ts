@@ -36,7 +36,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../o
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
 import { naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
-import { impairmentWarnings } from './node-warnings.ts';
+import { fetchImpairments, impairmentWarnings } from './node-warnings.ts';
 import { addReboot } from './reboot/reboot.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
@@ -171,16 +171,23 @@ function addInspect(node: Command, context: Context): void {
     .description('display detailed information on one or more nodes')
     .argument('<node...>', 'node IDs, names or "self"');
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
-    inspect(names, flags, {
-      type: 'Node',
-      find: (name) => context.client().get<ListedNode>(nodePath(name)),
-      pretty,
-      summary: dockerNode,
-    }),
+    inspectNodes(context, names, flags),
   );
 }
 
-function pretty(node: ListedNode): string {
+async function inspectNodes(context: Context, names: string[], flags: InspectFlags): Promise<void> {
+  const impairments = flags.pretty ? await fetchImpairments(context) : [];
+  const causesOf = ({ ID }: ListedNode) =>
+    impairments.flatMap((one) => (one.Object.ID === ID ? one.Cause : []));
+  await inspect(names, flags, {
+    type: 'Node',
+    find: (name) => context.client().get<ListedNode>(nodePath(name)),
+    pretty: (found) => pretty(found, causesOf(found)),
+    summary: dockerNode,
+  });
+}
+
+function pretty(node: ListedNode, impairments: readonly string[]): string {
   const { Description, Spec, Status } = node;
   const { Resources, Engine, TLSInfo } = Description;
   return [
@@ -194,7 +201,7 @@ function pretty(node: ListedNode): string {
     ...(Status.Message ? [` Message:\t\t${capital(Status.Message)}`] : []),
     ` Availability:         \t${capital(Spec.Availability)}`,
     ` Address:\t\t${Status.Addr}`,
-    ...selfTestLines(node),
+    ...impairments.map((cause) => ` Impaired:\t\t${capital(cause)} (for remedies, run: shoal doctor)`),
     ...managerAndPlatformLines(node),
     'Resources:',
     ` CPUs:\t\t\t${Resources.NanoCPUs / 1e9}`,
@@ -202,19 +209,13 @@ function pretty(node: ListedNode): string {
     ...pluginLines(node),
     `Engine Version:\t\t${Engine.EngineVersion}`,
     ...labelLines('Engine Labels:', Engine.Labels),
-    ...networkLines(node),
+    ...networkLines(node, impairments.length > 0),
     ...(TLSInfo.TrustRoot ? ['TLS Info:', ` TrustRoot:\n${TLSInfo.TrustRoot.trimEnd()}`] : []),
   ].join('\n');
 }
 
-function selfTestLines({ FailedTests = [], Status }: ListedNode): string[] {
-  if (FailedTests.length === 0 || Status.State !== 'ready') return [];
-  const names = [...new Set(FailedTests.map(({ Test }) => Test))].join(', ');
-  return [` Failed self-tests:\t${names} (for causes and remedies, run: shoal doctor)`];
-}
-
 /** Describes the node's support for overlay networks, with its limits and problems. Returns no lines for a stock engine. */
-function networkLines({ Description, Problems = [], FailedTests = [] }: ListedNode): string[] {
+function networkLines({ Description, Problems = [] }: ListedNode, isImpaired: boolean): string[] {
   const labels = Description.Engine.Labels ?? {};
   const missing = labels[dataPlaneMissingLabel];
   const plane = labels[dataPlaneLabel]
@@ -224,7 +225,7 @@ function networkLines({ Description, Problems = [], FailedTests = [] }: ListedNo
   const noEncryption = labels[encryptionMissingLabel];
   const encryption = labels[encryptionLabel] ?? (noEncryption && `none: ${noEncryption}`);
   if (plane === undefined && Problems.length === 0) return [];
-  const withoutProblems = FailedTests.length === 0 ? 'none' : 'none besides the failed self-tests';
+  const withoutProblems = isImpaired ? 'none besides those under Status' : 'none';
   return [
     'Networks between hosts:',
     ...(plane === undefined ? [] : [` Data plane:\t\t${plane}`]),

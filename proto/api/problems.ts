@@ -85,3 +85,8 @@ export function objectText({ Type, Name }: ProblemObject): string {
   if (Type === 'cluster') return Type;
   return Type === 'node' ? Name : `${Type} ${Name}`;
 }
+
+/** Whether the problem's node is up, but fails its work. */
+export function isImpairment({ Kind }: Problem): boolean {
+  return Kind === 'self-test' || Kind === 'engine' || Kind === 'disk-full';
+}

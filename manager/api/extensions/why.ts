@@ -1,11 +1,11 @@
 /** /tasks/{id}/why and /services/{id}/why: explains the state of tasks. Not part of Docker's API. */
 
-import { objectText, type Problem } from '../../../proto/api/problems.ts';
+import { isImpairment, objectText, type Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { stoppedText } from '../../../proto/objects/service.ts';
-import { isLive } from '../../../proto/objects/task-state.ts';
+import { isLive, isStopping } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
@@ -52,10 +52,10 @@ function serviceReasons(view: View, service: Service, now: number): string[] {
 
 /** A task on such a node is in its desired state, but may not work. */
 function impairedNodes(view: View, { ID }: Service, problems: readonly Problem[]): string[] {
-  const tasks = view.find('task', 'service', ID).filter(isLive);
+  const tasks = view.find('task', 'service', ID).filter((task) => isLive(task) || isStopping(task));
   return problems
-    .filter((one) => one.Kind === 'self-test' && tasks.some(({ NodeID }) => NodeID === one.Object.ID))
-    .map((one) => `it has a task on node ${objectText(one.Object)}, which fails a self-test: ${one.Cause}`);
+    .filter((one) => isImpairment(one) && tasks.some(({ NodeID }) => NodeID === one.Object.ID))
+    .map((one) => `it has a task on node ${objectText(one.Object)}, which is impaired: ${one.Cause}`);
 }
 
 /** Returns the reasons why the whole service is waiting, as opposed to its individual tasks. */

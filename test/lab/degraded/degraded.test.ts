@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { healthPath } from '../../../proto/routes/settings.ts';
 import { speedLimit } from '../../speed.ts';
+import { containersOn } from '../cluster.ts';
 import { type Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { curl } from '../routes/routes-lab.ts';
 import { DegradedCluster, startHosts } from './degraded-cluster.ts';
@@ -58,6 +59,10 @@ describe('lab: a half-alive host', function () {
     play({ state: 'large packets dropped', role: 'holder' }, async (host, observer) => {
       await waitFor('another holder', 60_000, () => !cluster.holders().includes(host));
       assert.match(await health(host), /503/);
+      assert.match(
+        (await observer.shoal('node', 'inspect', '--pretty', host.name)).stdout,
+        /Impaired:.*large packets/,
+      );
       assert.equal(await health(observer), 'OK\n');
       const { stdout } = await observer.exec('curl', '-s', '--noproxy', '*', 'http://127.0.0.1:9323/metrics');
       assert.match(
@@ -65,6 +70,17 @@ describe('lab: a half-alive host', function () {
         new RegExp(`^shoal_problems{kind="self-test",type="node",name="${host.name}".*} 1`, 'm'),
       );
     }));
+
+  it('restarts a hung DNS server before the node gets its first task', async () => {
+    const host = await cluster.hostWith('other');
+    await host.shoal('node', 'update', '--availability', 'drain', host.name);
+    await waitFor('the tasks to leave', 60_000, async () => (await containersOn(host)).length === 0);
+    await host.exec('pkill', '-STOP', '-x', 'shoal-names');
+    await waitFor('the repair', 60_000, async () =>
+      (await cluster.problemTexts(host)).some((text) => /shoal-names hung/.test(text)),
+    );
+    await host.shoal('node', 'update', '--availability', 'active', host.name);
+  });
 
   it('only reports with --self-healing=false', async () => {
     const host = await cluster.hostWith('holder');

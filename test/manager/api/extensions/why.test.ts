@@ -31,8 +31,8 @@ describe('api: the explanation for `shoal why`', () => {
     const Labels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: 'vxlan' };
     const Description = { ...old, Engine: { ...old.Engine, Labels } };
     host.apply([{ op: 'merge', kind: 'node', id: host.nodeId, fields: { Description, FailedTests } }]);
-    assert.doesNotMatch(await reasons(), /self-test/);
+    assert.doesNotMatch(await reasons(), /impaired/);
     host.apply([{ op: 'create', kind: 'task', object: testTask(host, ID) }]);
-    assert.match(await reasons(), /it has a task on node m1, which fails a self-test: DNS queries/);
+    assert.match(await reasons(), /it has a task on node m1, which is impaired: DNS queries/);
   });
 });
