@@ -66,7 +66,10 @@ export async function prepareContainer(
   const work = [
     attached,
     attached.then((attachment) =>
-      progress.during('writing its secrets and configs', files.write(taskId, allFiles(attachment, ''))),
+      progress.during(
+        `writing its ${planned.length > 0 ? 'secrets and configs' : 'network files'}`,
+        files.write(taskId, allFiles(attachment, '')),
+      ),
     ),
     progress.during(`pulling image ${containerOf(task).image}`, pullImage(task, options, progress, signal)),
     dockerSocket?.attach(task),

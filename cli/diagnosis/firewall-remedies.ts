@@ -19,6 +19,9 @@ export interface Cause {
   readonly permanently?: string;
 }
 
+/** A rule in any table can drop what another table has accepted. */
+export const droppingRulesCommand = "nft list ruleset | grep -E '^table|drop|reject'";
+
 const inNftablesConf = 'add the same rule to /etc/nftables.conf, so that it survives a reboot';
 
 /** Returns the command that opens a port in the host's firewall, for `sources` or by default for everyone. */

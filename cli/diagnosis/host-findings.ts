@@ -19,7 +19,7 @@ import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { entryFindings } from './entry-findings.ts';
 import { type Finding, finding, remedies } from './finding.ts';
-import { openPortCommand, senderRemedies } from './firewall-remedies.ts';
+import { droppingRulesCommand, openPortCommand, senderRemedies } from './firewall-remedies.ts';
 import { natFindings } from './nat-findings.ts';
 import { probeFindings } from './probe-findings.ts';
 
@@ -98,6 +98,7 @@ function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<st
       `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
       { Text: 'to open the port', Command: openPortCommand(firewall, paths[0]!, sources), Host: where },
       ...senderRemedies(paths, Hosts, names),
+      readOnly('if it stays closed, to find the rule that drops the packets', droppingRulesCommand, where),
       { Text: 'allow it permanently in the firewalls of these hosts and of your provider' },
     );
   });

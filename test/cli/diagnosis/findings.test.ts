@@ -273,6 +273,7 @@ describe('shoal doctor', () => {
     const [found] = told(nodes, [], { ...healthy, Hosts, BlockedPorts: [path] });
     assert.deepEqual(found!.match(/on \w+: nft .*/g), [
       "on m1: nft 'insert rule inet host out udp dport 51840 accept'",
+      "on m2: nft list ruleset | grep -E '^table|drop|reject'",
     ]);
   });
 
