@@ -70,7 +70,7 @@ function down({ node, reference }: NamedNode): Found {
   const lastReport = disk ? `. Before that, it couldn’t write to ${disk.Detail}` : '';
   const cause = `it is down${Status.Message ? `: ${Status.Message}` : ''}${lastReport}`;
   const check = {
-    Text: 'if it is running: check its clock and its MTU, and let it reach the managers’ port (2377/tcp by default)',
+    Text: 'if it is running: check its disk, its clock and its MTU, and let it reach the managers’ port (2377/tcp by default)',
   };
   if (!Status.IsHostUp)
     return [

@@ -4,7 +4,7 @@
 use strict;
 
 my ($pid, $limit, $marker) = @ARGV;
-my ($armed, $silent_seconds, $last_ticks) = (0, 0, "");
+my ($armed, $silent_seconds, $last_ticks, $state) = (0, 0, "", "");
 
 # Only the main thread counts, because other threads may work while the event loop is blocked.
 sub is_busy {
@@ -12,8 +12,8 @@ sub is_busy {
   my @fields = split " ", (<$file> =~ s/.*\) //sr);
   my $ticks = "@fields[11, 12]";
   my $has_worked = $ticks ne $last_ticks;
-  $last_ticks = $ticks;
-  return $has_worked || $fields[0] eq "R";
+  ($last_ticks, $state) = ($ticks, $fields[0]);
+  return $has_worked || $state eq "R";
 }
 
 # The seconds are counted instead of read from a clock, so that a pause of the whole machine doesn't count.
@@ -26,6 +26,7 @@ while ($silent_seconds < $limit) {
     $silent_seconds = is_busy() ? 0 : $silent_seconds + 1;
   }
 }
-print STDERR "shoald has been hung for $limit s; killing it, so that it is restarted\n";
+my $cause = $state eq "D" ? ", probably because a disk has stalled (see dmesg)" : "";
+print STDERR "shoald has been hung for $limit s$cause; killing it, so that it is restarted\n";
 open my $file, ">", $marker;
 kill "KILL", $pid;

@@ -161,7 +161,8 @@ export const hostStates = {
     isCommon: true,
   },
   'stalled disk of the engine': { ...frozen('docker'), cause: /can’t write to .*docker/, isCommon: true },
-  'stalled disk of shoald': { ...frozen('shoal'), cause: /write to .*shoal/ },
+  // A manager flushes small entries on its event loop, and is silent if the disk stalls during such a write.
+  'stalled disk of shoald': { ...frozen('shoal'), cause: /write to .*shoal|it is down/ },
   'read-only disk of the engine': { ...readOnly('docker'), cause: /can’t write to .*docker/, isCommon: true },
   'read-only disk of shoald': { ...readOnly('shoal'), cause: /write to .*shoal/ },
 
