@@ -19,8 +19,8 @@ export interface Cause {
   readonly permanently?: string;
 }
 
-/** A rule in any table can drop what another table has accepted. */
-export const droppingRulesCommand = "nft list ruleset | grep -E '^table|drop|reject'";
+/** A rule in any table can drop what another table has accepted. Shoal's own rules are left out. */
+export const droppingRulesCommand = `nft list ruleset | sed '/^table .* shoal/,/^}/d; /"shoal/d' | grep -E '^table|drop|reject'`;
 
 const inNftablesConf = 'add the same rule to /etc/nftables.conf, so that it survives a reboot';
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { examine } from '../../../cli/diagnosis/findings.ts';
+import { droppingRulesCommand } from '../../../cli/diagnosis/firewall-remedies.ts';
 import { pausedUpdate } from '../../../manager/problems/service-problems.ts';
 import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.ts';
 import { dataPlaneCauseLabel } from '../../../proto/objects/node-labels.ts';
@@ -273,7 +274,7 @@ describe('shoal doctor', () => {
     const [found] = told(nodes, [], { ...healthy, Hosts, BlockedPorts: [path] });
     assert.deepEqual(found!.match(/on \w+: nft .*/g), [
       "on m1: nft 'insert rule inet host out udp dport 51840 accept'",
-      "on m2: nft list ruleset | grep -E '^table|drop|reject'",
+      `on m2: ${droppingRulesCommand}`,
     ]);
   });
 
