@@ -84,7 +84,8 @@ export const referenceFlags: readonly ListFlag[] = [
       );
       return withTask(spec, { Networks: merged(spec.TaskTemplate.Networks, added, (one) => one.Target) });
     },
-    remove: async (spec, names, client) => {
+    // Docker's deprecated field would take effect again once the template has no network.
+    remove: async ({ Networks: _deprecated, ...spec }, names, client) => {
       const gone = [...names];
       for (const name of names) gone.push(await networkId(client(), name));
       return withTask(spec, { Networks: withoutKeys(spec.TaskTemplate.Networks, gone, (one) => one.Target) });

@@ -46,6 +46,16 @@ export function storedSpec(spec: ServiceSpec): ServiceSpec {
   return own.length > 0 ? spec : { ...spec, TaskTemplate: { ...spec.TaskTemplate, Networks } };
 }
 
+/**
+ * A service that was created with the deprecated field shows its networks in both fields, because newer clients know only the template's. An older client
+ * edits the deprecated field and sends the template's back unchanged, so that one must not win.
+ */
+export function withEditedNetworks(spec: ServiceSpec, current: ServiceSpec): ServiceSpec {
+  const { Networks: inTemplate, ...TaskTemplate } = spec.TaskTemplate;
+  const isSentBack = current.Networks && sameValue(withoutEmpty(inTemplate), withoutEmpty(current.Networks));
+  return isSentBack && spec.Networks?.length ? { ...spec, TaskTemplate } : spec;
+}
+
 /** Whether two specs ask for the same service. */
 export function sameServiceSpec(a: ServiceSpec, b: ServiceSpec): boolean {
   return sameValue(canonicalServiceSpec(a), canonicalServiceSpec(b));

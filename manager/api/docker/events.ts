@@ -14,14 +14,7 @@ import {
   engineTime,
   wantsEngineEvents,
 } from '../engine/engine-events.ts';
-import {
-  checkFilters,
-  type Filters,
-  filterValues,
-  hasLabels,
-  matchesExactly,
-  readFilters,
-} from '../http/filters.ts';
+import { type Filters, filterValues, hasLabels, matchesExactly, readFilters } from '../http/filters.ts';
 import { apiVersion, managedCluster, query, requestedVersion } from '../http/request.ts';
 import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
@@ -135,8 +128,8 @@ async function inOrder(
 
 /** Parses the query of GET /events. Throws ShoalError 'invalid-argument', with Docker's message where Docker has one. */
 function readEventQuery(request: Request): EventQuery {
+  // Docker ignores unknown filters only here.
   const filters = readFilters(request);
-  checkFilters(filters, ['type', 'event', 'scope', 'label', ...nameFilters]);
   const [since, until] = [query(request, 'since'), query(request, 'until')];
   const [sinceMs, untilMs] = [readTime('since', since), readTime('until', until)];
   if (sinceMs !== undefined && untilMs !== undefined && untilMs < sinceMs) {

@@ -259,7 +259,10 @@ async function createNetwork(call: Call): Promise<void> {
     sendEngineResponse(await forwardRequest(engine, request, 'POST', '/networks/create'), response);
     return;
   }
-  response.status(201).json(await createClusterNetwork(call, readNetworkCreate(raw)));
+  const warnings: string[] = [];
+  const body = readNetworkCreate(raw, { warn: (warning) => warnings.push(warning) });
+  const { Id, overlap } = await createClusterNetwork(call, body);
+  response.status(201).json({ Id, Warning: [...warnings, ...(overlap ? [overlap] : [])].join('; ') });
 }
 
 /** Whether the request is for a cluster network, meaning that it has the overlay driver, a cluster scope or `Ingress`. */
@@ -310,7 +313,7 @@ async function createClusterNetwork({ host, engine, request }: Call, body: Netwo
   }
   const object = newNetwork(idMaker(host)<NetworkId>(), Spec);
   await commit(cluster, [{ op: 'create', kind: 'network', object }]);
-  return { Id: object.ID, Warning: describeHostOverlap(cluster.store, Spec) ?? '' };
+  return { Id: object.ID, overlap: describeHostOverlap(cluster.store, Spec) };
 }
 
 /** Builds a new network object. Unless the spec has a subnet, the subnet is allocated later. */

@@ -36,6 +36,7 @@ import {
   pathParameter,
   specBody,
   versionParameter,
+  warningInLog,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
@@ -103,7 +104,7 @@ function listNodes(view: View, filters: Filters): ClusterNode[] {
 }
 
 async function updateNode(host: ApiHost, request: Request): Promise<void> {
-  const spec = readNodeSpec(specBody(request));
+  const spec = readNodeSpec(specBody(request), warningInLog(host, request));
   const version = versionParameter(request, 'node');
   const Role = readWord('Role', spec.Role, roles);
   const Availability = readWord('Availability', spec.Availability, availabilities);

@@ -32,9 +32,11 @@ import {
   pathParameter,
   specBody,
   versionParameter,
+  warningInLog,
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
+import type { ReadOptions } from '../validation/fields.ts';
 import { dataRemoval } from '../validation/removal-intents.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
@@ -43,7 +45,7 @@ type DataSpec = SecretSpec | ConfigSpec;
 type DataObject = Secret | Config;
 
 interface Difference {
-  readSpec(body: unknown): DataSpec;
+  readSpec(body: unknown, options: ReadOptions): DataSpec;
   checkSpec(spec: DataSpec): void;
   toResponse(object: DataObject): unknown;
 }
@@ -98,7 +100,7 @@ function listObjects(view: View, kind: DataKind, filters: Filters): DataObject[]
 
 async function createObject(host: ApiHost, kind: DataKind, request: Request): Promise<string> {
   const { readSpec, checkSpec } = differences[kind];
-  const Spec = readSpec(jsonBody(request));
+  const Spec = readSpec(jsonBody(request), warningInLog(host, request));
   refuseEarlyTemplating(kind, Spec.Templating, apiVersion(request));
   const cluster = await managedCluster(host, request);
   checkSpecLimits(cluster.store, kind, [Spec]);
@@ -113,7 +115,7 @@ async function createObject(host: ApiHost, kind: DataKind, request: Request): Pr
 
 /** Changes only the labels, never the data that services use. (config-secret-versions.ts creates new versions.) */
 async function updateLabels(host: ApiHost, kind: DataKind, request: Request): Promise<void> {
-  const spec = differences[kind].readSpec(specBody(request));
+  const spec = differences[kind].readSpec(specBody(request), warningInLog(host, request));
   const version = versionParameter(request, kind);
   const cluster = await managedCluster(host, request);
   const current = lookup(cluster.store, kind, pathParameter(request, 'id'));

@@ -5,6 +5,7 @@ import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
 import type { CronRun, Service, ServiceMode } from '../../../proto/objects/objects.ts';
+import { withEditedNetworks } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
@@ -167,9 +168,14 @@ function listServices(view: View, filters: Filters): Service[] {
   );
 }
 
+function readService(request: Request, sent: unknown) {
+  const { body, ignored: newer } = serviceForVersion(sent, apiVersion(request));
+  const ignored = [...newer];
+  return { body, read: readServiceSpec(body, { warn: (warning) => ignored.push(warning) }), ignored };
+}
+
 async function createService(host: ApiHost, request: Request): Promise<{ ID: string; Warnings?: string[] }> {
-  const { body, ignored } = serviceForVersion(jsonBody(request), apiVersion(request));
-  const read = readServiceSpec(body);
+  const { body, read, ignored } = readService(request, jsonBody(request));
   const named = read.Name === '' ? { ...read, Name: randomName(host.random) } : read;
   requireOwnStack(request, 'service', named);
   const credentials = registryAuthOf(request);
@@ -192,8 +198,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
 }
 
 async function planUpdate(host: ApiHost, request: Request) {
-  const { body, ignored } = serviceForVersion(specBody(request), apiVersion(request));
-  const read = readServiceSpec(body);
+  const { body, read, ignored } = readService(request, specBody(request));
   const version = versionParameter(request, 'service');
   const rollback = query(request, 'rollback');
   if (!['', 'none', 'previous'].includes(rollback)) {
@@ -208,7 +213,7 @@ async function planUpdate(host: ApiHost, request: Request) {
       ? { rollback: 'previous' }
       : {
           spec: withCredentials(
-            acceptServiceSpec(cluster.store, read, current.ID),
+            acceptServiceSpec(cluster.store, withEditedNetworks(read, current.Spec), current.ID),
             inheritedCredentials(request, current),
           ),
         };

@@ -38,6 +38,7 @@ import {
   specBody,
   strictFlag,
   versionParameter,
+  warningInLog,
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import {
@@ -68,14 +69,14 @@ export function addSwarmHandlers(router: ApiRouter, host: ApiHost): void {
   });
   router.post('/swarm/init', async (request, response) => {
     const init = initForVersion(jsonBody(request), apiVersion(request));
-    const body = readInit(init.body);
+    const body = readInit(init.body, warningInLog(host, request));
     for (const ignored of init.ignored) host.log.warn({}, `swarm init: ${ignored}`);
     checkInit(body);
     refuseInSwarm(host, body.ForceNewCluster === true);
     response.json(await host.init(body));
   });
   router.post('/swarm/join', async (request, response) => {
-    const body = readJoin(jsonBody(request));
+    const body = readJoin(jsonBody(request), warningInLog(host, request));
     // A worker that has lost contact with all managers may join again to learn their new addresses. The daemon refuses other
     // cases.
     if (host.membership().kind !== 'worker') refuseInSwarm(host, false);
@@ -107,7 +108,7 @@ export function addSwarmHandlers(router: ApiRouter, host: ApiHost): void {
     response.status(200).end();
   });
   router.post('/swarm/unlock', async (request, response) => {
-    const { UnlockKey } = readUnlock(jsonBody(request));
+    const { UnlockKey } = readUnlock(jsonBody(request), warningInLog(host, request));
     const { kind } = host.membership();
     if (kind === 'none') throw new ShoalError('not-a-manager', notInSwarm);
     if (kind !== 'locked') throw new ShoalError('conflict', 'swarm is not locked');
@@ -177,7 +178,7 @@ function leaveWarning(reachable: number, all: number): string {
 }
 
 async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
-  const change = readSwarmSpec(specBody(request));
+  const change = readSwarmSpec(specBody(request), warningInLog(host, request));
   const version = versionParameter(request, 'swarm');
   const rotation = {
     worker: strictFlag(request, 'rotateWorkerToken'),

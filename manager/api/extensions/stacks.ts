@@ -40,6 +40,7 @@ import {
   readStack,
   type StackRequest,
 } from '../validation/cluster-schema.ts';
+import type { ReadOptions } from '../validation/fields.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
@@ -169,16 +170,18 @@ function readCompiled(view: View, name: string, { Compiled, Source }: StackReque
   checkStackSize(view, name, Compiled);
   const read = <T extends { Labels: Labels }>(
     part: keyof StackRequest['Compiled'],
-    reader: (body: unknown, what: string) => T,
+    reader: (body: unknown, options: ReadOptions) => T,
   ): T[] =>
     (Compiled[part] as unknown[]).map((body, index) => {
       const what = `Compiled.${part}[${index}]`;
-      const spec = reader(body, what);
+      const spec = reader(body, { what });
       if (spec.Labels[stackLabel] === name) return spec;
       throw new ShoalError('invalid-argument', `${what}.Labels: ${stackLabel} must be "${name}"`);
     });
   const compiled = {
-    services: read('Services', (service, what) => withoutReplicas(readServiceSpec(service, what), service)),
+    services: read('Services', (service, options) =>
+      withoutReplicas(readServiceSpec(service, options), service),
+    ),
     networks: read('Networks', readNetworkSpec),
     secrets: read('Secrets', readSecretSpec),
     configs: read('Configs', readConfigSpec),

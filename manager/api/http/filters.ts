@@ -17,12 +17,15 @@ export type Filters = ReadonlyMap<string, readonly string[]>;
  * true}}. Throws ShoalError 'invalid-argument' when they are not valid JSON or have another form.
  */
 export function readFilters(request: Request): Filters {
-  const raw = query(request, 'filters');
+  return parseFilters(query(request, 'filters'));
+}
+
+export function parseFilters(raw: string): Filters {
   if (raw === '') return new Map();
   const fault = jsonFault(raw);
   if (fault !== undefined) throw new ShoalError('invalid-argument', fault);
-  const parsed: unknown = JSON.parse(raw);
-  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) {
+  const parsed = JSON.parse(raw) ?? {};
+  if (typeof parsed !== 'object' || Array.isArray(parsed)) {
     throw new ShoalError('invalid-argument', 'invalid filters: expected an object with filter names as keys');
   }
   const filters = new Map(Object.entries(parsed).map(([name, values]) => [name, readValues(name, values)]));
@@ -32,8 +35,9 @@ export function readFilters(request: Request): Filters {
 }
 
 function readValues(name: string, values: unknown): string[] {
+  if (values === null) return [];
   if (Array.isArray(values) && values.every((value) => typeof value === 'string')) return values;
-  if (typeof values === 'object' && values !== null && !Array.isArray(values)) {
+  if (typeof values === 'object' && !Array.isArray(values)) {
     const entries = Object.entries(values as Record<string, unknown>);
     if (entries.every(([, isOn]) => typeof isOn === 'boolean')) {
       return entries.filter(([, isOn]) => isOn).map(([value]) => value);

@@ -12,11 +12,21 @@ export function parseJson(text: string, valueLimit: Limit): unknown {
   if (depth > maximumDepth) throw invalid(`nested deeper than ${maximumDepth} levels`);
   refuseAbove(valueLimit, "the request's body", values);
   try {
-    return JSON.parse(text);
+    return JSON.parse(withShortCounters(text));
   } catch {
     const fault = new Reader(text).fault();
     throw invalid(fault ? fault.message : 'malformed', fault ? positionOf(text, fault.offset) : '');
   }
+}
+
+/**
+ * Ansible forces an update with a number of 17 digits. JavaScript would round that, and also the next number, which `service update --force` sends.
+ * Only a change of the counter matters, so its last digits are enough.
+ */
+function withShortCounters(text: string): string {
+  return text.replace(/("ForceUpdate"\s*:\s*)(\d{16,20})\b/gi, (field, name: string, digits: string) =>
+    Number.isSafeInteger(Number(digits)) ? field : `${name}${Number(digits.slice(-15))}`,
+  );
 }
 
 /** Returns Docker's message for the syntax error in `text`, without the position; undefined when the JSON is valid. */

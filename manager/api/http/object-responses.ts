@@ -15,6 +15,7 @@ import type {
   ServiceSpec,
   Task,
   TaskSpec,
+  UpdateConfig,
   Version,
 } from '../../../proto/objects/objects.ts';
 import { isActive } from '../../../proto/objects/task-state.ts';
@@ -105,13 +106,10 @@ function iterationResponse(iteration: Version): Partial<Version> {
   return iteration.Index === 0 ? {} : iteration;
 }
 
-/** Returns the networks in the same field that the client used, so that the client's edits to that field take effect. */
 function specResponse(spec: ServiceSpec): ServiceSpec {
-  const { Networks, ...template } = templateResponse(spec.TaskTemplate);
-  const isNamedOutside = spec.Networks !== undefined || Networks === undefined;
   // The docker CLI always sends an EndpointSpec, and Traefik ignores the virtual addresses of a service without one.
   const EndpointSpec = { Mode: 'vip', ...spec.EndpointSpec } as const;
-  return { ...spec, EndpointSpec, TaskTemplate: isNamedOutside ? template : { ...template, Networks } };
+  return { ...spec, EndpointSpec, TaskTemplate: templateResponse(spec.TaskTemplate) };
 }
 
 function templateResponse(template: TaskSpec): TaskSpec {
@@ -127,13 +125,14 @@ function templateResponse(template: TaskSpec): TaskSpec {
 export function withDefaults(service: Service): Service {
   const { Spec } = service;
   const task = Spec.TaskTemplate;
-  const updates = {
+  const updates = (config: UpdateConfig | undefined): UpdateConfig => ({
     Parallelism: 1,
     FailureAction: 'pause',
-    Monitor: 5e9,
     MaxFailureRatio: 0,
     Order: 'stop-first',
-  } as const;
+    ...config,
+    Monitor: config?.Monitor || 5e9,
+  });
   const TaskTemplate: TaskSpec = {
     ...task,
     ContainerSpec: { StopGracePeriod: 10e9, DNSConfig: {}, ...task.ContainerSpec },
@@ -146,8 +145,8 @@ export function withDefaults(service: Service): Service {
     Spec: {
       ...Spec,
       TaskTemplate,
-      UpdateConfig: { ...updates, ...Spec.UpdateConfig },
-      RollbackConfig: { ...updates, ...Spec.RollbackConfig },
+      UpdateConfig: updates(Spec.UpdateConfig),
+      RollbackConfig: updates(Spec.RollbackConfig),
     },
   };
 }

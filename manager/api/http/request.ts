@@ -199,6 +199,11 @@ export function specBody(request: Request): unknown {
   return version !== undefined && String(version) === query(request, 'version') ? spec : body;
 }
 
+/** For Docker's requests whose response has no field for warnings. */
+export function warningInLog(host: ApiHost, request: Request): { warn(warning: string): void } {
+  return { warn: (warning) => host.log.warn({ request: `${request.method} ${request.path}` }, warning) };
+}
+
 function decode(bytes: Uint8Array): string {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);

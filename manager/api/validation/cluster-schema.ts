@@ -9,7 +9,6 @@ import type {
 } from '../../../proto/objects/objects.ts';
 import type { SwarmInitRequest, SwarmJoinRequest } from '../api-host.ts';
 import {
-  check,
   driver,
   duration,
   flag,
@@ -21,6 +20,7 @@ import {
   optionalCount,
   optionalObject,
   optionalText,
+  readerOf,
   supportedIf,
   text,
   texts,
@@ -152,7 +152,7 @@ export const networkCreate = z.strictObject({
   Attachable: flag,
   Ingress: flag,
   ConfigOnly: noConfigOnly,
-  ConfigFrom: noConfigOnly,
+  ConfigFrom: optionalObject({ Network: noConfigOnly }),
   Options: map,
   Labels: labels,
 });
@@ -188,18 +188,13 @@ const stackRequest = z.strictObject({
 /** Body of PUT /stacks/{name}. Its specs are read separately. */
 export type StackRequest = z.infer<typeof stackRequest>;
 
-export const readSwarmSpec = (body: unknown) => check<SwarmSpecChange>(swarmSpec, body, 'Spec');
-export const readInit = (body: unknown) => check<SwarmInitRequest>(initRequest, body, 'InitRequest');
-export const readJoin = (body: unknown) => check<SwarmJoinRequest>(joinRequest, body, 'JoinRequest');
-export const readUnlock = (body: unknown) =>
-  check<{ UnlockKey: string }>(unlockRequest, body, 'UnlockRequest');
-export const readNodeSpec = (body: unknown) => check<NodeSpec>(nodeSpec, body, 'NodeSpec');
-export const readSecretSpec = (body: unknown, what = 'SecretSpec') =>
-  check<SecretSpec>(secretSpec, body, what);
-export const readConfigSpec = (body: unknown, what = 'ConfigSpec') =>
-  check<ConfigSpec>(configSpec, body, what);
-export const readNetworkSpec = (body: unknown, what = 'NetworkSpec') =>
-  check<NetworkSpec>(networkSpec, body, what);
-export const readNetworkCreate = (body: unknown) =>
-  check<NetworkCreateRequest>(networkCreate, body, 'NetworkCreateRequest');
-export const readStack = (body: unknown) => check<StackRequest>(stackRequest, body, 'Stack');
+export const readSwarmSpec = readerOf<SwarmSpecChange>(swarmSpec, 'Spec');
+export const readInit = readerOf<SwarmInitRequest>(initRequest, 'InitRequest');
+export const readJoin = readerOf<SwarmJoinRequest>(joinRequest, 'JoinRequest');
+export const readUnlock = readerOf<{ UnlockKey: string }>(unlockRequest, 'UnlockRequest');
+export const readNodeSpec = readerOf<NodeSpec>(nodeSpec, 'NodeSpec');
+export const readSecretSpec = readerOf<SecretSpec>(secretSpec, 'SecretSpec');
+export const readConfigSpec = readerOf<ConfigSpec>(configSpec, 'ConfigSpec');
+export const readNetworkSpec = readerOf<NetworkSpec>(networkSpec, 'NetworkSpec');
+export const readNetworkCreate = readerOf<NetworkCreateRequest>(networkCreate, 'NetworkCreateRequest');
+export const readStack = readerOf<StackRequest>(stackRequest, 'Stack');

@@ -1,22 +1,32 @@
 /**
- * Building blocks of the API's schemas. Four rules apply to every field. Names are case-insensitive. `null` counts as missing, as in Docker. An unknown
- * field causes an error with the field's path. A non-empty field that only Docker supports causes an error that says so.
+ * Building blocks of the API's schemas. Three rules apply to every field. Names are case-insensitive. `null` counts as missing, as in Docker. A non-empty
+ * field that only Docker supports causes an error that says so.
  */
 
 import * as z from 'zod';
 import { type ErrorCode, ShoalError } from '../../../proto/runtime/errors.ts';
-import { firstItems } from '../../../proto/syntax/wording.ts';
+import { firstItems, plural, shortList } from '../../../proto/syntax/wording.ts';
+import { decoded, type Path } from './decoding.ts';
 
 const maximumIssuesReported = 3;
+const longestPathReported = 150;
 
 /** Data that custom checks attach to a zod issue. If `code` is set, the error contains only that issue's message. */
 interface IssueParams {
   readonly code?: ErrorCode;
 }
 
-/** Checks `body` against `schema`. Throws a ShoalError with the first issues and their paths. */
-export function check<T>(schema: z.ZodType<unknown>, body: unknown, what: string): T {
-  const result = schema.safeParse(withKnownCase(schema, dropNulls(body, what, '')));
+export type Warn = (warning: string) => void;
+
+/**
+ * Checks `body` against `schema`. Throws a ShoalError with the first issues and their paths. An unknown field is such an issue, unless there is `warn`.
+ * Docker's own requests have it, because the user of a panel can't change what the panel sends.
+ */
+export function check<T>(schema: z.ZodType<unknown>, body: unknown, what: string, warn?: Warn): T {
+  const unknown: string[] = [];
+  const onUnknown = (path: Path) => unknown.push(pathOf(what, path).slice(0, longestPathReported));
+  const result = schema.safeParse(dropNulls(decoded(schema, body, warn && onUnknown), what, ''));
+  if (unknown.length > 0) warn?.(`unknown ${plural(unknown.length, 'field')} ignored: ${shortList(unknown)}`);
   if (result.success) return dropUndefined(result.data) as T;
   const issues = result.error.issues;
   const special = issues.find((issue) => paramsOf(issue).code !== undefined);
@@ -24,6 +34,16 @@ export function check<T>(schema: z.ZodType<unknown>, body: unknown, what: string
     throw new ShoalError(paramsOf(special).code!, `${pathOf(what, special.path)}: ${special.message}`);
   const reported = issues.slice(0, maximumIssuesReported).map((issue) => describe(what, issue));
   throw new ShoalError('invalid-argument', reported.join('; '));
+}
+
+export interface ReadOptions {
+  /** What errors call the body. */
+  readonly what?: string;
+  readonly warn?: Warn;
+}
+
+export function readerOf<Body>(schema: z.ZodType<unknown>, name: string) {
+  return (body: unknown, { what = name, warn }: ReadOptions = {}) => check<Body>(schema, body, what, warn);
 }
 
 function paramsOf(issue: z.core.$ZodIssue): IssueParams {
@@ -38,7 +58,7 @@ function describe(what: string, issue: z.core.$ZodIssue): string {
   return `${pathOf(what, issue.path)}: ${issue.message.replace(/^Invalid input: /, '')}`;
 }
 
-function pathOf(what: string, path: readonly PropertyKey[]): string {
+function pathOf(what: string, path: Path): string {
   return path.reduce<string>(
     (text, step) => (typeof step === 'number' ? `${text}[${step}]` : `${text}.${String(step)}`),
     what,
@@ -112,6 +132,15 @@ export function oneOf(words: readonly string[], fallback?: string): z.ZodType<st
     .transform((word) => word || fallback) as unknown as z.ZodType<string | undefined>;
 }
 
+/** Like oneOf, for the few fields in which Docker ignores letter case. */
+export function oneOfAnyCase(words: readonly string[], fallback?: string): z.ZodType<string | undefined> {
+  return z
+    .string()
+    .toLowerCase()
+    .optional()
+    .pipe(oneOf(words, fallback) as never);
+}
+
 export const text = z.string();
 export const optionalText = text.optional();
 export const flag = z.boolean().optional();
@@ -129,53 +158,21 @@ export const duration = z
     error: 'must be a whole number of nanoseconds, at most 292 years',
   })
   .optional();
+/** JavaScript would round Go's largest integer up, and Docker's clients could then not read the response. */
+const largestWideInteger = 2 ** 63 - 1_024;
+/** An integer field that has 64 bits in Docker. Clients use the largest value for "no limit", so rounding is harmless. */
+export function wideInteger(least = -largestWideInteger) {
+  return z
+    .number()
+    .min(least)
+    .refine((value) => Number.isInteger(value) && value <= 2 ** 63, {
+      error: 'must be a whole number of at most 64 bits',
+    })
+    .transform((value) => Math.min(value, largestWideInteger))
+    .optional();
+}
 /** An integer field that has 32 bits in Docker's clients and agents. */
 export const smallInteger = z.int32().optional();
 /** Permissions of a file. */
 export const fileMode = count.max(2 ** 32 - 1).optional();
 export const driver = optionalObject({ Name: optionalText.default(''), Options: map });
-
-/** The parts of a schema's definition that are needed here. */
-interface Definition {
-  readonly type: string;
-  readonly shape?: Record<string, z.ZodType>;
-  readonly innerType?: z.ZodType;
-  readonly element?: z.ZodType;
-  readonly in?: z.ZodType;
-}
-
-/**
- * Renames the fields of `value` to the letter case that `schema` uses. Unknown fields and the keys of maps stay unchanged. If a
- * field occurs in two spellings, the later one wins. Docker ignores case, and clients depend on that: python-docker writes a
- * service's mode as {"replicated": …}.
- */
-function withKnownCase(schema: z.ZodType, value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value;
-  const definition = schema.def as unknown as Definition;
-  const inner = definition.innerType ?? definition.in;
-  if (inner) return withKnownCase(inner, value);
-  if (definition.type === 'array' && Array.isArray(value)) {
-    return value.map((item) => withKnownCase(definition.element!, item));
-  }
-  const { shape } = definition;
-  if (!shape || Array.isArray(value)) return value;
-  const names = namesOf(shape);
-  return Object.fromEntries(
-    Object.entries(value).map(([key, field]) => {
-      const name = Object.hasOwn(shape, key) ? key : names.get(key.toLowerCase());
-      return name === undefined ? [key, field] : [name, withKnownCase(shape[name]!, field)];
-    }),
-  );
-}
-
-/** Caches each shape's field names by their lower-case form. Schemas are created once, so each shape is computed once. */
-const namesByShape = new WeakMap<object, ReadonlyMap<string, string>>();
-
-function namesOf(shape: Record<string, z.ZodType>): ReadonlyMap<string, string> {
-  let names = namesByShape.get(shape);
-  if (!names) {
-    names = new Map(Object.keys(shape).map((name) => [name.toLowerCase(), name]));
-    namesByShape.set(shape, names);
-  }
-  return names;
-}

@@ -10,7 +10,6 @@ import type {
   ServiceSpec,
 } from '../../../proto/objects/objects.ts';
 import {
-  check,
   count,
   driver,
   duration,
@@ -23,27 +22,31 @@ import {
   map,
   objects,
   oneOf,
+  oneOfAnyCase,
   optionalCount,
   optionalObject,
   optionalText,
+  type ReadOptions,
+  readerOf,
   smallInteger,
   supportedIf,
   text,
   texts,
   unsupported,
+  wideInteger,
 } from './fields.ts';
 
 /** Docker's services don't support image mounts either. */
-const mountType = oneOf(['bind', 'volume', 'tmpfs', 'npipe', 'cluster'], 'volume');
+const mountType = oneOfAnyCase(['bind', 'volume', 'tmpfs', 'npipe', 'cluster']);
 
-const mount = z.strictObject({
+const mountFields = z.strictObject({
   Type: mountType,
   Source: optionalText,
   Target: text.min(1, 'a mount needs a target'),
   ReadOnly: flag,
   Consistency: optionalText,
   BindOptions: optionalObject({
-    Propagation: oneOf(['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave']),
+    Propagation: oneOfAnyCase(['private', 'rprivate', 'shared', 'rshared', 'slave', 'rslave']),
     NonRecursive: flag,
     CreateMountpoint: flag,
     ReadOnlyNonRecursive: flag,
@@ -52,12 +55,18 @@ const mount = z.strictObject({
   VolumeOptions: optionalObject({ NoCopy: flag, Labels: map, Subpath: optionalText, DriverConfig: driver }),
   ImageOptions: unsupported('services do not support image mounts: put the files into a volume or the image'),
   TmpfsOptions: optionalObject({
-    SizeBytes: optionalCount,
+    SizeBytes: wideInteger(0),
     Mode: fileMode,
     Options: z.array(z.array(text).min(1).max(2)).optional(),
   }),
   ClusterOptions: unsupported('cluster volumes (CSI) are not supported by Shoal'),
 });
+
+/** Docker takes a mount without a type as a bind mount, which works only with an absolute source. */
+const mount = mountFields.transform(({ Type, ...fields }) => ({
+  Type: Type ?? (fields.Source?.startsWith('/') ? 'bind' : 'volume'),
+  ...fields,
+}));
 
 const privileges = optionalObject({
   CredentialSpec: unsupported('credential specs are for Windows containers, which Shoal does not run'),
@@ -141,7 +150,7 @@ const containerSpec = z.strictObject({
   Sysctls: map,
   CapabilityAdd: texts,
   CapabilityDrop: texts,
-  Ulimits: objects({ Name: text, Hard: z.int(), Soft: z.int() }),
+  Ulimits: objects({ Name: text, Hard: wideInteger().default(0), Soft: wideInteger().default(0) }),
   OomScoreAdj: integer,
 });
 
@@ -152,10 +161,10 @@ const genericResource = z.strictObject({
 });
 
 const resources = optionalObject({
-  Limits: optionalObject({ NanoCPUs: optionalCount, MemoryBytes: optionalCount, Pids: optionalCount }),
+  Limits: optionalObject({ NanoCPUs: optionalCount, MemoryBytes: wideInteger(0), Pids: wideInteger() }),
   Reservations: optionalObject({
     NanoCPUs: optionalCount,
-    MemoryBytes: optionalCount,
+    MemoryBytes: wideInteger(0),
     GenericResources: z.array(genericResource).optional(),
   }),
   SwapBytes: z.int().min(-1).optional(),
@@ -164,7 +173,9 @@ const resources = optionalObject({
 
 const placement = optionalObject({
   Constraints: texts,
-  Preferences: objects({ Spread: z.strictObject({ SpreadDescriptor: text.min(1) }) }),
+  Preferences: objects({ Spread: optionalObject({ SpreadDescriptor: optionalText }) }).transform((all) =>
+    all?.filter(({ Spread }) => Spread?.SpreadDescriptor),
+  ),
   MaxReplicas: optionalCount,
   Platforms: objects({ Architecture: optionalText.default(''), OS: optionalText.default('') }),
 });
@@ -177,7 +188,7 @@ const taskTemplate = z.strictObject({
   NetworkAttachmentSpec: unsupported('can be set only by the engine itself, not by a client'),
   Resources: resources,
   RestartPolicy: optionalObject({
-    Condition: oneOf(['none', 'on-failure', 'any']),
+    Condition: oneOf(['none', 'on-failure', 'any'], 'any'),
     Delay: duration,
     MaxAttempts: optionalCount,
     Window: duration,
@@ -208,23 +219,22 @@ const mode = optionalObject({
   GlobalJob: optionalObject({}),
 }).default({});
 
-function updateConfig(actions: readonly string[]) {
-  return optionalObject({
-    Parallelism: count.optional().default(0),
-    Delay: duration,
-    FailureAction: oneOf(actions, 'pause'),
-    Monitor: duration,
-    MaxFailureRatio: z.number().optional().default(0),
-    Order: oneOf(['stop-first', 'start-first'], 'stop-first'),
-  });
-}
+const updateConfig = optionalObject({
+  Parallelism: count.optional().default(0),
+  Delay: duration,
+  // A rollback that fails pauses, also if its action is `rollback`.
+  FailureAction: oneOf(['pause', 'continue', 'rollback'], 'pause'),
+  Monitor: duration,
+  MaxFailureRatio: z.number().optional().default(0),
+  Order: oneOf(['stop-first', 'start-first'], 'stop-first'),
+});
 
 const port = z.strictObject({
   Name: optionalText,
-  Protocol: oneOf(['tcp', 'udp', 'sctp'], 'tcp'),
+  Protocol: oneOfAnyCase(['tcp', 'udp', 'sctp'], 'tcp'),
   TargetPort: count.max(65_535).optional().default(0),
   PublishedPort: count.max(65_535).optional(),
-  PublishMode: oneOf(['ingress', 'host'], 'ingress'),
+  PublishMode: oneOfAnyCase(['ingress', 'host'], 'ingress'),
 });
 
 export const serviceSpec = z.strictObject({
@@ -232,8 +242,8 @@ export const serviceSpec = z.strictObject({
   Labels: labels,
   TaskTemplate: taskTemplate.prefault({} as never),
   Mode: mode,
-  UpdateConfig: updateConfig(['pause', 'continue', 'rollback']),
-  RollbackConfig: updateConfig(['pause', 'continue']),
+  UpdateConfig: updateConfig,
+  RollbackConfig: updateConfig,
   Networks: networkAttachments,
   EndpointSpec: optionalObject({
     Mode: oneOf(['vip', 'dnsrr'], 'vip'),
@@ -243,9 +253,11 @@ export const serviceSpec = z.strictObject({
   }),
 });
 
+const readFields = readerOf<ServiceSpec>(serviceSpec, 'ServiceSpec');
+
 /** Reads a service spec. Throws a ShoalError that names the wrong, unknown or unsupported field. */
-export function readServiceSpec(body: unknown, what = 'ServiceSpec'): ServiceSpec {
-  const spec = withOneHealthcheck(check<ServiceSpec>(serviceSpec, body, what));
+export function readServiceSpec(body: unknown, options?: ReadOptions): ServiceSpec {
+  const spec = withOneHealthcheck(readFields(body, options));
   return { ...spec, Mode: modeOf(spec.Mode) };
 }
 

@@ -149,10 +149,18 @@ function withCredentialsOf(
   { revision, changes }: Target,
   record: ServiceChangeRecord,
 ): ServiceChanges {
+  // Scripts read PreviousSpec after any update. A service that was rolled back has none, and its problem is listed for that reason.
+  const isFirstUpdate = !service.PreviousSpec && !service.UpdateStatus;
   const refreshed: Service = {
     ...service,
     Spec: revision.Spec,
-    Private: { ...service.Private, RevisionID: revision.ID, History: withRecord(service, record) },
+    ...(isFirstUpdate && { PreviousSpec: service.Spec }),
+    Private: {
+      ...service.Private,
+      ...(isFirstUpdate && { PreviousRevisionID: service.Private.RevisionID }),
+      RevisionID: revision.ID,
+      History: withRecord(service, record),
+    },
   };
   return { service: refreshed, changes: [...changes, { op: 'update', kind: 'service', object: refreshed }] };
 }

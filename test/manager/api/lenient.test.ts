@@ -1,6 +1,6 @@
 /** Tests that unusual specs from existing clients are accepted as in Docker, with warnings. */
 import assert from 'node:assert/strict';
-import { asId, type ServiceId } from '../../../proto/objects/ids.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { TestApi } from './host.ts';
 
 const web = {
@@ -31,7 +31,7 @@ describe('api: unusual service specs from existing clients', () => {
     const { Spec } = await inspect('web');
     assert.deepEqual([Spec.Labels, Spec.Mode], [{ Name: 'x' }, { Replicated: { Replicas: 2 } }]);
     const typo = await api.post('/services/create', { ...web, Name: 'b', mode: { repliccated: {} } });
-    assert.match(typo.json.message, /unknown field ServiceSpec\.Mode\.repliccated/);
+    assert.deepEqual(typo.json.Warnings, ['unknown field ignored: ServiceSpec.Mode.repliccated']);
   });
 
   it('an obsolete field causes a warning, and an update may have the version in its body', async () => {
@@ -39,10 +39,12 @@ describe('api: unusual service specs from existing clients', () => {
     const created = await api.post('/services/create', { ...web, EndpointSpec });
     assert.match(created.json.Warnings[0], /ExposedPorts has no effect/);
     const { Version } = await inspect('web');
-    const update = (version: number) =>
-      api.post(`/services/web/update?version=${Version.Index}`, { ...web, EndpointSpec, version });
-    assert.match((await update(Version.Index + 1)).json.message, /unknown field ServiceSpec\.version/);
-    const updated = await update(Version.Index);
+    const version = Version.Index;
+    const updated = await api.post(`/services/web/update?version=${version}`, {
+      ...web,
+      EndpointSpec,
+      version,
+    });
     assert.match(updated.json.Warnings[0], /ExposedPorts has no effect/);
   });
 
@@ -75,16 +77,87 @@ describe('api: unusual service specs from existing clients', () => {
     });
   });
 
-  it('networks in the deprecated top-level field are returned in that field, and are also used for the tasks', async () => {
-    const create = (Name: string) => api.post('/networks/create', { Name, Driver: 'overlay' });
-    const [one, two] = [(await create('one')).json.Id, (await create('two')).json.Id];
-    const id = await createOf({ ...web, Networks: [{ Target: 'one' }] });
+  /** Reads the spec and sends it back, as a client does. Returns the stored spec. */
+  async function edit(change: (spec: ServiceSpec) => object, headers = {}): Promise<ServiceSpec> {
     const { Spec, Version } = await inspect('web');
-    assert.deepEqual([Spec.Networks, Spec.TaskTemplate.Networks], [[{ Target: one }], undefined]);
-    const joined = () => api.host.store.get('service', asId<ServiceId>(id))!.Spec.TaskTemplate.Networks;
-    assert.deepEqual(joined(), [{ Target: one }]);
-    const changed = { ...Spec, Networks: [{ Target: 'two' }] };
-    assert.equal((await api.post(`/services/web/update?version=${Version.Index}`, changed)).status, 200);
-    assert.deepEqual(joined(), [{ Target: two }]);
+    const answer = await api.post(`/services/web/update?version=${Version.Index}`, change(Spec), headers);
+    assert.equal(answer.status, 200, answer.text);
+    return api.host.store.list('service')[0]!.Spec;
+  }
+
+  const inTemplate = (spec: ServiceSpec, Networks: object[]) => ({
+    ...spec,
+    TaskTemplate: { ...spec.TaskTemplate, Networks },
+  });
+  const other = [{ Target: 'other' }];
+  for (const [client, change, expected] of [
+    ['doesn’t know that field', ({ Networks: _, ...spec }) => spec, 'first'],
+    ['sends both fields back', (spec) => spec, 'first'],
+    ['edits that field', (spec) => ({ ...spec, Networks: other }), 'other'],
+    ['edits the template', (spec) => inTemplate(spec, other), 'other'],
+    ['edits both fields', (spec) => ({ ...inTemplate(spec, other), Networks: other }), 'other'],
+    ['sends an empty list in the template', (spec) => inTemplate(spec, []), 'first'],
+    ['sends an empty list in that field', (spec) => ({ ...spec, Networks: [] }), 'first'],
+  ] satisfies [string, (spec: ServiceSpec) => object, string][]) {
+    it(`a service with the deprecated field Networks has the right network after an update that ${client}`, async () => {
+      for (const Name of ['first', 'other']) await api.post('/networks/create', { Name, Driver: 'overlay' });
+      await createOf({ ...web, Networks: [{ Target: 'first' }] });
+      const Target = (await api.get(`/networks/${expected}`)).json.Id;
+      assert.deepEqual((await edit(change)).TaskTemplate.Networks, [{ Target }]);
+    });
+  }
+
+  it('the fields that Portainer and CapRover add are dropped with a warning', async () => {
+    const Mounts = [{ Type: 'bind', Source: '/tmp', Target: '/d', $$hashKey: 'object:1' }];
+    const Resources = { Reservation: { MemoryBytes: 104_857_600 } };
+    const body = { registryId: 0, ...withTemplate({ ContainerSpec: { Image: 'a', Mounts }, Resources }) };
+    const { Warnings } = (await api.post('/services/create', body)).json;
+    assert.match(
+      Warnings[0],
+      /^unknown fields ignored: \S+registryId, \S+hashKey, \S+Resources\.Reservation$/,
+    );
+    assert.doesNotMatch(JSON.stringify(api.host.store.list('service')), /registryId|hashKey|Reservation/);
+    const network = await api.post('/networks/create', { Name: 'net', Driver: 'overlay', Extra: 1 });
+    assert.equal(network.json.Warning, 'unknown field ignored: NetworkCreateRequest.Extra');
+  });
+
+  it('a request without a field for warnings logs the names of its unknown fields, but not their values', async () => {
+    const logged: unknown[] = [];
+    Object.assign(api.host, { log: { ...api.host.log, warn: (...line: unknown[]) => logged.push(line) } });
+    const answer = await api.post('/secrets/create', { Name: 'a', Data: 'eA==', Value: 'hush' });
+    assert.equal(answer.status, 201);
+    assert.deepEqual(logged, [
+      [{ request: 'POST /secrets/create' }, 'unknown field ignored: SecretSpec.Value'],
+    ]);
+  });
+
+  it('a forced update changes a counter that Ansible has set to 17 digits', async () => {
+    const text = JSON.stringify(withTemplate({ ForceUpdate: 1 })).replace(
+      'Update":1',
+      'Update": 17672345678901232',
+    );
+    await api.send('POST', '/services/create', text);
+    const before = (await inspect('web')).Spec.TaskTemplate.ForceUpdate;
+    const { TaskTemplate } = await edit(() => withTemplate({ ForceUpdate: before + 1 }));
+    assert.deepEqual([before, TaskTemplate.ForceUpdate], [672_345_678_901_232, 672_345_678_901_233]);
+  });
+
+  it('a mount without a type is a bind mount, unless its source is a name', async () => {
+    const Mounts = [
+      { Source: '/tmp', Target: '/a' },
+      { Source: 'data', Target: '/b' },
+    ];
+    await createOf(withTemplate({ ContainerSpec: { Image: 'a', Mounts } }));
+    const stored = (await edit((spec) => spec)).TaskTemplate.ContainerSpec.Mounts!;
+    assert.deepEqual(
+      stored.map(({ Type }) => Type),
+      ['bind', 'volume'],
+    );
+  });
+
+  it('a service has a previous spec after an update of only its credentials, as Shepherd expects', async () => {
+    await createOf(web);
+    await edit((spec) => spec, { 'X-Registry-Auth': btoa('{"password":"hush"}') });
+    assert.equal((await inspect('web')).PreviousSpec.TaskTemplate.ContainerSpec.Image, 'nginx:1.27');
   });
 });

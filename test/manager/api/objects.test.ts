@@ -197,7 +197,6 @@ for (const kind of ['secret', 'config'] as const) {
         ],
         [{ ...plain, Name: 'two', Data: 'no base 64!' }, /is not base64/],
         [{ ...plain, Name: 'two', Data: base64('x'.repeat(1_024_000)) }, /data must be larger than 0/],
-        [{ ...plain, Name: 'two', Extra: 1 }, new RegExp(`unknown field ${Kind}Spec.Extra`)],
         [
           { ...plain, Name: 'two', Templating: { Name: 'jinja' } },
           /Templating\.Name: "jinja" is not one of golang/,
@@ -405,7 +404,6 @@ describe('api: networks', () => {
       ],
       [{ Name: 'host' }, /operation is not permitted on predefined host network/],
       [{ Name: '' }, /name must be provided/],
-      [{ Weird: 1 }, /unknown field NetworkCreateRequest\.Weird/],
     ];
     for (const [change, message] of bad) {
       const answer = await create({ ...back, ...change });

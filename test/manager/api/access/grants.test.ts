@@ -71,6 +71,13 @@ describe('access: grants', () => {
     ],
     ['an encrypted network', network({ Options: { encrypted: '' } })],
     ['a directory of the host', mount('bind', '/etc'), 'bind-mounts'],
+    ['such a directory without a type', mount('', '/etc'), 'bind-mounts'],
+    ['such a directory with the type in capitals', mount('BIND', '/etc'), 'bind-mounts'],
+    [
+      'such a directory with the type in two spellings',
+      mount('volume', '/etc', { TYPE: 'bind' }),
+      'bind-mounts',
+    ],
     [
       'a volume that is a directory',
       mount('volume', 'shop_x', { VolumeOptions: { DriverConfig: { Options: { device: '/' } } } }),
