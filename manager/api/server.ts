@@ -38,6 +38,7 @@ import { addSwarmHandlers } from './docker/swarm.ts';
 import { addSystemHandlers } from './docker/system.ts';
 import { addTaskHandlers } from './docker/tasks.ts';
 import { createContainer, makesContainer } from './engine/container-create.ts';
+import { containerListing } from './engine/container-filters.ts';
 import { ContainerNetworkIds, showsContainers } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { formatRequestHead, hijackConnection, refuseConnection } from './engine/hijack.ts';
@@ -110,7 +111,11 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
   const trail = new AuditTrail(host, options.audit ?? { node: '' });
   const access = new Access(host, trail);
   const networkIds = new ContainerNetworkIds(engine);
-  const translate = (text: string) => networkIds.translate(text);
+  const showContainers = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    const { url, narrow } = await containerListing(engine, request.url ?? '');
+    const translate = (text: string) => networkIds.translate(narrow(text));
+    await proxyRequest(engine, request, response, host.log, { url, translate });
+  };
   const isForEngine = (target: string): boolean => {
     const { path, version } = readTarget(target);
     if (execOf(path) || remoteTask(host, path)) return false;
@@ -138,8 +143,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
-    else if (showsContainers(method, path))
-      await proxyRequest(engine, request, response, host.log, { translate });
+    else if (showsContainers(method, path)) await showContainers(request, response);
     else await proxyRequest(engine, request, response, host.log);
   };
   const takeOver = async (head: RequestHead, connection: Duplex, to: Destination, serve: () => unknown) => {

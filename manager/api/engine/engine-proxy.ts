@@ -21,16 +21,21 @@ const connectionHeaders: ReadonlySet<string> = new Set([
   'upgrade',
 ]);
 
-/**
- * Responds to `request` with the engine's response, or with 503 and the reason when the engine can't be reached.
- * `body` is the request's body when it has been read already. `translate` changes the text of a successful response.
- */
+interface Changes {
+  readonly url?: string | undefined;
+  /** The request's body, when it has been read already. */
+  readonly body?: Buffer;
+  /** Changes the text of a successful response. */
+  readonly translate?: (text: string) => Promise<string>;
+}
+
+/** Responds to `request` with the engine's response, or with 503 and the reason when the engine can't be reached. */
 export async function proxyRequest(
   engine: EngineClient,
   request: IncomingMessage,
   response: ServerResponse,
   log: Log,
-  { body, translate }: { body?: Buffer; translate?: (text: string) => Promise<string> } = {},
+  { url = request.url, body, translate }: Changes = {},
 ): Promise<void> {
   let connection: Awaited<ReturnType<EngineClient['connect']>>;
   try {
@@ -45,7 +50,7 @@ export async function proxyRequest(
   }
   const forwarded = http.request({
     method: request.method,
-    path: request.url,
+    path: url,
     headers: requestHeaders(request),
     createConnection: () => connection,
   });

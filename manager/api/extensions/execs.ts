@@ -27,6 +27,7 @@ import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { refuseConnection } from '../engine/hijack.ts';
 import { lookupTask } from '../http/lookup.ts';
+import { taskResponse } from '../http/object-responses.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
@@ -73,10 +74,15 @@ export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
   };
   router.post('/tasks/:id/exec', create);
   router.post('/containers/:id/exec', create);
-  // Docker's CLI inspects a container before it runs a command in it.
+  // Docker's CLI inspects a container before it runs a command in it. `docker inspect TASK` asks the same, and expects the task's fields.
   router.answer('get', '/containers/:id/json', ({ store }, request) => {
-    const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
-    return containerAnswer(store, lookupTask(store, task));
+    const name = pathParameter(request, 'id');
+    const task = lookupTask(store, remoteTask(host, request.path)?.ID ?? name);
+    // Go doesn't tell `ID` from `Id`, and takes the later one.
+    return {
+      ...(name === task.ID && taskResponse(store, task, host.clock.now())),
+      ...containerAnswer(store, task),
+    };
   });
   router.post('/exec/:id/start', async (request, response) => {
     const id = pathParameter(request, 'id');

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { composeProgram } from '../../cli/compose/plugin.ts';
-import { clientOf, formCluster, runningTasks } from '../cluster.ts';
+import { clientOf, containersOn, formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, type Output, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
 
@@ -72,6 +72,46 @@ describe('lab: standalone containers on the cluster’s networks', () => {
         async () => (await ask(host, container, name)) === words,
       );
     }
+  });
+
+  it('are told from tasks by the filters of `docker ps`, which also know the network’s id', async () => {
+    const host = lab.host(1);
+    const listed = async (filter: string) =>
+      (await host.docker('ps', '--filter', filter, '--format', '{{.Names}}')).stdout.match(/^\w+/gm)?.sort();
+    const id = (await host.docker('network', 'ls', '-q', '--filter', 'name=open')).stdout.trim();
+    assert.deepEqual(await listed('is-task=true'), ['web']);
+    assert.deepEqual(await listed('is-task=false'), ['other']);
+    assert.deepEqual(await listed(`network=${id}`), ['other', 'web']);
+    await assert.rejects(listed('is-task=maybe'), /invalid filter/i);
+  });
+
+  it('`docker inspect` of a task’s id names its container, and `docker exec` takes that id too', async () => {
+    const host = lab.host(1);
+    const task = (await host.docker('service', 'ps', '-q', 'web')).stdout.trim();
+    const { stdout } = await host.docker(
+      'inspect',
+      '-f',
+      '{{.ID}} {{.Status.ContainerStatus.ContainerID}}',
+      task,
+    );
+    assert.equal(stdout.trim(), `${task} ${await containersOn(host)}`);
+    assert.equal((await host.docker('exec', task, 'echo', 'here')).stdout, 'here\n');
+  });
+
+  it('`service update --network-rm` removes a network that a panel has put into the deprecated field', async () => {
+    const host = lab.host(1);
+    const TaskTemplate = { ContainerSpec: { Image: 'busybox:lab' } };
+    const Mode = { Replicated: { Replicas: 0 } };
+    await clientOf(host).post('/services/create', {
+      Name: 'old',
+      TaskTemplate,
+      Mode,
+      Networks: [{ Target: 'closed' }],
+    });
+    await host.shoal('service', 'update', '--detach', '--no-resolve-image', '--network-rm', 'closed', 'old');
+    const { Spec } = await clientOf(host).get<Service>('/services/old');
+    assert.deepEqual([...(Spec.Networks ?? []), ...(Spec.TaskTemplate.Networks ?? [])], []);
+    await host.shoal('service', 'rm', 'old');
   });
 
   it('have unique addresses', async () => {
