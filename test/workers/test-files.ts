@@ -100,6 +100,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/benches/tiny-benches': { seconds: 6 },
   'lab/clients/ssh-hosts': { seconds: 40, hasSpeedLimits: true },
   'lab/comparison/comparison': { seconds: 181, isCampaign: true },
+  'lab/comparison/requests/requests': { seconds: 45 },
   'lab/compose/builds': {
     seconds: 110,
     campaignTests: [
