@@ -286,8 +286,12 @@ export class Agent {
    * Attaches a standalone container to a cluster network, given by id or name. Other containers can resolve it by `names`. Throws
    * the errors of AttachmentRequests.attach, and 'failed-precondition' when this node has no overlay networks.
    */
-  async attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork> {
-    if (this.#network.attachments) return this.#network.attachments.attach(network, names);
+  async attachContainer(
+    network: string,
+    names: readonly string[],
+    chosen: readonly string[],
+  ): Promise<ContainerNetwork> {
+    if (this.#network.attachments) return this.#network.attachments.attach(network, names, chosen);
     const reason = this.#options.dataPlaneMissing ?? 'its engine is simulated';
     throw new ShoalError(
       'failed-precondition',

@@ -173,9 +173,9 @@ export class Daemon implements ApiHost {
 
   connectEngine = () => this.#node.engine.connect();
   checkAttachments = async () => this.#member?.agent.checkAttachments();
-  attachContainer: ApiHost['attachContainer'] = async (network, names) => {
+  attachContainer: ApiHost['attachContainer'] = async (network, names, chosen) => {
     if (!this.#member) throw new ShoalError('not-found', `network ${network} not found`);
-    return this.#member.agent.attachContainer(network, names);
+    return this.#member.agent.attachContainer(network, names, chosen);
   };
 
   /** Creates a cluster with this node as its first manager, or recovers one with ForceNewCluster. */

@@ -10,6 +10,7 @@ import {
   isIn,
   type Range,
   rangesOf,
+  wholeRangesOf,
 } from '../model/networks/address-supply.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { addressCooldownMs, type ClaimsView } from '../model/view.ts';
@@ -62,6 +63,32 @@ export class AddressPool {
     if (!this.#isFree(host) || !this.#rangeOfAddress(host)) return false;
     this.#assigned.add(host);
     return true;
+  }
+
+  /**
+   * Assigns an address that a user has chosen, even if just released, and returns it in CIDR form. `released` are the addresses that the same log entry
+   * frees. If the address can't be assigned, the reason is added to `problems`.
+   */
+  takeChosen(text: string, released: readonly string[], problems: string[]): string | undefined {
+    const { Spec, IPAMOptions } = this.#network;
+    const parsed = parseAddress(text);
+    const range =
+      parsed && wholeRangesOf(this.#network).find((one) => isIn(one, parsed.family, parsed.value));
+    if (!range) {
+      const subnets = IPAMOptions.Configs.map(({ Subnet }) => Subnet).join(', ');
+      problems.push(`${text} is not an address of network ${Spec.Name}: choose one in ${subnets}`);
+      return undefined;
+    }
+    const host = formatAddress(parsed);
+    const isReleased = released.some((one) => hostOf(one) === host) && !this.#assigned.has(host);
+    if (!this.#isFree(host) && !isReleased) {
+      problems.push(
+        `${host} is already in use on network ${Spec.Name}: choose another address. Tasks get none outside of a network's --ip-range`,
+      );
+      return undefined;
+    }
+    this.#assigned.add(host);
+    return `${host}/${range.prefixBits}`;
   }
 
   /** Adds an address (CIDR form) that is reclaimed from its current holder in the same log entry. */

@@ -290,14 +290,18 @@ export class AllocationBatch {
     wanted: readonly ContainerAttachment[],
     had: readonly ContainerAddress[],
   ): ContainerAddress[] {
-    return wanted.flatMap(({ ID, NetworkID }) => {
+    const dropped = had.filter(({ ID }) => !wanted.some((one) => one.ID === ID));
+    return wanted.flatMap(({ ID, NetworkID, Chosen = [] }) => {
       const stored = had.find((one) => one.ID === ID);
       if (stored) return [stored];
       const network = this.get('network', NetworkID);
       if (network === undefined) return [];
       const problems: string[] = [];
+      const released = dropped.flatMap((one) => (one.NetworkID === NetworkID ? one.Addresses : []));
+      // The chosen addresses come first, because the node could get one of them as its own.
+      const chosen = Chosen.flatMap((one) => this.#poolOf(network).takeChosen(one, released, problems) ?? []);
       const next = this.attachNode(nodeId, [NetworkID], problems);
-      const Addresses = problems.length > 0 ? [] : this.#addressesOn(network, [], problems);
+      const Addresses = problems.length > 0 ? [] : this.#addressesOn(network, chosen, problems);
       if (problems.length > 0)
         return [{ ID, NetworkID, Addresses: [], Err: [...new Set(problems)].join('; ') }];
       if (next) this.#nodes.set(nodeId, next);

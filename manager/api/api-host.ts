@@ -258,10 +258,14 @@ export interface ApiHost extends Runtime {
   /** Opens a connection to the local engine's API. Rejects with a ShoalError when that fails. */
   connectEngine(): Promise<Duplex>;
   /**
-   * Reserves addresses on a cluster network (id or name) for a standalone container of the local engine. `names` are the container's DNS names. Rejects
-   * with 'not-found' when there is no such network. Other errors say why the container can't be attached.
+   * Reserves addresses on a cluster network (id or name) for a standalone container of the local engine. `names` are the container's DNS names, and
+   * `chosen` the addresses that the user has asked for. Rejects with 'not-found' when there is no such network. Other errors say why the container can't be attached.
    */
-  attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork>;
+  attachContainer(
+    network: string,
+    names: readonly string[],
+    chosen: readonly string[],
+  ): Promise<ContainerNetwork>;
   /** Releases the addresses of removed containers at once. Resolves with the ids of the remaining attachments, if known. */
   checkAttachments?(): Promise<readonly string[] | undefined>;
   /** The address that this node advertises to the cluster. */

@@ -72,6 +72,7 @@ const attachment = message<AttachmentRequest>({
   id: word,
   network: text(maxWordLength),
   names: list(20, dnsName),
+  addresses: list(2, address),
 });
 const hostNetwork = message<EndpointsHostNetwork>({
   kind: word,

@@ -84,6 +84,8 @@ export interface ContainerAttachment {
   NetworkID: NetworkId;
   /** The container's DNS names on the network. */
   Names: string[];
+  /** The addresses that the user has chosen, without a prefix length. */
+  Chosen?: string[];
 }
 
 export interface ContainerAddress {

@@ -40,7 +40,7 @@ export interface ContainerNetwork extends Omit<ReadyNetwork, 'gateways'> {
 interface Pending {
   request: AttachmentRequest;
   networkId: string;
-  readonly sinceMs: number;
+  sinceMs: number;
   addresses: readonly string[];
   isSeen: boolean;
   respond?: ((response: Attachment) => void) | undefined;
@@ -87,11 +87,20 @@ export class AttachmentRequests {
   }
 
   /**
-   * Requests addresses on a network (id or name) for a container with the DNS names `names`. Throws 'not-found' when the network
+   * Requests addresses on a network (id or name) for a container with the DNS names `names`. `chosen` are the user's addresses, if any. Throws 'not-found' when the network
    * doesn't exist, 'permission-denied' when it is not attachable, 'unavailable' when no manager answers, or the managers' error.
    */
-  async attach(network: string, names: readonly string[]): Promise<ContainerNetwork> {
+  async attach(
+    network: string,
+    names: readonly string[],
+    chosen: readonly string[] = [],
+  ): Promise<ContainerNetwork> {
     const { clock, random, ready, onChange } = this.#options;
+    const shared = [...this.#pending].find(
+      ([, { networkId, addresses }]) =>
+        chosen.length > 0 && networkId === network && hasAll(addresses, chosen),
+    );
+    if (shared) return this.#share(...shared);
     const id = Buffer.from(random.bytes(idBytes)).toString('hex');
     const response = await new Promise<Attachment>((resolve, reject) => {
       const timer = clock.after(answerTimeoutMs, () => {
@@ -103,7 +112,12 @@ export class AttachmentRequests {
         timer.cancel();
         resolve(response);
       };
-      const request = { id, network, names: [...names] };
+      const request = {
+        id,
+        network,
+        names: [...names],
+        ...(chosen.length > 0 && { addresses: [...chosen] }),
+      };
       const sinceMs = clock.monotonicMs();
       this.#pending.set(id, { request, networkId: '', sinceMs, addresses: [], isSeen: false, respond });
       onChange();
@@ -112,6 +126,12 @@ export class AttachmentRequests {
       if (response.problem) {
         const code = response.problem_code ?? '';
         throw new ShoalError(isErrorCode(code) ? code : 'failed-precondition', response.problem);
+      }
+      if (!hasAll(response.addresses ?? [], chosen)) {
+        throw new ShoalError(
+          'not-supported',
+          `choosing an address on network ${network} needs Shoal 0.6.0 on the managers: upgrade them, or remove --ip and --ip6`,
+        );
       }
       const { name, nameservers } = await ready(response.network_id ?? '');
       return {
@@ -125,6 +145,23 @@ export class AttachmentRequests {
       this.#release(id);
       throw error;
     }
+  }
+
+  /**
+   * Compose and Portainer create a container's successor before they remove it, so both have the address for a while. The engine runs only one of
+   * them at a time.
+   */
+  async #share(id: string, pending: Pending): Promise<ContainerNetwork> {
+    pending.isSeen = false;
+    pending.sinceMs = this.#options.clock.monotonicMs();
+    const { name, nameservers } = await this.#options.ready(pending.networkId);
+    return {
+      name,
+      nameservers,
+      addresses: pending.addresses,
+      made: () => this.#markSeen(id),
+      release: () => {},
+    };
   }
 
   /** Handles the managers' responses. The list covers every request that the managers know of. */
@@ -162,7 +199,10 @@ export class AttachmentRequests {
       for (const [id, pending] of this.#pending) {
         if (pending.addresses.some((address) => used.has(hostOf(address)))) {
           pending.isSeen = true;
-        } else if (seen.has(pending) || clock.monotonicMs() - pending.sinceMs > creationTimeoutMs) {
+        } else if (
+          (seen.has(pending) && pending.isSeen) ||
+          clock.monotonicMs() - pending.sinceMs > creationTimeoutMs
+        ) {
           this.#release(id);
         }
       }
@@ -224,6 +264,12 @@ export class AttachmentRequests {
     this.#areNamesStale = true;
     this.#options.onChange();
   }
+}
+
+/** `addresses` are in CIDR form. Users may write an IPv6 address in any form. */
+function hasAll(addresses: readonly string[], chosen: readonly string[]): boolean {
+  const values = addresses.map((one) => parseAddress(hostOf(one))?.value);
+  return chosen.every((one) => values.includes(parseAddress(one)?.value));
 }
 
 /** Whether any container, task or standalone, has an address on one of the networks. Returns true when the engine does not answer. */

@@ -378,7 +378,13 @@ async function removeNetwork(call: Call): Promise<void> {
 
 /** Connects a standalone container to a network, or disconnects it. Works for engine networks and attachable cluster networks. */
 async function changeConnection(call: Call, verb: 'connect' | 'disconnect'): Promise<void> {
-  const found = await find(call, pathParameter(call.request, 'id'));
+  const input = pathParameter(call.request, 'id');
+  const known = await find(call, input).catch(ignoring('not-found'));
+  // A worker knows only the networks that it uses, so the managers must look for any other.
+  const isOnWorker = call.host.membership().kind === 'worker';
+  if (!known && isOnWorker && verb === 'connect' && (await connectToClusterNetwork(call, undefined, input)))
+    return;
+  const found = known ?? (await find(call, input));
   if (found.kind === 'engine') return passToEngine(call, 'POST', found.network, `/${verb}`);
   const { local } = found;
   const name = found.kind === 'cluster' ? found.network.Spec.Name : found.local.Name;
@@ -401,7 +407,7 @@ async function changeConnection(call: Call, verb: 'connect' | 'disconnect'): Pro
  * Connects a container with addresses that the managers reserve. Returns false when this node has no data plane, in which case
  * the engine must connect the container by itself.
  */
-async function connectToClusterNetwork(call: Call, id: string, name: string): Promise<boolean> {
+async function connectToClusterNetwork(call: Call, id: string | undefined, name: string): Promise<boolean> {
   const { host, engine, request, response } = call;
   const body = jsonBody(request) as { Container?: string; EndpointConfig?: EndpointConfig | null };
   const endpoint = body.EndpointConfig ?? {};

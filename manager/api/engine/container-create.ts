@@ -10,7 +10,7 @@ import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { EngineClient, EngineResponse } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { asShoalError, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
+import { hostOf, isIpv6, macAddressOf, parseAddress } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import { proxyRequest, refuseRequest } from './engine-proxy.ts';
 
@@ -103,20 +103,18 @@ export async function attachOne(
   const names = [container, ...(endpoint.Aliases ?? [])].filter(
     (one) => one !== '' && !containerIdPattern.test(one),
   );
+  const chosen = [IPv4Address, IPv6Address].flatMap((one) => one || []);
+  const malformed = chosen.find((one) => typeof one !== 'string' || !parseAddress(one));
+  if (malformed)
+    throw new ShoalError('invalid-argument', `network ${name}: "${malformed}" is not an IP address`);
   try {
-    const network = await host.attachContainer(id ?? name, names);
-    if (!IPv4Address && !IPv6Address) return network;
-    network.release();
+    return await host.attachContainer(id ?? name, names, chosen);
   } catch (error) {
     // If the cluster lacks the network or this node has no data plane, the engine gets the request and reports any error.
     const isUnknown = isShoalError(error, 'not-found') || isShoalError(error, 'failed-precondition');
     if (id === undefined && isUnknown && error.details.network === undefined) return undefined;
     throw error;
   }
-  throw new ShoalError(
-    'invalid-argument',
-    `network ${name} is a cluster network, where addresses are assigned automatically: remove --ip and --ip6`,
-  );
 }
 
 /**

@@ -124,7 +124,8 @@ function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest
   if (isEncryptedIn(view.cluster(), network) && !canEncrypt(node, plane)) {
     throw denied(`node ${host} can't encrypt, which network ${Name} requires`);
   }
-  return { ID: request.id ?? '', NetworkID: network.ID, Names: request.names ?? [] };
+  const { id: ID = '', names: Names = [], addresses: Chosen = [] } = request;
+  return { ID, NetworkID: network.ID, Names, ...(Chosen.length > 0 && { Chosen }) };
 }
 
 /** Updates the DNS names, because a container gains names when it is created. Ignores the empty list of a restarted agent. */

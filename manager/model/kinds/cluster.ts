@@ -68,6 +68,10 @@ export const node: StoredKind<ClusterNode> = {
     state: by(['Status'], ({ Status }) => [Status.State]),
     /** Indexes nodes by the networks on which they have their own address. */
     network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
+    /** Indexes nodes by the networks on which a container has a chosen address. */
+    chosenAddress: by(['ContainerAttachments'], ({ ContainerAttachments = [] }) => [
+      ...new Set(ContainerAttachments.flatMap(({ NetworkID, Chosen }) => (Chosen ? NetworkID : []))),
+    ]),
     servesRoutes: by(['Spec'], ({ Spec }) => some(Spec.Labels[servesRoutesLabel])),
     hasRouteStatus: by(['RouteServer'], ({ RouteServer }) => (RouteServer ? ['true'] : [])),
     failsTests: by(['FailedTests'], ({ FailedTests }) => (FailedTests?.length ? ['true'] : [])),

@@ -30,6 +30,11 @@ export function rangesOf(network: Network): Range[] {
   return network.IPAMOptions.Configs.map(rangeOf).filter((range) => range !== undefined);
 }
 
+/** Like rangesOf, but without the limit of `--ip-range`. Users may choose any of these addresses. */
+export function wholeRangesOf(network: Network): Range[] {
+  return network.IPAMOptions.Configs.flatMap(({ IPRange: _part, ...config }) => rangeOf(config) ?? []);
+}
+
 /** Returns a subnet's assignable addresses: all except the network address and, in IPv4, the broadcast address. */
 function rangeOf(config: IPAMConfig): Range | undefined {
   const subnet = parseSubnet(config.Subnet ?? '');
@@ -85,7 +90,20 @@ function isReady({ IPAMOptions, DriverState }: Network): boolean {
 /** How many more tasks, nodes and services can get an address on the network; infinite while it has no subnet. */
 function freeAddresses(view: View, network: Network): number {
   if (!isReady(network)) return Number.POSITIVE_INFINITY;
-  return capacityOf(network).count - holdersOf(view, network);
+  const { family, count } = capacityOf(network);
+  return count - holdersOf(view, network) + countOutsideOfRange(view, network, family);
+}
+
+/** A container's chosen address may be outside of `--ip-range`, and then takes none from tasks. */
+function countOutsideOfRange(view: View, network: Network, family: Family): number {
+  return view
+    .find('node', 'chosenAddress', network.ID)
+    .flatMap(({ ContainerAddresses = [] }) => ContainerAddresses)
+    .flatMap(({ NetworkID, Addresses }) => (NetworkID === network.ID ? Addresses : []))
+    .flatMap((address) => parseAddress(hostOf(address)) ?? [])
+    .filter(
+      (one) => one.family === family && !rangesOf(network).some((range) => isIn(range, family, one.value)),
+    ).length;
 }
 
 function holdersOf(view: View, network: Network): number {
@@ -103,7 +121,10 @@ export function subnetUse(view: View, network: Network) {
     // Docker also counts the network address, IPv4's broadcast address and the gateway.
     const IPsInUse = holders + (range.family === 4 ? 2 : 1) + (config.Gateway ? 1 : 0);
     // Clients read a 64-bit integer, which the rounded size of an IPv6 subnet could exceed.
-    const DynamicIPsAvailable = Math.min(sizeOf(network, range) - holders, Number.MAX_SAFE_INTEGER);
+    const DynamicIPsAvailable = Math.min(
+      sizeOf(network, range) - holders + countOutsideOfRange(view, network, range.family),
+      Number.MAX_SAFE_INTEGER,
+    );
     return [[config.Subnet!, { IPsInUse, DynamicIPsAvailable }] as const];
   });
   return Object.fromEntries(subnets);

@@ -146,7 +146,7 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     assert.equal(await addressOf(host, 'plain'), before);
   });
 
-  it('are refused on networks that are not attachable, and when they request a specific address', async () => {
+  it('are refused on networks that are not attachable, and when the chosen address is taken', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     for (const host of [h1, h2]) {
       await assert.rejects(host.docker('run', '--network', 'closed', ...idle), /not manually attachable/);
@@ -155,8 +155,15 @@ describe('lab: standalone containers on the cluster’s networks', () => {
         /network none-such not found/,
       );
       await assert.rejects(
-        host.docker('run', '--network', 'open', '--ip', '10.57.1.77', ...idle),
-        /addresses are assigned automatically/,
+        host.docker(
+          'run',
+          '--network',
+          'open',
+          '--ip',
+          await inspect(h1, (await containersOn(h1))[0]!, 'IPAddress'),
+          ...idle,
+        ),
+        /already in use on network open/,
       );
     }
   });
@@ -171,6 +178,56 @@ describe('lab: standalone containers on the cluster’s networks', () => {
       const answer = await lab.host(1).docker('exec', 'other', 'nslookup', '-type=a', 'late.');
       return answer.stdout.includes(stdout.trim());
     });
+  });
+
+  it('get a chosen address, also on a worker without the network, and pass it on as Portainer’s Recreate does', async () => {
+    const [h1, h2] = [lab.host(1), lab.host(2)];
+    const address = '10.30.0.200';
+    const subnet = ['--subnet', '10.30.0.0/24', '--ip-range', '10.30.0.0/25'];
+    await h1.shoal('network', 'create', '-d', 'overlay', '--attachable', ...subnet, 'fixed');
+    await h1.docker('run', '-d', '--name', 'client', '--network', 'fixed', ...idle);
+    const answers = (words: string) =>
+      waitFor(`the answer "${words}"`, boundMs, async () => (await get(h1, 'client', address)) === words);
+    await h2.docker('run', '-d', '--name', 'first', ...webServer('first'));
+    await h2.docker('network', 'connect', '--ip', address, 'fixed', 'first');
+    await answers('first');
+    await assert.rejects(h1.docker('run', '--network', 'fixed', '--ip', address, ...idle), /already in use/);
+
+    const format = '{{json .NetworkSettings.Networks}}';
+    const { fixed } = JSON.parse((await h2.docker('inspect', '-f', format, 'first')).stdout);
+    await h2.docker('stop', '-t', '0', 'first');
+    await h2.docker('network', 'disconnect', 'fixed', 'first');
+    const [Image, ...Cmd] = webServer('second');
+    const body = {
+      Image,
+      Cmd,
+      HostConfig: { NetworkMode: 'fixed' },
+      NetworkingConfig: { EndpointsConfig: { fixed } },
+    };
+    await clientOf(h2).post('/containers/create', body, { name: 'second' });
+    await h2.docker('start', 'second');
+    await answers('second');
+    await assert.rejects(
+      h2.docker('run', '--name', 'third', '--network', 'fixed', '--ip', address, ...idle),
+      /already in use/i,
+    );
+    await answers('second');
+    await h2.docker('rm', '-f', 'first', 'second', 'third');
+    await waitFor('the address to be free', boundMs, () =>
+      h1.docker(
+        'run',
+        '-d',
+        '--name',
+        'fourth',
+        '--network',
+        'fixed',
+        '--ip',
+        address,
+        ...webServer('fourth'),
+      ),
+    );
+    await answers('fourth');
+    await h1.docker('rm', '-f', 'client', 'fourth');
   });
 
   it('Docker Compose does not recreate its containers, and `down` removes the project’s network at once', async function () {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import type { Change } from '../../../manager/model/change.ts';
+import { isFull } from '../../../manager/model/networks/address-supply.ts';
 import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ContainerAddress, IPAMConfig, Network } from '../../../proto/objects/objects.ts';
 import { makeCluster } from '../orchestrator/world/objects.ts';
@@ -40,10 +41,15 @@ function addresses(world: World): readonly ContainerAddress[] {
   return world.store.get('node', nodeId)?.ContainerAddresses ?? [];
 }
 
-/** Stores the node's requests and runs the allocator. */
+/** Stores the node's requests and runs the allocator. An id such as `a=10.9.0.5` has a chosen address. */
 function ask(world: World, ...ids: string[]): void {
   const previous = world.store.get('node', nodeId)!;
-  const ContainerAttachments = ids.map((ID) => ({ ID, NetworkID: networkId, Names: [] }));
+  const ContainerAttachments = ids.map((ID) => ({
+    ID,
+    NetworkID: networkId,
+    Names: [],
+    ...(ID.includes('=') && { Chosen: ID.split('=').slice(1) }),
+  }));
   propose(world, [{ op: 'merge', kind: 'node', id: nodeId, fields: { ContainerAttachments } }]);
   const object = world.store.get('node', nodeId)!;
   const event = { op: 'update', kind: 'node', object, previous } as const;
@@ -68,6 +74,37 @@ describe('allocator: standalone containers', () => {
       const holder = world.store.claims.holderOfAddress(networkId, address.replace(/\/.*/, ''));
       assert.deepEqual(holder, { kind: 'node', id: nodeId });
     }
+  });
+
+  it('a container gets the address that was chosen, also from its predecessor, unless that is impossible', () => {
+    const world = begin([{ Subnet: '10.9.0.0/28' }]);
+    const answers = () => addresses(world).map(({ Addresses, Err }) => Err ?? Addresses.join());
+    ask(world, 'a=10.9.0.2');
+    ask(world, 'b=10.9.0.2');
+    assert.deepEqual(answers(), ['10.9.0.2/28']);
+    const own = world.store.get('node', nodeId)!.Attachments![0]!.Addresses[0]!.replace('/28', '');
+    for (const [chosen, reason] of [
+      ['10.9.0.2', /already in use/],
+      ['10.9.0.1', /already in use/],
+      [own, /already in use/],
+      ['10.9.0.15', /not an address of network net: choose one in 10.9.0.0\/28/],
+      ['fd00::5', /not an address/],
+    ] as const) {
+      ask(world, 'b=10.9.0.2', `c=${chosen}`);
+      assert.match(answers()[1]!, reason, chosen);
+    }
+  });
+
+  it('chosen addresses outside of the range for tasks don’t fill that range', () => {
+    const world = begin([{ Subnet: '10.9.0.0/24', IPRange: '10.9.0.0/30' }]);
+    ask(world, 'a=10.9.0.100', 'b=10.9.0.101');
+    assert.deepEqual(
+      addresses(world).flatMap(({ Addresses }) => Addresses),
+      ['10.9.0.100/24', '10.9.0.101/24'],
+    );
+    assert.equal(isFull(world.store, networkId), false);
+    ask(world, 'a=10.9.0.100', 'b=10.9.0.101', 'c');
+    assert.equal(isFull(world.store, networkId), true);
   });
 
   it('a container that gets no address shows the reason', () => {

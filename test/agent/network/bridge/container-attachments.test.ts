@@ -66,6 +66,15 @@ describe('network attachments of standalone containers', () => {
     assert.deepEqual(ids(), []);
   });
 
+  it('fail if an older leader ignores the chosen address', async () => {
+    const { attachments, ids, word } = begin();
+    attachments.answered([]);
+    const refused = assert.rejects(attachments.attach('front', [], ['10.1.0.77']), /needs Shoal 0.6.0/);
+    attachments.answered([word(ids()[0]!, '10.1.0.9')]);
+    await refused;
+    assert.deepEqual(ids(), []);
+  });
+
   it('time out when no manager answers or the bridge is missing', async () => {
     const { attachments, pass, ids, word } = begin();
     const late = assert.rejects(attachments.attach('front', []), (error) =>

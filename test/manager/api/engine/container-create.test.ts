@@ -148,15 +148,14 @@ describe('api: standalone containers on cluster networks', () => {
     assert.deepEqual([kept, released], [0, 1]);
   });
 
-  it('are refused with a reason when the network is unavailable or the client requests a specific address', async () => {
-    const ends = { front: { IPAMConfig: { IPv4Address: '10.1.0.77' } } };
+  it('are refused with a reason when the network is unavailable or the chosen address is malformed', async () => {
+    const ends = { front: { IPAMConfig: { IPv4Address: '10.1.0.777' } } };
     const own = await create({
       HostConfig: { NetworkMode: 'front' },
       NetworkingConfig: { EndpointsConfig: ends },
     });
     assert.equal(own.status, 400);
-    assert.match(own.json.message, /remove --ip/);
-    assert.equal(released, 1);
+    assert.match(own.json.message, /"10.1.0.777" is not an IP address/);
     api.host.attachContainer = () => Promise.reject(new ShoalError('permission-denied', 'not for you'));
     const refused = await create({ HostConfig: { NetworkMode: 'front' } });
     assert.deepEqual([refused.status, refused.json.message], [403, 'not for you']);
