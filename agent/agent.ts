@@ -315,6 +315,8 @@ export class Agent {
     ) {
       this.#network.intruders?.checkSoon();
     }
+    if (event.kind === 'container' && event.action === 'rename')
+      void this.#network.attachments?.refreshNames();
     this.#describer.onEngineEvent(event, event.kind === 'engine-lost' && this.#worker.haveAllExited);
     for (const listener of this.#engineListeners) listener(event);
   }

@@ -70,21 +70,22 @@ export class AddressPool {
    * frees. If the address can't be assigned, the reason is added to `problems`.
    */
   takeChosen(text: string, released: readonly string[], problems: string[]): string | undefined {
-    const { Spec, IPAMOptions } = this.#network;
+    const { Name } = this.#network.Spec;
     const parsed = parseAddress(text);
-    const range =
-      parsed && wholeRangesOf(this.#network).find((one) => isIn(one, parsed.family, parsed.value));
+    const ranges = wholeRangesOf(this.#network).filter(({ family }) => family === parsed?.family);
+    const range = parsed && ranges.find((one) => isIn(one, parsed.family, parsed.value));
     if (!range) {
-      const subnets = IPAMOptions.Configs.map(({ Subnet }) => Subnet).join(', ');
-      problems.push(`${text} is not an address of network ${Spec.Name}: choose one in ${subnets}`);
+      const spans = ranges.map(({ family, first, last }) =>
+        [first, last].map((value) => formatAddress({ family, value })).join(' to '),
+      );
+      const advice = spans.length > 0 ? `choose one from ${spans.join(' or ')}` : 'it has no such subnet';
+      problems.push(`network ${Name} can't give the address ${text}: ${advice}`);
       return undefined;
     }
     const host = formatAddress(parsed);
     const isReleased = released.some((one) => hostOf(one) === host) && !this.#assigned.has(host);
     if (!this.#isFree(host) && !isReleased) {
-      problems.push(
-        `${host} is already in use on network ${Spec.Name}: choose another address. Tasks get none outside of a network's --ip-range`,
-      );
+      problems.push(`${host} is already in use on network ${Name}, by ${this.#describeHolder(host)}`);
       return undefined;
     }
     this.#assigned.add(host);
@@ -114,6 +115,13 @@ export class AddressPool {
     const { ID } = this.#network;
     const added = [...this.#assigned].filter((one) => !this.#claims.holderOfAddress(ID, one));
     return describeExhaustion(this.#network, family, this.#claims.countAddresses(ID) + added.length);
+  }
+
+  #describeHolder(address: string): string {
+    if (this.#gateways.has(address)) return 'its gateway: choose another address';
+    return this.#claims.holderOfAddress(this.#network.ID, address)?.kind === 'node'
+      ? 'a node or one of its containers: choose another address, or remove the container and wait 10 s'
+      : "a task or service: choose an address outside of the network's --ip-range";
   }
 
   #isFree(address: string): boolean {

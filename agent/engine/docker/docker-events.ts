@@ -15,7 +15,16 @@ const lastReconnectMs = 2_000;
 const pingEveryMs = 5_000;
 /** The ping timeout allows for a busy engine on a machine with few CPUs. */
 const pingTimeoutMs = 10_000;
-const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'unpause', 'connect'] as const;
+const watchedActions = [
+  'start',
+  'die',
+  'oom',
+  'destroy',
+  'health_status',
+  'unpause',
+  'connect',
+  'rename',
+] as const;
 
 export interface EventSource {
   readonly api: EngineClient;

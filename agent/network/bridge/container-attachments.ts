@@ -96,11 +96,8 @@ export class AttachmentRequests {
     chosen: readonly string[] = [],
   ): Promise<ContainerNetwork> {
     const { clock, random, ready, onChange } = this.#options;
-    const shared = [...this.#pending].find(
-      ([, { networkId, addresses }]) =>
-        chosen.length > 0 && networkId === network && hasAll(addresses, chosen),
-    );
-    if (shared) return this.#share(...shared);
+    const holder = chosen.length > 0 ? await this.#holderOf(network, chosen) : undefined;
+    if (holder) return this.#share(...holder, chosen);
     const id = Buffer.from(random.bytes(idBytes)).toString('hex');
     const response = await new Promise<Attachment>((resolve, reject) => {
       const timer = clock.after(answerTimeoutMs, () => {
@@ -147,11 +144,28 @@ export class AttachmentRequests {
     }
   }
 
+  /** Returns the attachment of this node that has one of the addresses. */
+  async #holderOf(network: string, chosen: readonly string[]): Promise<[string, Pending] | undefined> {
+    // Its container may just have been removed.
+    await this.look();
+    return [...this.#pending].find(
+      ([, { networkId, addresses }]) =>
+        networkId === network && chosen.some((one) => hasAll(addresses, [one])),
+    );
+  }
+
   /**
    * Compose and Portainer create a container's successor before they remove it, so both have the address for a while. The engine runs only one of
    * them at a time.
    */
-  async #share(id: string, pending: Pending): Promise<ContainerNetwork> {
+  async #share(id: string, pending: Pending, chosen: readonly string[]): Promise<ContainerNetwork> {
+    if (!hasAll(pending.addresses, chosen)) {
+      const held = pending.addresses.map(hostOf).join(' and ');
+      throw new ShoalError(
+        'conflict',
+        `another container of this node has ${held}, and can pass on only both addresses: remove that container first, for example with "docker compose down"`,
+      );
+    }
     pending.isSeen = false;
     pending.sinceMs = this.#options.clock.monotonicMs();
     const { name, nameservers } = await this.#options.ready(pending.networkId);
@@ -217,6 +231,11 @@ export class AttachmentRequests {
   #markSeen(id: string): Promise<void> {
     const pending = this.#pending.get(id);
     if (pending !== undefined) pending.isSeen = true;
+    return this.refreshNames();
+  }
+
+  /** To be called when a container has got another name. */
+  refreshNames(): Promise<void> {
     this.#areNamesStale = true;
     return this.#readNames();
   }

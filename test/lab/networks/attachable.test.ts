@@ -227,7 +227,11 @@ describe('lab: standalone containers on the cluster’s networks', () => {
       ),
     );
     await answers('fourth');
-    await h1.docker('rm', '-f', 'client', 'fourth');
+    await h1.docker('rename', 'fourth', 'renamed');
+    await h2.docker('run', '-d', '--name', 'asker', '--network', 'fixed', ...idle);
+    await waitFor('the new name', boundMs, async () => (await ask(h2, 'asker', 'renamed')) === 'fourth');
+    await h2.docker('rm', '-f', 'asker');
+    await h1.docker('rm', '-f', 'client', 'renamed');
   });
 
   it('Docker Compose does not recreate its containers, and `down` removes the project’s network at once', async function () {

@@ -84,11 +84,11 @@ describe('allocator: standalone containers', () => {
     assert.deepEqual(answers(), ['10.9.0.2/28']);
     const own = world.store.get('node', nodeId)!.Attachments![0]!.Addresses[0]!.replace('/28', '');
     for (const [chosen, reason] of [
-      ['10.9.0.2', /already in use/],
-      ['10.9.0.1', /already in use/],
+      ['10.9.0.2', /already in use.*one of its containers/],
+      ['10.9.0.1', /already in use.*gateway/],
       [own, /already in use/],
-      ['10.9.0.15', /not an address of network net: choose one in 10.9.0.0\/28/],
-      ['fd00::5', /not an address/],
+      ['10.9.0.15', /choose one from 10.9.0.1 to 10.9.0.14$/],
+      ['fd00::5', /no such subnet/],
     ] as const) {
       ask(world, 'b=10.9.0.2', `c=${chosen}`);
       assert.match(answers()[1]!, reason, chosen);

@@ -70,9 +70,29 @@ describe('network attachments of standalone containers', () => {
     const { attachments, ids, word } = begin();
     attachments.answered([]);
     const refused = assert.rejects(attachments.attach('front', [], ['10.1.0.77']), /needs Shoal 0.6.0/);
+    await settle();
     attachments.answered([word(ids()[0]!, '10.1.0.9')]);
     await refused;
     assert.deepEqual(ids(), []);
+  });
+
+  it('pass to a successor on the same node, but only with both addresses', async () => {
+    const { attachments, ids, used } = begin(new Set(['10.1.0.9']));
+    attachments.answered([{ id: 'old', network_id: 'net1', addresses: ['10.1.0.9/24', 'fd00::9/64'] }]);
+    const shared = await attachments.attach('net1', [], ['10.1.0.9', 'fd00:0::9']);
+    shared.release();
+    assert.deepEqual(ids(), ['old']);
+    await assert.rejects(
+      attachments.attach('net1', [], ['10.1.0.10', 'fd00::9']),
+      /remove that container first/,
+    );
+    used.clear();
+    void attachments.attach('net1', [], ['10.1.0.10', 'fd00::9']).catch(() => {});
+    await settle();
+    assert.deepEqual(
+      attachments.requests()!.map(({ addresses }) => addresses),
+      [['10.1.0.10', 'fd00::9']],
+    );
   });
 
   it('time out when no manager answers or the bridge is missing', async () => {
