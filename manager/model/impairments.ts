@@ -25,6 +25,8 @@ export interface Impairments {
   readonly paths: BrokenPaths;
   /** The tasks that their own node can't reach. */
   readonly tasks: ReadonlySet<TaskId>;
+  /** The tests of traffic that most nodes fail. Those count against no node. */
+  readonly commonFailures: readonly SelfTestName[];
 }
 
 export interface BrokenPaths {
@@ -35,7 +37,13 @@ export interface BrokenPaths {
 }
 
 const noPaths: BrokenPaths = { ends: new Map(), cutOff: new Set() };
-const none: Impairments = { forStarts: new Set(), forTraffic: new Set(), paths: noPaths, tasks: new Set() };
+const none: Impairments = {
+  forStarts: new Set(),
+  forTraffic: new Set(),
+  paths: noPaths,
+  tasks: new Set(),
+  commonFailures: [],
+};
 
 /** The last report of a node that is not ready may be outdated. */
 function isTested(node: ClusterNode | undefined): node is ClusterNode {
@@ -55,12 +63,12 @@ export function impairmentsOf(view: View): Impairments {
   const failing = failingNodes(view);
   if (failing.length === 0 || !healsItself(view.cluster())) return none;
   const half = countTested(view) / 2;
+  const failingOne = (test: SelfTestName) =>
+    failing.flatMap((node) => (failuresOf(node, test).length > 0 ? node.ID : []));
+  // The cause is then common to the nodes, or the test is wrong.
+  const isCommon = (test: SelfTestName) => failingOne(test).length > half;
   const failingAny = (tests: readonly SelfTestName[]) =>
-    tests.flatMap((test) => {
-      const nodes = failing.filter((node) => failuresOf(node, test).length > 0);
-      // The cause is then common to the nodes, or the test is wrong.
-      return nodes.length > half ? [] : nodes.map(({ ID }) => ID);
-    });
+    tests.filter((test) => !isCommon(test)).flatMap(failingOne);
   const paths = brokenPathsOf(view);
   const ownTasks = (node: ClusterNode) =>
     failuresOf(node, 'task').flatMap(({ Subject }) => {
@@ -72,6 +80,7 @@ export function impairmentsOf(view: View): Impairments {
     forTraffic: new Set([...failingAny(testsOfTraffic), ...paths.cutOff]),
     paths,
     tasks: new Set(failing.flatMap(ownTasks)),
+    commonFailures: testsOfTraffic.filter(isCommon),
   };
 }
 

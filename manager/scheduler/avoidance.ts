@@ -174,6 +174,8 @@ function isolationOf(
   const { forTraffic, paths } = impairments;
   if (!isActive(task) || task.Status.State !== 'running' || !servesFromAnyNode(service, task))
     return undefined;
+  // Most other nodes may then be worse.
+  if (impairments.commonFailures.some((test) => failuresOf(node, test).length === 0)) return undefined;
   const tasks = view.find('task', 'service', service.ID).filter(isActive);
   if (tasks.some(({ Private }) => Private.Move)) return undefined;
   const working = tasks.filter(({ ID, NodeID }) => !forTraffic.has(NodeID!) && !impairments.tasks.has(ID));

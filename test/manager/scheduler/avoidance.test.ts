@@ -166,6 +166,14 @@ describe('tasks and impaired nodes', () => {
     assert.deepEqual([world.places('one'), world.places('two')], ['n3', 'n2 n3']);
   });
 
+  it('keeps a task on a node that passes a test which most nodes fail', () => {
+    const world = new ImpairedWorld().add('one', 1);
+    world.fail('n1', ['path', 'n3']).fail('n2', 'settings').fail('n3', 'settings', ['path', 'n1']);
+    assert.equal(world.runFor(longerThanAnyWaitMs).places('one'), 'n1');
+    world.fail('n1', 'settings', ['path', 'n3']);
+    assert.equal(world.runFor(longerThanAnyWaitMs).places('one'), 'n2');
+  });
+
   it('moves nothing while the nodes find the end of a fault, one after the other', () => {
     const world = new ImpairedWorld().add('one', 1);
     world.fail('n3', ['path', 'n1'], ['path', 'n2']).fail('n2', ['path', 'n3']).fail('n1', ['path', 'n3']);
