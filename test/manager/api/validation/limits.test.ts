@@ -60,6 +60,7 @@ const entries: Record<string, (at: number) => unknown> = {
   Mounts: (at) => ({ Source: `shop_{{.Service.Name}}${at}`, Target: `/${at}`, ReadOnly: at % 2 === 0 }),
   Networks: () => ({ Target: 'shop_net' }),
   Constraints: (at) => `node.labels.a!=${at}`,
+  Preferences: (at) => ({ Spread: { SpreadDescriptor: `node.labels.a${at}` } }),
   Nameservers: () => '192.0.2.53',
   Config: (at) => ({ Subnet: `10.99.${at}.0/24` }),
   Ports: (at) => ({ TargetPort: at + 1 }),
