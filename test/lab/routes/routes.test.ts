@@ -1,7 +1,7 @@
 /** Tests routes on three hosts from a user's view, with pebble as the authority and curl as the client. The tests build on each other. */
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
 import { speedLimit } from '../../speed.ts';
@@ -302,8 +302,12 @@ function faultTests(): void {
     await waitFor('all managers to be reachable', boundMs, async () =>
       (await nodesSeenBy(h1)).every(({ ManagerStatus }) => ManagerStatus?.Reachability === 'reachable'),
     );
+    const routesFile = join(h3.dataDir, 'agent', 'routes.json');
+    const savedAtMs = statSync(routesFile).mtimeMs;
     await h1.shoal('node', 'demote', 'h3');
     await waitFor('h3 to be a worker', boundMs, async () => !(await swarmOf(h3)).ControlAvailable);
+    // The demotion has given h3 a new key, and a power cut before the routes are encrypted with it would lose them.
+    await waitFor('h3 to save its routes again', boundMs, () => statSync(routesFile).mtimeMs > savedAtMs);
     await Promise.all([h1.killShoald(), h2.killShoald()]);
     await h3.powerOff();
 
