@@ -29,7 +29,7 @@ export function decoded(
   path: Path = [],
 ): unknown {
   const { type, shape, element, valueType } = definitionOf(schema);
-  if (value === null && onUnknown) return zeroValues[type];
+  if (value === null && onUnknown && path.length > 0) return zeroValues[type];
   if (typeof value !== 'object' || value === null) return value;
   const inside = (inner: z.ZodType, item: unknown, step: PropertyKey) =>
     decoded(inner, item, onUnknown, [...path, step]);

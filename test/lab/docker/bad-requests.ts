@@ -106,7 +106,7 @@ export function badRequestTests(labOf: () => Lab): void {
       spec({ Mode: { Replicated: { Replicas: 1e300 } } }),
       spec({ Mode: { Replicated: { Replicas: 1.5 } } }),
       spec({ Mode: { Replicated: {}, Global: {} } }),
-      spec({ Mode: { Sideways: {} } }),
+      spec({ Mode: { Global: 'yes' } }),
       spec({ TaskTemplate: {} }),
       spec({ Labels: 'none' }),
       spec({ Labels: { 'shoal.no-such-ability': 'x' } }),
