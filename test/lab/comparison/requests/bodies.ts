@@ -191,7 +191,13 @@ export function creationOf(kind: Exclude<Kind, 'node'>, Name: string, choices: C
     TaskTemplate: { ContainerSpec: { Image: 'busybox:lab' } },
     Mode: choices.among(modes),
   };
-  return merged(base, choices.someFields(serviceFields(idOf), 2)) as object;
+  return merged(base, withOneNetworkField(choices.someFields(serviceFields(idOf), 2))) as object;
+}
+
+/** A client sets only one of a service's two fields for networks. */
+export function withOneNetworkField(fields: Record<string, unknown>): object {
+  const { Networks: _deprecated, ...others } = fields;
+  return isObject(fields.TaskTemplate) && fields.TaskTemplate.Networks ? others : fields;
 }
 
 export function isObject(value: unknown): value is Record<string, unknown> {

@@ -1,6 +1,6 @@
 /** Draws the requests of a sequence. A step is a function, because each cluster has its own ids and versions. */
 import { waitClosely } from '../../lab.ts';
-import { creationOf, labels, merged, names, serviceFields } from './bodies.ts';
+import { creationOf, labels, merged, names, serviceFields, withOneNetworkField } from './bodies.ts';
 import type { Choices, Fields } from './choices.ts';
 import type { Kind, Request, Response, Side } from './side.ts';
 import { varied } from './variations.ts';
@@ -95,7 +95,8 @@ const update: Action = async (subject, side) => {
   const ofNode = { Labels: labels, Availability: ['pause', 'drain'] };
   const fields =
     kind === 'service' ? serviceFields(side.idOf) : kind === 'node' ? ofNode : { Labels: labels };
-  const body = bodyOf(subject, merged(Spec, choices.at('edit').someFields(fields)));
+  const edit = withOneNetworkField(choices.at('edit').someFields(fields));
+  const body = bodyOf(subject, merged(Spec, edit));
   const rollback = kind === 'service' ? choices.at('rollback').among(['', '', '', 'none', 'previous']) : '';
   const path = `${pathOf(subject, side)}/update?version=${Version.Index}&rollback=${rollback}`;
   const done = await exchange(side, { method: 'POST', path, body });
