@@ -118,8 +118,8 @@ export class Topology {
       ip addr replace ${lan}.1/24 dev ${bridge}; ip link set ${bridge} up; ip link set p-${host.name} master ${bridge}`);
     const readdress = `ip -4 addr flush dev eth0; ip addr add ${address}/24 dev eth0; ip route replace default via ${lan}.1`;
     await host.exec('sh', '-ec', readdress);
-    // A real interface completes a packet's checksums. With a veth, some kernels' NAT damages the unfinished checksums of vxlan packets.
-    await host.exec('ethtool', '--offload', 'eth0', 'tx', 'off');
+    // A real interface completes a packet's checksums. With a veth, some kernels' NAT damages the unfinished checksums of vxlan packets, also of public hosts.
+    await Promise.all(this.#lab.hosts.map((one) => one.exec('ethtool', '--offload', 'eth0', 'tx', 'off')));
     this.#privateAddresses.set(host, address);
   }
 
