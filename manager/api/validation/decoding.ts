@@ -47,7 +47,7 @@ export function decoded(
   return Object.fromEntries(fields);
 }
 
-function definitionOf(schema: z.ZodType): Definition {
+export function definitionOf(schema: z.ZodType): Definition {
   const definition = schema.def as unknown as Definition;
   const inner = definition.innerType ?? definition.in;
   return inner ? definitionOf(inner) : definition;

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type * as z from 'zod';
 import * as schemas from '../../../../manager/api/validation/cluster-schema.ts';
+import { definitionOf } from '../../../../manager/api/validation/decoding.ts';
 import {
   readServiceSpec,
   serviceSpec as serviceSchema,
@@ -39,20 +40,6 @@ async function measured(what: string, send: () => Promise<Answer>): Promise<Answ
   assert.ok(growthMiB < mostGrowthMiB, `${what}: ${growthMiB} MiB`);
   assert.notEqual(answer.status, 500, `${what}: ${answer.text.slice(0, 300)}`);
   return answer;
-}
-
-interface Definition {
-  readonly type: string;
-  readonly shape?: Record<string, z.ZodType>;
-  readonly innerType?: z.ZodType;
-  readonly in?: z.ZodType;
-  readonly element?: z.ZodType;
-}
-
-function definitionOf(schema: z.ZodType): Definition {
-  const definition = schema.def as unknown as Definition;
-  const inner = definition.innerType ?? definition.in;
-  return inner ? definitionOf(inner) : definition;
 }
 
 /** Valid entries for the lists whose entries have a form. Other lists get the fields that their schema requires. */
