@@ -96,6 +96,7 @@ function freeAddresses(view: View, network: Network): number {
 
 /** A container's chosen address may be outside of `--ip-range`, and then takes none from tasks. */
 function countOutsideOfRange(view: View, network: Network, family: Family): number {
+  if (!network.IPAMOptions.Configs.some(({ IPRange }) => IPRange)) return 0;
   return view
     .find('node', 'chosenAddress', network.ID)
     .flatMap(({ ContainerAddresses = [] }) => ContainerAddresses)
