@@ -131,6 +131,21 @@ describe('api: unusual service specs from existing clients', () => {
     ]);
   });
 
+  it('a field __proto__ is dropped like any unknown field, and refused on Shoal’s own paths', async () => {
+    const withProto = (body: object) =>
+      JSON.stringify(body).replace('{', '{"__proto__":{"Labels":{"a":"b"}},');
+    const created = await api.send('POST', '/services/create', withProto(web));
+    assert.deepEqual(created.json.Warnings, ['unknown field ignored: ServiceSpec.__proto__']);
+    assert.deepEqual((await inspect('web')).Spec.Labels, {});
+    const refused = await api.send('PUT', '/stacks/app', withProto({ Source: '', Compiled: {} }));
+    assert.equal(refused.json.message, 'Stack.__proto__: this name is not allowed');
+  });
+
+  it('an unknown filter of events is ignored, as in Docker', async () => {
+    const filters = encodeURIComponent(JSON.stringify({ scope: ['swarm'], colour: ['red'] }));
+    assert.equal((await api.get(`/events?since=0&until=1&filters=${filters}`)).status, 200);
+  });
+
   it('a forced update changes a counter that Ansible has set to 17 digits', async () => {
     const text = JSON.stringify(withTemplate({ ForceUpdate: 1 })).replace(
       'Update":1',
