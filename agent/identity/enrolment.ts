@@ -34,6 +34,7 @@ export interface Enrolment {
   readonly rootsPem: string;
   readonly token: string;
   readonly availability: NodeAvailability;
+  readonly nodeId?: string | undefined;
   readonly identity?: NodeIdentity | undefined;
 }
 
@@ -127,7 +128,7 @@ async function issueAndWait(
   const issued = await channel.call(
     'NodeCA',
     'IssueNodeCertificate',
-    { csr, token: enrolment.token, availability },
+    { csr, token: enrolment.token, availability, node_id: enrolment.nodeId ?? '' },
     { deadline: clock.now() + callTimeoutMs, metadata },
   );
   const endMs = clock.monotonicMs() + statusTimeoutMs;

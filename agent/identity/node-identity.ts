@@ -29,6 +29,8 @@ export interface JoinOptions {
   readonly token: string;
   readonly addresses: readonly string[];
   readonly availability?: NodeAvailability | undefined;
+  /** An ID that the cluster has reserved. */
+  readonly nodeId?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -122,7 +124,13 @@ export class AgentIdentity {
    * - `unavailable` with each address that could not be reached
    * - `timeout` when `signal` aborts
    */
-  async obtain({ token, addresses, availability = 'active', signal }: JoinOptions): Promise<HeldIdentity> {
+  async obtain({
+    token,
+    addresses,
+    availability = 'active',
+    nodeId,
+    signal,
+  }: JoinOptions): Promise<HeldIdentity> {
     const parsed = parseJoinToken(token);
     const context = { clock: this.#options.clock, version: this.#options.version, signal };
     // Send the same request to every address. If a request was committed but its response was lost, the managers then recognize the retry.
@@ -131,7 +139,7 @@ export class AgentIdentity {
       addresses,
       async (address) => {
         const rootsPem = await fetchRoots(address, parsed, context);
-        const enrolment: Enrolment = { ...request, rootsPem, token: token.trim(), availability };
+        const enrolment: Enrolment = { ...request, rootsPem, token: token.trim(), availability, nodeId };
         return this.#calls.requestCertificate(address, enrolment, context);
       },
       signal,

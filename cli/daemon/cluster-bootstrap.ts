@@ -48,6 +48,10 @@ export async function startNewCluster(
     subnetSize: request.SubnetSize,
     dataPathPort: request.DataPathPort,
     unlockKey: request.UnlockKey,
+    clusterId: request.KeptIDs?.Cluster,
+    nodeId: request.KeptIDs?.Node,
+    reservedNodeIds: request.KeptIDs?.OtherNodes,
+    ingressId: request.KeptIDs?.Ingress,
     advertiseAddress,
   });
   return { identity, start: { kind: 'bootstrap', changes, unlockKey: cluster.Private.UnlockKey } };

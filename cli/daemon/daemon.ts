@@ -221,7 +221,7 @@ export class Daemon implements ApiHost {
   /** Joins the cluster that issued the token, with the role that the token grants. Returns warnings. */
   async join(request: SwarmJoinRequest): Promise<readonly string[]> {
     const remotes = request.RemoteAddrs.map((address) => withPort(address, 'RemoteAddrs'));
-    const { JoinToken: token, Availability: availability } = request;
+    const { JoinToken: token, Availability: availability, NodeID: nodeId } = request;
     if (hasLostManagers(this.#state)) {
       const hints = { addresses: remotes, token, trusted: () => this.#identity.tlsInfo() };
       await findManagers(this.#state.agent, hints, this.clock);
@@ -233,10 +233,12 @@ export class Daemon implements ApiHost {
     try {
       await this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
       await storeFirstManagers(statePaths(this.#node.dataDir).agent, remotes);
-      const held = await this.#identity.obtain({ token, addresses: remotes, availability }).catch((error) => {
-        if (!isShoalError(error, 'unavailable')) throw error;
-        throw new ShoalError(error.code, `${error.message}. ${silentManagerAdvice(remotes[0]!)}`);
-      });
+      const held = await this.#identity
+        .obtain({ token, addresses: remotes, availability, nodeId })
+        .catch((error) => {
+          if (!isShoalError(error, 'unavailable')) throw error;
+          throw new ShoalError(error.code, `${error.message}. ${silentManagerAdvice(remotes[0]!)}`);
+        });
       const asManager = held.certificate.role === 'manager';
       const warnings = await this.#addresses.confirm({ held, remotes, asManager, occasion: 'join' });
       const manager = asManager ? await joinManagers(this.#node, remotes) : undefined;

@@ -18,7 +18,7 @@ import type { ProgrammedResponse } from '../../proto/generated/shoal/v1/Programm
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { CleanupPlan, HostChecks } from '../../proto/objects/host-checks.ts';
-import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
+import type { ClusterId, NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type {
   ClusterNode,
   Image,
@@ -53,6 +53,8 @@ export interface SwarmInitRequest {
   AutoLockManagers?: boolean;
   /** The key for autolock, in place of a random one. Not part of Docker's API. */
   UnlockKey?: string;
+  /** The IDs of a Swarm that is taken over. `OtherNodes` are reserved for the nodes that will join. Not part of Docker's API. */
+  KeptIDs?: { Cluster: ClusterId; Node: NodeId; OtherNodes: NodeId[]; Ingress?: NetworkId };
   Availability?: 'active' | 'pause' | 'drain';
 }
 
@@ -61,6 +63,8 @@ export interface SwarmJoinRequest
   extends Pick<SwarmInitRequest, 'ListenAddr' | 'AdvertiseAddr' | 'DataPathAddr' | 'Availability'> {
   RemoteAddrs: string[];
   JoinToken: string;
+  /** One of the IDs that the cluster has reserved. Not part of Docker's API. */
+  NodeID?: NodeId;
 }
 
 /** The response that a client receives after its node has left the cluster. */

@@ -108,6 +108,8 @@ export interface BootstrapOptions {
   /** The first manager's node id; generated when absent. */
   readonly nodeId?: NodeId | undefined;
   readonly clusterId?: ClusterId | undefined;
+  readonly ingressId?: NetworkId | undefined;
+  readonly reservedNodeIds?: readonly NodeId[] | undefined;
   /** Overrides for individual values of the default spec. */
   readonly spec?: Partial<SwarmSpec> | undefined;
   readonly availability?: NodeAvailability | undefined;
@@ -150,6 +152,7 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
       CaKeyPem: root.keyPem,
       NetworkKeys: newNetworkKeys(random),
       ...(options.defaultAddrPool?.length ? { IsAddrPoolGiven: true } : {}),
+      ...(options.reservedNodeIds?.length ? { ReservedNodeIDs: options.reservedNodeIds } : {}),
       ...(Spec.EncryptionConfig.AutoLockManagers
         ? { UnlockKey: options.unlockKey || newUnlockKey(random) }
         : {}),
@@ -173,7 +176,7 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
   const changes: Change[] = [
     { op: 'create', kind: 'cluster', object: cluster },
     { op: 'create', kind: 'node', object: node },
-    { op: 'create', kind: 'network', object: ingressNetwork(newId<NetworkId>(random)) },
+    { op: 'create', kind: 'network', object: ingressNetwork(options.ingressId ?? newId<NetworkId>(random)) },
   ];
   return { cluster, node, identity, changes };
 }

@@ -6,10 +6,13 @@
  * a node's role, puts no secret into errors, and has no state besides the store. The gRPC bindings are in certificate-service.ts.
  */
 
+import pLimit from 'p-limit';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, NodeAvailability, NodeRole } from '../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
+import type { Change } from '../model/change.ts';
 import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import { requireManagerRelease } from '../model/feature-version.ts';
 import { newNode } from './bootstrap.ts';
@@ -67,6 +70,8 @@ export interface CertificateRequest {
   readonly requestPem: string;
   /** The availability of a joining node. */
   readonly availability: NodeAvailability;
+  /** The reserved ID that a joining node asks for. */
+  readonly nodeId?: string | undefined;
   /** The version of the sender's shoald; undefined for a Docker Engine, which can't be a manager. */
   readonly release: string | undefined;
 }
@@ -83,6 +88,8 @@ export interface IssuedCertificate {
 export class CertificateIssuer {
   readonly #options: CertificateServiceOptions;
   readonly #authority: Authority;
+  /** Joins with reserved IDs all change the cluster object. */
+  readonly #inTurn = pLimit(1);
 
   constructor(options: CertificateServiceOptions) {
     this.#options = options;
@@ -141,14 +148,33 @@ export class CertificateIssuer {
     // An identical earlier request may have created the node, because a node repeats its request when the response is lost.
     const known = store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);
     if (known) return known.ID;
-    const nodeId = newId<NodeId>(random);
+    const nodeId = request.nodeId ? asId<NodeId>(request.nodeId) : newId<NodeId>(random);
     const certificatePem = await this.#sign(cluster, requestPem, nodeId, role);
     const tlsInfo = cluster.TLSInfo;
     const dating = issuedAfter(cluster, this.#options.clock.now());
     const object = newNode({ nodeId, role, availability, tlsInfo, requestPem, certificatePem, dating });
-    await this.#options.propose([{ op: 'create', kind: 'node', object }]);
+    const creation = { op: 'create', kind: 'node', object } as const;
+    if (request.nodeId)
+      await this.#inTurn(() => retryOnConflict(() => this.#useReservation(nodeId, creation)));
+    else await this.#options.propose([creation]);
     log.info({ nodeId, role }, 'a node joined: certificate issued');
     return nodeId;
+  }
+
+  async #useReservation(nodeId: NodeId, creation: Change): Promise<void> {
+    await this.#options.readBarrier();
+    const cluster = this.#cluster();
+    const reserved = cluster.Private.ReservedNodeIDs ?? [];
+    if (!reserved.includes(nodeId))
+      throw new ShoalError(
+        'permission-denied',
+        `the cluster has not reserved the node ID ${nodeId}, or a node has used it: join without an ID`,
+      );
+    const Private = { ...cluster.Private, ReservedNodeIDs: reserved.filter((id) => id !== nodeId) };
+    await this.#options.propose([
+      { op: 'update', kind: 'cluster', object: { ...cluster, Private } },
+      creation,
+    ]);
   }
 
   async #renew(

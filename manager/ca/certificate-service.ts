@@ -59,6 +59,7 @@ export function registerCertificateServices(
         applicant,
         requestPem: textOf(request.csr),
         availability: availabilityOf[request.availability ?? 'ACTIVE'] ?? 'active',
+        nodeId: request.node_id,
         release: call.metadata.get(versionMetadataKey)[0]?.toString(),
       });
       return { node_id: nodeId, node_membership: 'ACCEPTED' as const };

@@ -13,7 +13,17 @@ import type {
   StackObjectKind,
   StackObjectName,
 } from '../../proto/api/stacks.ts';
-import type { ConfigId, NetworkId, NewId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
+import {
+  asId,
+  type ConfigId,
+  type Id,
+  type NetworkId,
+  type NewId,
+  type NodeId,
+  type SecretId,
+  type ServiceId,
+  type TaskId,
+} from '../../proto/objects/ids.ts';
 import {
   type ConfigSpec,
   type Labels,
@@ -37,7 +47,7 @@ import { newStack } from './deployments.ts';
 import { networkCreation, type SpecChecks } from './plan.ts';
 import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
 
-/** The objects to import. They refer to each other by name; their ids come from the other cluster and are ignored. */
+/** The objects to import. They refer to each other by name; the ids in their references are ignored. */
 export interface ImportedObjects {
   readonly networks: readonly NetworkSpec[];
   readonly configs: readonly ConfigSpec[];
@@ -55,6 +65,8 @@ export interface ImportOptions {
   readonly newId: NewId;
   /** The name of the other cluster, which is recorded as the source of the imported stacks. */
   readonly origin: string;
+  /** See ImportBody.IDs. */
+  readonly keptIds?: ReadonlyMap<string, string>;
   readonly check: SpecChecks;
 }
 
@@ -105,7 +117,7 @@ class ImportPlan {
       this.#options.check.network(spec);
       const conflict = describeSubnetConflict(this.#view, spec);
       if (conflict) throw new ShoalError('invalid-argument', conflict);
-      const ID = this.#options.newId<NetworkId>();
+      const ID = this.#idFor<NetworkId>('network', spec.Name);
       this.changes.push(networkCreation(ID, spec));
       return ID;
     });
@@ -114,7 +126,7 @@ class ImportPlan {
   data(kind: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
     this.#importObject(kind, spec, () => {
       this.#options.check[kind](spec as SecretSpec & ConfigSpec);
-      const ID = this.#options.newId<SecretId & ConfigId>();
+      const ID = this.#idFor<SecretId & ConfigId>(kind, spec.Name);
       this.changes.push({ op: 'create', kind, object: { ...newMeta(ID), Spec: spec } } as Change);
       return ID;
     });
@@ -124,7 +136,9 @@ class ImportPlan {
     this.#importObject('service', spec, () => {
       const resolved = withIds(spec, (kind, name) => this.#idOf(kind, name));
       this.#options.check.service(resolved);
-      const { service, changes } = createServiceChanges(resolved, this.#options.now, this.#options.newId);
+      const { now, newId } = this.#options;
+      const id = this.#idFor<ServiceId>('service', spec.Name);
+      const { service, changes } = createServiceChanges(resolved, now, newId, undefined, id);
       this.changes.push(...changes);
       this.#services.set(spec.Name, service);
       return service.ID;
@@ -249,6 +263,11 @@ class ImportPlan {
       if (!isShoalError(error)) throw error;
       this.summary.refused.push({ kind, name, reason: error.message });
     }
+  }
+
+  #idFor<I extends Id<string>>(kind: StackObjectKind, name: string): I {
+    const kept = this.#options.keptIds?.get(`${kind} ${name}`);
+    return kept === undefined ? this.#options.newId<I>() : asId<I>(kept);
   }
 
   #idOf(kind: ReferenceKind, name: string): string {

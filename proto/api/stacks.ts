@@ -125,6 +125,8 @@ export interface ImportBody<Spec = unknown> {
   readonly Volumes?: Readonly<Record<string, string>>;
   /** X-Registry-Auth by the service's name. */
   readonly RegistryAuth?: Readonly<Record<string, string>>;
+  /** The IDs that the objects keep, by kind and name, such as `service web`. */
+  readonly IDs?: Readonly<Record<string, string>>;
 }
 
 /** Where a slot runs in the other cluster. */

@@ -81,6 +81,8 @@ export interface Cluster extends Meta<ClusterId> {
     NetworkKeys: NetworkKey[];
     /** Set when the user chose DefaultAddrPool. Allocation then begins at the pool's start, even if the pool equals the default. */
     IsAddrPoolGiven?: true;
+    /** The IDs of a former Swarm's nodes that have not joined yet. Each can be used once, because a removed node keeps its certificate. */
+    ReservedNodeIDs?: readonly NodeId[];
     /** When the network keys were last rotated, in ms since the epoch. Absent before the first rotation. */
     NetworkKeysSince?: number;
     /** The time (ms since the epoch) until which a cluster restored from a backup waits for missing nodes. */

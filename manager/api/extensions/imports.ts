@@ -12,7 +12,7 @@ import type { ApiHost } from '../api-host.ts';
 import { commit, idMaker, managedCluster, uncheckedBody } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readNetworkSpec, readSecretSpec } from '../validation/cluster-schema.ts';
-import { check } from '../validation/fields.ts';
+import { check, objectId } from '../validation/fields.ts';
 import { withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
@@ -41,6 +41,7 @@ const importRequest = z.strictObject({
     .optional(),
   Volumes: z.record(z.string(), z.string()).optional(),
   RegistryAuth: z.record(z.string(), z.string()).optional(),
+  IDs: z.record(z.string(), objectId).optional(),
 });
 
 type ImportRequest = ImportBody & { readonly DryRun: boolean };
@@ -67,7 +68,13 @@ export function addImportHandlers(router: ApiRouter, host: ApiHost): void {
 export function decideImport(view: View, body: ImportBody, now: number, newId: NewId) {
   const unreadable: Refusal[] = [];
   const objects = readObjects(view, body, unreadable);
-  const options = { now, newId, origin: body.Origin, check: stackObjectChecks(view) };
+  const options = {
+    now,
+    newId,
+    origin: body.Origin,
+    keptIds: new Map(Object.entries(body.IDs ?? {})),
+    check: stackObjectChecks(view),
+  };
   const { changes, summary } = planImport(view, objects, options);
   return { changes, summary: { ...summary, refused: [...unreadable, ...summary.refused] } };
 }

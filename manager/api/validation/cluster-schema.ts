@@ -15,6 +15,7 @@ import {
   ignored,
   labels,
   map,
+  objectId,
   objects,
   oneOf,
   optionalCount,
@@ -70,6 +71,14 @@ const initRequest = z.strictObject({
   Spec: swarmSpec.optional(),
   AutoLockManagers: flag,
   UnlockKey: optionalText,
+  KeptIDs: z
+    .strictObject({
+      Cluster: objectId,
+      Node: objectId,
+      OtherNodes: z.array(objectId),
+      Ingress: objectId.optional(),
+    })
+    .optional(),
   Availability: availability,
 });
 
@@ -77,6 +86,7 @@ const joinRequest = z.strictObject({
   ...addresses,
   RemoteAddrs: z.array(text).optional().default([]),
   JoinToken: optionalText.default(''),
+  NodeID: objectId.optional(),
   Availability: availability,
 });
 

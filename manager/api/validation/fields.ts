@@ -4,6 +4,7 @@
  */
 
 import * as z from 'zod';
+import { isId } from '../../../proto/objects/ids.ts';
 import { type ErrorCode, ShoalError } from '../../../proto/runtime/errors.ts';
 import { firstItems, plural, shortList } from '../../../proto/syntax/wording.ts';
 import { decoded, type Path } from './decoding.ts';
@@ -176,3 +177,5 @@ export const smallInteger = z.int32().optional();
 /** Permissions of a file. */
 export const fileMode = count.max(2 ** 32 - 1).optional();
 export const driver = optionalObject({ Name: optionalText.default(''), Options: map });
+
+export const objectId = z.string().refine(isId, 'an ID has 25 digits and lower-case letters');

@@ -52,9 +52,9 @@ export function createServiceChanges(
   now: number,
   newId: NewId,
   author: Author = unknownAuthor,
+  serviceId = newId<ServiceId>(),
 ): ServiceChanges {
   const accepted = storedSpec(spec);
-  const serviceId = newId<ServiceId>();
   const revision = { ...newMeta(newId<RevisionId>()), ServiceID: serviceId, Number: 1, Spec: accepted };
   const isJob = ['ReplicatedJob', 'GlobalJob'].includes(modeName(accepted.Mode));
   const service: Service = {

@@ -3,7 +3,7 @@ import { CertificateIssuer } from '../../../manager/ca/certificate-issuer.ts';
 import { x509Reader } from '../../../manager/ca/re-enrolment.ts';
 import { issueLocally } from '../../../manager/ca/root.ts';
 import { withRotated } from '../../../manager/ca/tokens.ts';
-import { asId } from '../../../proto/objects/ids.ts';
+import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { NodeRole } from '../../../proto/objects/objects.ts';
 import { readNodeCertificate, rootDigestOf, verifyIdentity } from '../../../proto/pki/certificate.ts';
 import { parseJoinToken, versionMetadataKey } from '../../../proto/pki/credentials.ts';
@@ -44,6 +44,7 @@ describe('certificate service', () => {
     options: {
       identity?: NodeIdentity;
       isStock?: boolean;
+      nodeId?: string;
       request?: { requestPem: string; keyPem: string };
     } = {},
   ): Promise<NodeIdentity> {
@@ -51,7 +52,12 @@ describe('certificate service', () => {
     const csr = Buffer.from(requestPem);
     return withChannel(options.identity, async (channel) => {
       const call = options.isStock ? {} : ours;
-      const issued = await channel.call('NodeCA', 'IssueNodeCertificate', { csr, token }, call);
+      const issued = await channel.call(
+        'NodeCA',
+        'IssueNodeCertificate',
+        { csr, token, node_id: options.nodeId ?? '' },
+        call,
+      );
       assert.equal(issued.node_membership, 'ACCEPTED');
       const request = { node_id: issued.node_id };
       const answer = await channel.call('NodeCA', 'NodeCertificateStatus', request);
@@ -76,6 +82,19 @@ describe('certificate service', () => {
       return true;
     });
   }
+
+  it('gives each reserved ID to one joining node, also at the same time, and no other ID', async () => {
+    const ids = Array.from({ length: 20 }, (_, index) => asId<NodeId>(String(index).padStart(25, 'a')));
+    const { cluster } = authority;
+    const object = { ...cluster, Private: { ...cluster.Private, ReservedNodeIDs: ids } };
+    await authority.propose([{ op: 'update', kind: 'cluster', object }]);
+    const join = async (nodeId: string) =>
+      verifyIdentity(await enrol(cluster.JoinTokens.Worker, { nodeId })).nodeId;
+    assert.deepEqual(await Promise.all(ids.map(join)), ids);
+    await authority.propose([{ op: 'remove', kind: 'node', id: ids[0]! }]);
+    for (const id of [ids[0]!, ids[1]!, authority.first.node.ID, 'b'.repeat(25)])
+      await refusal(join(id), 'permission-denied', /has not reserved/);
+  });
 
   it('returns the root certificate to any caller, and its bytes match the digest in the join tokens', async () => {
     const root = await fetchUnverifiedRoot(authority.address);
