@@ -7,6 +7,7 @@ import { EntryAddress } from './entry-address/entry-address.ts';
 import { AttachmentRequests, holdsContainers } from './network/bridge/container-attachments.ts';
 import type { TaskNetworks } from './network/bridge/task-networks.ts';
 import { DataPlane } from './network/data-plane.ts';
+import { ConnectedResolvers } from './network/dns/connected-resolvers.ts';
 import { dnsProcessVersion } from './network/dns/dns-control-protocol.ts';
 import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
@@ -28,6 +29,7 @@ const stopTimeoutMs = 2_000;
 export interface NodeNetwork {
   readonly dataPlane?: DataPlane | ProxyDataPlane;
   readonly attachments?: AttachmentRequests;
+  readonly connected?: ConnectedResolvers;
   readonly intruders?: Intruders;
   readonly routes?: RouteServer | undefined;
   readonly entry?: EntryAddress | undefined;
@@ -56,7 +58,10 @@ export function createNodeNetwork(options: AgentOptions, parts: AgentParts): Nod
     onChange: () => plane.onReportChange(),
     addressesInUse,
     containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
-    onContainers: (containers) => dns.setContainers('others', containers),
+    onContainers: async (containers) => {
+      await dns.setContainers('others', [...containers.values()]);
+      await connected.follow(containers);
+    },
   });
   const { namesProgram: program, haproxy, keepalived, kernel } = dataPlane;
   const onLost = (): void => plane.onNamesLost();
@@ -103,8 +108,15 @@ export function createNodeNetwork(options: AgentOptions, parts: AgentParts): Nod
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
   });
   const namespaces = new ContainerNamespaces(kernel, log);
-  networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-  return { dataPlane: plane, attachments, intruders, routes, entry, selfTests, repairs };
+  const host = new HostResolver(clock);
+  const connected = new ConnectedResolvers({
+    engine,
+    host,
+    namespaces,
+    networks: () => plane.withAllTasks.networks,
+  });
+  networks.useDataPlane(plane, new TaskResolvers(dns, host, namespaces), namespaces);
+  return { dataPlane: plane, attachments, connected, intruders, routes, entry, selfTests, repairs };
 }
 
 function createSelfTests(

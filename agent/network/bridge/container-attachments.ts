@@ -23,8 +23,8 @@ export interface AttachmentsOptions extends Runtime {
   /** Returns the addresses, without prefix length, that the engine's containers have or will get back when they start. */
   readonly addressesInUse: () => Promise<ReadonlySet<string>>;
   readonly containersAt: (addresses: ReadonlySet<string>) => Promise<readonly AddressedContainer[]>;
-  /** Sends the list of attached containers to the DNS server. */
-  readonly onContainers: (containers: readonly LocalContainer[]) => Promise<void>;
+  /** Gets the attached containers by their IDs, for DNS. */
+  readonly onContainers: (containers: ReadonlyMap<string, LocalContainer>) => Promise<void>;
 }
 
 /** A network attachment for one standalone container. */
@@ -262,7 +262,7 @@ export class AttachmentRequests {
       [...this.#pending.values()].flatMap((one) => one.addresses.map((at) => [hostOf(at), one] as const)),
     );
     const found = pendingAt.size === 0 ? [] : await containersAt(new Set(pendingAt.keys()));
-    const containers: LocalContainer[] = [];
+    const containers = new Map<string, LocalContainer>();
     for (const { id, name, hostname, nameservers, endpoints } of found) {
       const addresses: Record<string, string[]> = {};
       for (const endpoint of endpoints) {
@@ -272,9 +272,9 @@ export class AttachmentRequests {
         pending.request = { ...pending.request, names: [...names] };
         addresses[pending.networkId] = pending.addresses.map(hostOf);
       }
-      containers.push({ addresses, nameservers });
+      containers.set(id, { addresses, nameservers });
     }
-    if (containers.length > 0) onChange();
+    if (containers.size > 0) onChange();
     await onContainers(containers);
   }
 

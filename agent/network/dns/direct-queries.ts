@@ -5,19 +5,38 @@
  */
 import { engineResolver } from './resolver-settings.ts';
 
+/** The engine uses no routing table of its own in a container. */
+const routingTable = 53;
+
 /** `source` is the container's IPv4 address, and `server` is the address of the node's DNS server on the same network. */
 export function enableDirectQueries(source: string, server: string): string[] {
-  const rules = [
-    'add table ip shoal',
-    'add chain ip shoal shoal_dns { type nat hook output priority -110; }',
-    `add rule ip shoal shoal_dns ip saddr ${source} ip daddr ${engineResolver} udp dport 53 dnat to ${server}`,
-  ];
-  return [`ip route add ${routeOf(source)}`, `nft "${rules.join('; ')}"`];
+  return [`ip route add ${routeOf(source)}`, redirection(source, engineResolver, server)];
 }
 
 /** Removes only the route. Queries then come from 127.0.0.1 again, so the redirect rule no longer matches them. */
 export function disableDirectQueries(source: string): string[] {
   return [`ip route delete ${routeOf(source)}`];
+}
+
+/**
+ * Sends the queries for `upstream` to `server` instead. Only they get the address `source`, and only while the container has it, so the
+ * redirection ends when the container is disconnected.
+ */
+export function redirectUpstreamQueries(source: string, upstream: string, server: string): string[] {
+  return [
+    `ip route add default via ${server} src ${source} table ${routingTable}`,
+    `ip rule add to ${upstream} ipproto udp dport 53 table ${routingTable}`,
+    redirection(source, upstream, server),
+  ];
+}
+
+function redirection(source: string, destination: string, server: string): string {
+  const rules = [
+    'add table ip shoal',
+    'add chain ip shoal shoal_dns { type nat hook output priority -110; }',
+    `add rule ip shoal shoal_dns ip saddr ${source} ip daddr ${destination} udp dport 53 dnat to ${server}`,
+  ];
+  return `nft "${rules.join('; ')}"`;
 }
 
 /** Returns a route that sends queries from the container's own address, because packets from 127.0.0.1 can't leave the container. */

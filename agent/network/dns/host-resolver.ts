@@ -14,6 +14,8 @@ import {
 } from './resolver-settings.ts';
 
 const cacheMs = 2_000;
+const resolvedStub = '127.0.0.53';
+const resolvedUplinks = '/run/systemd/resolve/resolv.conf';
 
 export class HostResolver {
   readonly #clock: Clock;
@@ -34,6 +36,12 @@ export class HostResolver {
       this.#cached = { settings: this.#read(), atMs };
     }
     return this.#cached.settings;
+  }
+
+  /** Returns the first server that the engine asks from inside a container. Behind the stub of systemd-resolved, that is the stub's own first server. */
+  async firstUpstream(): Promise<string | undefined> {
+    const [first] = (await this.settings()).nameservers;
+    return first === resolvedStub ? parseResolvConf(await textOf(resolvedUplinks)).nameservers[0] : first;
   }
 
   async #read(): Promise<ResolverSettings> {

@@ -22,9 +22,9 @@ export class ContainerNamespaces {
    * Runs `commands` until one fails. `pid` may have been reused, so the first command must fail in any other namespace. Adding a route is suitable,
    * because the kernel rejects a route whose source is not a local address.
    */
-  run(pid: number, commands: readonly string[]): void {
+  async run(pid: number, commands: readonly string[]): Promise<void> {
     const enter = [`--net=/proc/${Math.trunc(pid)}/ns/net`, 'sh', '-c', commands.join(' && ')];
-    this.#inTurn(() => this.#kernel.run('nsenter', enter)).catch((error: unknown) =>
+    await this.#inTurn(() => this.#kernel.run('nsenter', enter)).catch((error: unknown) =>
       this.#log.debug(
         { pid, reason: messageOf(error) },
         'the network namespace of a container could not be configured',

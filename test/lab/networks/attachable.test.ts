@@ -180,6 +180,25 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     });
   });
 
+  it('resolve services after `docker network connect`, also after a restart, and public names until and after a disconnection', async () => {
+    const host = lab.host(2);
+    await lab.setName('files.lab.test', '192.0.2.7');
+    const resolvesPublicName = async () =>
+      assert.match(
+        (await host.docker('exec', 'proxy', 'nslookup', '-type=a', 'files.lab.test.')).stdout,
+        /192\.0\.2\.7/,
+      );
+    await host.docker('run', '-d', '--name', 'proxy', ...idle);
+    await host.docker('network', 'connect', 'open', 'proxy');
+    await waitFor('the service', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
+    await host.docker('restart', '-t', '0', 'proxy');
+    await waitFor('the service again', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
+    await resolvesPublicName();
+    await host.docker('network', 'disconnect', 'open', 'proxy');
+    await resolvesPublicName();
+    await host.docker('rm', '-f', 'proxy');
+  });
+
   it('get a chosen address, also on a worker without the network, and pass it on as Portainer’s Recreate does', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     const address = '10.30.0.200';
