@@ -17,11 +17,13 @@ import { EngineMounts } from '../agent/volumes/mirrors/engine-mounts.ts';
 import { inheritedSockets, withInherited } from '../manager/api/inherited-sockets.ts';
 import { type ApiListener, type ListenOptions, listen, removeStaleSocket } from '../manager/api/listeners.ts';
 import { type Api, type ApiOptions, createApi } from '../manager/api/server.ts';
+import { hostRelaySocket } from '../proto/engine/socket-paths.ts';
 import { gossipPort } from '../proto/options/ports.ts';
 import { leadsToRoots, readCertificates } from '../proto/pki/certificate.ts';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { readRebuildableJsonFile } from '../proto/runtime/json-file.ts';
 import { delay, type Log } from '../proto/runtime/runtime.ts';
+import { defaultHost } from './client/hosts.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientNames } from './daemon/audit/local-client.ts';
 import { pauseProgram, relayProgram } from './daemon/background-programs.ts';
@@ -137,6 +139,8 @@ async function run(flags: Flags): Promise<void> {
     // The relay for the tasks' Docker socket needs this directory.
     mkdirSync(runDir, { recursive: true, mode: 0o700 });
     hosts.push(`unix://${relaySockets(runDir).shoald}`);
+    // Only one daemon of a host has the default socket.
+    if (hosts.includes(defaultHost)) hosts.push(`unix://${hostRelaySocket}`);
   }
   for (const host of hosts) {
     const path = host.slice('unix://'.length);
@@ -170,8 +174,12 @@ async function run(flags: Flags): Promise<void> {
   });
   await daemon.start();
   const localClientName = localClientNames(realClock);
+  const relayedClients = new Map([
+    [relaySockets(runDir).shoald, 'task with the Docker socket'],
+    [hostRelaySocket, 'client of the host’s Docker socket'],
+  ]);
   const identify = async (connection: Socket, path: string) =>
-    path === relaySockets(runDir).shoald ? 'task with the Docker socket' : localClientName(connection);
+    relayedClients.get(path) ?? localClientName(connection);
   const api = await serveApi(createApi(daemon, apiOptions), hosts, flags, {
     log,
     inherited,

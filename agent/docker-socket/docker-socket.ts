@@ -9,9 +9,10 @@ import pLimit from 'p-limit';
 import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ClockAndLog, within } from '../../proto/runtime/runtime.ts';
+import { currentEnginePath } from '../engine/docker/connection.ts';
 import type { WireTask } from '../message-conversion.ts';
 import { relaySockets } from './relay.ts';
-import { wantsClusterSocket, withClusterSocket } from './socket-mounts.ts';
+import { wantedSocket, withSocket } from './socket-mounts.ts';
 
 const endTimeoutMs = 3_000;
 const socketMode = 0o660;
@@ -46,22 +47,27 @@ export class DockerSocket {
    */
   async attach(task: WireTask): Promise<WireTask | undefined> {
     const { enginePath } = this.#options;
-    if (!wantsClusterSocket(task, enginePath)) return undefined;
+    const wanted = wantedSocket(task, enginePath);
+    if (wanted === undefined) return undefined;
+    if (wanted === 'engine') {
+      const path = currentEnginePath(enginePath);
+      return path === enginePath ? undefined : withSocket(task, enginePath, path);
+    }
     this.#use(task);
     await this.#inTurn(() => this.#open());
-    return withClusterSocket(task, enginePath, this.#sockets.task);
+    return withSocket(task, enginePath, this.#sockets.task);
   }
 
   /** Registers a task whose container already exists. */
   adopt(task: WireTask): void {
-    if (!wantsClusterSocket(task, this.#options.enginePath)) return;
+    if (wantedSocket(task, this.#options.enginePath) !== 'cluster') return;
     this.#use(task);
     void this.#inTurn(() => this.#find());
   }
 
   /** To be called when a task's container is gone. */
   release(task: WireTask): void {
-    if (!wantsClusterSocket(task, this.#options.enginePath)) return;
+    if (wantedSocket(task, this.#options.enginePath) !== 'cluster') return;
     this.#users.delete(task.id ?? '');
     void this.#inTurn(() => this.#endUnused());
   }

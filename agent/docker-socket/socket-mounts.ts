@@ -1,23 +1,21 @@
 /**
- * Decides which tasks get shoald's socket in place of the engine's socket, and rewrites their mounts. Pure. In: a task as the managers sent it. Out: a
+ * Decides which socket a task gets that mounts the engine's, and rewrites its mounts. Pure. In: a task as the managers sent it. Out: a
  * local copy of the task, from which the container is created. The managers never see this copy.
  */
+import { isUsualSocket } from '../../proto/engine/socket-paths.ts';
 import { dockerSocketLabel } from '../../proto/options/docker-socket.ts';
 import type { WireTask } from '../message-conversion.ts';
 
-/** The usual paths of an engine's socket; /var/run is a link to /run. */
-const usualPaths = ['/var/run/docker.sock', '/run/docker.sock'];
-
 type Mounts = NonNullable<NonNullable<NonNullable<WireTask['spec']>['container']>['mounts']>;
 
-/** Whether `task` should get shoald's socket: the task mounts the engine's socket at `enginePath`, and its service has not opted out. */
-export function wantsClusterSocket(task: WireTask, enginePath: string): boolean {
-  if (task.service_annotations?.labels?.[dockerSocketLabel] === 'engine') return false;
-  return (task.spec?.container?.mounts ?? []).some((mount) => isEngineSocket(mount, enginePath));
+/** Returns which socket `task` should get in place of the engine's socket at `enginePath`, or undefined if it doesn't mount that. */
+export function wantedSocket(task: WireTask, enginePath: string): 'cluster' | 'engine' | undefined {
+  if (!task.spec?.container?.mounts?.some((mount) => isEngineSocket(mount, enginePath))) return undefined;
+  return task.service_annotations?.labels?.[dockerSocketLabel] === 'engine' ? 'engine' : 'cluster';
 }
 
 /** Returns `task` with the socket at `path` mounted in place of the engine's socket. */
-export function withClusterSocket(task: WireTask, enginePath: string, path: string): WireTask {
+export function withSocket(task: WireTask, enginePath: string, path: string): WireTask {
   const { spec } = task;
   if (spec?.container === undefined) return task;
   const mounts = (spec.container.mounts ?? []).map((mount) =>
@@ -27,5 +25,5 @@ export function withClusterSocket(task: WireTask, enginePath: string, path: stri
 }
 
 function isEngineSocket({ type, source = '' }: Mounts[number], enginePath: string): boolean {
-  return (type ?? 'BIND') === 'BIND' && [...usualPaths, enginePath].includes(source);
+  return (type ?? 'BIND') === 'BIND' && (isUsualSocket(source) || source === enginePath);
 }

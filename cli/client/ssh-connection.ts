@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { Agent } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { movedEngineSocket, usualSocket } from '../../proto/engine/socket-paths.ts';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { within } from '../../proto/runtime/runtime.ts';
@@ -11,7 +12,7 @@ import { realClock } from '../runtime.ts';
 
 /** The hidden `shoal` subcommand that ssh runs on the remote machine. */
 export const relayCommand = '__connect';
-export const engineRelay = 'docker -H unix:///var/run/docker.sock system dial-stdio';
+export const engineRelay = `docker -H unix://$(test -S ${movedEngineSocket} && echo ${movedEngineSocket} || echo ${usualSocket}) system dial-stdio`;
 
 export interface SshHost {
   readonly kind: 'ssh';

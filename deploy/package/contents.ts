@@ -44,6 +44,9 @@ const copied = [
   'SECURITY.md',
   'deploy/firewalld/service.xml',
   'deploy/firewalld/zone.xml',
+  'deploy/host-socket/shoal-relay.service',
+  'deploy/host-socket/shoal-relay.socket',
+  'deploy/host-socket/switch.sh',
   'deploy/node/package-lock.json',
   'deploy/package/postinst',
   'deploy/package/postrm',
@@ -57,7 +60,13 @@ const copied = [
   'dist/cli/shoald.js',
   ...shellPrograms.map((path) => `dist/${path}`),
 ];
-const executable = new Set(['deploy/run-daemon', 'deploy/shoald', 'dist/cli/shoal.js', 'dist/cli/shoald.js']);
+const executable = new Set([
+  'deploy/host-socket/switch.sh',
+  'deploy/run-daemon',
+  'deploy/shoald',
+  'dist/cli/shoal.js',
+  'dist/cli/shoald.js',
+]);
 
 interface Manifest {
   readonly name: string;

@@ -3,6 +3,8 @@
  * request. Paths that are not listed here belong to the engine and are forwarded unchanged. Both the cluster and the engine have
  * networks and events, so the cluster's handlers query the engine for its part.
  */
+import { unescape as decodeParameter } from 'node:querystring';
+import { clusterExecPrefix } from '../../proto/engine/exec-command.ts';
 import { clusterHost } from '../../proto/images/cluster-images.ts';
 
 /** Resources that the cluster handles, by the first part of the path. */
@@ -45,6 +47,26 @@ export function isEngineRequest(path: string): boolean {
   return (
     !clusterResources.has(path.split('/', 2)[1] ?? '') && !path.startsWith(`/distribution/${clusterHost}/`)
   );
+}
+
+/** Whether the request creates a container, and so may name cluster networks. */
+export function makesContainer(method: string, path: string): boolean {
+  return method === 'POST' && path === '/containers/create';
+}
+
+export function showsContainers(method: string, path: string): boolean {
+  return method === 'GET' && /^\/containers\/([^/]+\/)?json$/.test(path);
+}
+
+/** Returns the task's ID if the cluster can serve the path for a task, and the container is named by that ID or as `web.3.TASKID`. */
+export function taskIdIn(path: string): string | undefined {
+  const name = /^\/containers\/([^/]+)\/(?:exec|json|archive|top|kill)$/.exec(path)?.[1];
+  return /^(?:.+\.)?([0-9a-z]{25})$/.exec(decodeParameter(name ?? ''))?.[1];
+}
+
+/** Whether the path is that of an exec session which a manager has created. */
+export function isClusterExec(path: string): boolean {
+  return path.startsWith(`/exec/${clusterExecPrefix}`);
 }
 
 const handledWhileLocked = /^\/(_ping|version|info|events|networks|swarm\/unlock|swarm\/leave)(\/|$)/;

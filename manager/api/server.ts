@@ -37,9 +37,9 @@ import { addServiceHandlers } from './docker/services.ts';
 import { addSwarmHandlers } from './docker/swarm.ts';
 import { addSystemHandlers } from './docker/system.ts';
 import { addTaskHandlers } from './docker/tasks.ts';
-import { createContainer, makesContainer } from './engine/container-create.ts';
+import { createContainer } from './engine/container-create.ts';
 import { containerListing } from './engine/container-filters.ts';
-import { ContainerNetworkIds, showsContainers } from './engine/container-networks.ts';
+import { ContainerNetworkIds } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { formatRequestHead, hijackConnection, refuseConnection } from './engine/hijack.ts';
 import { addAuditHandlers } from './extensions/audit.ts';
@@ -77,7 +77,14 @@ import { addWhyHandlers } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
 import { whenClosed } from './http/response-stream.ts';
 import { routerOf } from './http/router.ts';
-import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-destination.ts';
+import {
+  isEngineRequest,
+  isHandledWhileLocked,
+  isHijacked,
+  makesContainer,
+  readTarget,
+  showsContainers,
+} from './request-destination.ts';
 
 /** This limit fits any spec: a config of 1000 KiB is about 1.3 MiB in base64. */
 export const maximumBodyBytes = 4 * 1024 * 1024;

@@ -4,7 +4,7 @@
  * interpret the data. Sessions are lost when the manager stops, but their commands keep running, as in Docker.
  */
 
-import type { ExecCommand } from '../../proto/engine/exec-command.ts';
+import { clusterExecPrefix, type ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
@@ -18,6 +18,8 @@ import type { ExecFacts, ExecHandle, ExecOutput, ExecTask, TaskExec } from './ta
 const createTimeoutMs = 10_000;
 /** How long a session is kept if it was never started or has ended. */
 const retentionMs = 60_000;
+/** As for the engine's exec sessions. */
+const idLength = 64;
 
 export interface ExecSessionsOptions extends Omit<Runtime, 'log'> {
   /** Tells the node's agent to connect to this manager; see dispatchThroughLeader. */
@@ -82,7 +84,10 @@ export class ExecSessions implements TaskExec {
   /** Creates a command in a task's container without starting it, and returns the command's id. Throws if creation fails. */
   async create(task: ExecTask, command: ExecCommand): Promise<string> {
     const entry: Entry = {
-      id: Buffer.from(this.#options.random.bytes(32)).toString('hex'),
+      id: `${clusterExecPrefix}${Buffer.from(this.#options.random.bytes(32)).toString('hex')}`.slice(
+        0,
+        idLength,
+      ),
       task,
       command,
       made: new Deferred(),

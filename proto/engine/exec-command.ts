@@ -22,3 +22,6 @@ export interface ExecCommand {
 
 /** `attach` connects to the container's own program. `engine` is a connection to the engine's API, for a request about the container. */
 export type ContainerStream = 'attach' | 'engine';
+
+/** The IDs of the cluster's exec sessions begin like this, so that the host's Docker socket can tell them from the engine's. */
+export const clusterExecPrefix = '5ea1c0de5ea1';

@@ -5,12 +5,16 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-const collectEveryBytes = 8 * 2 ** 20;
-
 type Collect = (options: { type: 'minor' }) => void;
 
 let collect: Collect | undefined;
 let uncollectedBytes = 0;
+let collectEveryBytes = 8 * 2 ** 20;
+
+/** For a program in which memory matters more than throughput. */
+export function limitDeadBytes(bytes: number): void {
+  collectEveryBytes = bytes;
+}
 
 /** Counts bytes that were read only to be forwarded, and are therefore garbage. */
 export function countDeadBytes(bytes: number): void {

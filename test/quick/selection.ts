@@ -76,6 +76,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'some-services', 'translation'],
   'cli/daemon': ['daemon', 'shutdown-reason', 'socket-activation'],
   'cli/daemon/directory': ['truncated-files'],
+  'cli/daemon/host-socket': ['host-relay'],
   'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
   'cli/diagnosis': ['advice', 'older-manager'],
   'cli/image': ['commands', 'push-listener'],

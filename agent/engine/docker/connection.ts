@@ -2,7 +2,9 @@
  * Opens connections to the engine. An engine may send its response and close the connection while the client is still writing, for example a build
  * context. As with plain sockets, the failed write must not discard the response: the reader still gets all received data, followed by EOF.
  */
+import { existsSync } from 'node:fs';
 import net from 'node:net';
+import { isUsualSocket, movedEngineSocket } from '../../../proto/engine/socket-paths.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 
 class EngineConnection extends net.Socket {
@@ -43,8 +45,13 @@ export function isLocalSocket(address: string): boolean {
   return !/^(tcp|http):\/\//.test(address);
 }
 
+/** Returns where the engine of `path` listens now. `shoal setup` moves the usual socket, and gives it back, while shoald runs. */
+export function currentEnginePath(path: string): string {
+  return isUsualSocket(path) && existsSync(movedEngineSocket) ? movedEngineSocket : path;
+}
+
 function endpointOf(address: string): net.SocketConnectOpts {
   const url = isLocalSocket(address) ? undefined : new URL(address.replace(/^tcp:/, 'http:'));
-  if (url === undefined) return { path: address.replace(/^unix:\/\//, '') };
+  if (url === undefined) return { path: currentEnginePath(address.replace(/^unix:\/\//, '')) };
   return { host: url.hostname, port: Number(url.port || 2375), noDelay: true };
 }

@@ -12,9 +12,10 @@ export const emptyFolders = ['etc/shoal'];
 
 /** Where the release's files are installed unchanged. The first pattern that matches applies. */
 const places: readonly (readonly [RegExp, string])[] = [
-  [/^(dist\/|proto\/|package\.json$|deploy\/(run-daemon|shoald)$)/, `${home}/$&`],
+  [/^(dist\/|proto\/|package\.json$|deploy\/(run-daemon|shoald|host-socket\/switch\.sh)$)/, `${home}/$&`],
   [/^(docs\/|deploy\/(examples|monitoring)\/|[A-Z]+\.md$)/, `${documents}/$&`],
   [/^deploy\/(?=shoald\.(service|socket)$)/, 'usr/lib/systemd/system/'],
+  [/^deploy\/host-socket\/(?=shoal-relay\.)/, 'usr/lib/systemd/system/'],
   [/^deploy\/firewalld\/(service|zone)\.xml$/, 'usr/lib/firewalld/$1s/shoal.xml'],
   [/^completion\/shoal\.bash$/, 'usr/share/bash-completion/completions/shoal'],
   [/^completion\/shoal\.zsh$/, 'usr/share/zsh/vendor-completions/_shoal'],
@@ -95,6 +96,8 @@ function changelog({ version, mtime }: Release): string {
 const needrestartSettings = `# Automatic updates reach all managers at about the same time. With autolock, a
 # restart would lock them all, so needrestart only reports that shoald needs one.
 $nrconf{override_rc}{qr(^shoald\\.service$)} = 0;
+# A restart would end all sessions of "docker exec" and "docker logs".
+$nrconf{override_rc}{qr(^shoal-relay\\.service$)} = 0;
 `;
 
 const lintianOverrides = `# This is the unchanged build of the Node.js project.

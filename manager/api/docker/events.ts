@@ -15,9 +15,10 @@ import {
   wantsEngineEvents,
 } from '../engine/engine-events.ts';
 import { type Filters, filterValues, hasLabels, matchesExactly, readFilters } from '../http/filters.ts';
-import { apiVersion, managedCluster, query, requestedVersion } from '../http/request.ts';
+import { apiVersion, query, requestedVersion } from '../http/request.ts';
 import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
+import { lastKnownCluster } from './last-known-cluster.ts';
 import { readTime } from './logs.ts';
 
 /** The events that a client requested. Times are in ms since the epoch. */
@@ -78,7 +79,7 @@ async function sendEvents(
     stream.begin(type);
     return sendAll(lines);
   }
-  const { store } = await managedCluster(host, request);
+  const { store } = await lastKnownCluster(host, request);
   // Past events are read in the same turn of the event loop in which the watch begins, so that no event is missed.
   const past = pastClusterEvents(store, asked);
   const commits = store.watch();

@@ -49,6 +49,7 @@ import { type NetworkCreateRequest, readNetworkCreate } from '../validation/clus
 import { checkNetwork } from '../validation/network-validation.ts';
 import { networkUser } from '../validation/removal-check.ts';
 import { networkRemoval } from '../validation/removal-intents.ts';
+import { lastKnownCluster } from './last-known-cluster.ts';
 import { pruneNetworks } from './network-prune.ts';
 import { servicesOnNetwork } from './network-services.ts';
 
@@ -85,7 +86,7 @@ export function addNetworkHandlers(router: ApiRouter, host: ApiHost, engine: Eng
 /** Returns the cluster's networks, or undefined on a non-manager. Such a node knows only the networks on its own engine. */
 async function clusterNetworks({ host, request }: Call) {
   if (host.membership().kind !== 'manager') return undefined;
-  const { store } = await managedCluster(host, request);
+  const { store } = await lastKnownCluster(host, request);
   return { view: store, networks: store.list('network') };
 }
 
@@ -222,7 +223,7 @@ async function inspectNetwork(call: Call): Promise<void> {
   if (found.kind === 'local-only')
     response.json(clusterNetworkResponse(local ?? found.local, found.id, host.membership()));
   else {
-    const { store } = await managedCluster(host, request);
+    const { store } = await lastKnownCluster(host, request);
     const Services = strictFlag(request, 'verbose') ? servicesOnNetwork(store, found.network) : undefined;
     const Containers = local?.Containers ?? {};
     const Subnets = apiVersion(request) >= 52 ? subnetUse(store, found.network) : undefined;

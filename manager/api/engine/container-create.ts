@@ -36,11 +36,6 @@ interface ContainerCreate {
   } | null;
 }
 
-/** Whether the request creates a container, and so may name cluster networks. */
-export function makesContainer(method: string, path: string): boolean {
-  return method === 'POST' && path === '/containers/create';
-}
-
 /** Handles POST /containers/create. */
 export async function createContainer(
   host: ApiHost,

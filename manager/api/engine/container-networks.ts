@@ -12,10 +12,6 @@ const releaseTimeoutMs = 5_000;
 /** Quotes inside JSON strings are escaped, so this pattern matches only a real NetworkID field. */
 const networkIdField = /(?<="NetworkID":")[0-9a-f]{64}(?=")/g;
 
-export function showsContainers(method: string, path: string): boolean {
-  return method === 'GET' && /^\/containers\/([^/]+\/)?json$/.test(path);
-}
-
 /** Translates network ids, because Docker Compose recreates a container whose network id differs from the inspected network's. */
 export class ContainerNetworkIds {
   readonly #engine: EngineClient;

@@ -13,6 +13,7 @@ import { type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { errorResponse } from '../../../proto/api/http-errors.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
 const headEnd = Buffer.from('\r\n\r\n');
@@ -35,6 +36,7 @@ export async function hijackConnection(client: Duplex, sent: Buffer, engine: Eng
     return;
   }
   linkConnections(client, engineSide, engine.clock);
+  for (const side of [client, engineSide]) side.on('data', (chunk: Buffer) => countDeadBytes(chunk.length));
   engineSide.write(sent);
   client.pipe(engineSide);
   const onHead = (head: Buffer, rest: Buffer): void => {

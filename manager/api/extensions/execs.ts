@@ -6,7 +6,6 @@
 
 import { on } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import { unescape as decodeParameter } from 'node:querystring';
 import { type Duplex, PassThrough } from 'node:stream';
 import type { Request, RequestHandler, Response } from 'express';
 import type { WebSocket } from 'ws';
@@ -31,6 +30,7 @@ import { taskResponse } from '../http/object-responses.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
+import { taskIdIn } from '../request-destination.ts';
 
 const maxPayload = 1024 * 1024;
 const maximumStartBytes = 64 * 1024;
@@ -51,13 +51,12 @@ export function parseExecId(path: string): string | undefined {
  * (`web.3.TASKID`) of a task on another node.
  */
 export function remoteTask(host: ApiHost, path: string): Task | undefined {
-  const name = /^\/containers\/([^/]+)\/(?:exec|json|archive|top|kill)$/.exec(path)?.[1];
-  const id = name === undefined ? undefined : /^(?:.+\.)?([0-9a-z]{25})$/.exec(decodeParameter(name))?.[1];
+  const id = taskIdIn(path);
   const membership = host.membership();
   if (id === undefined || membership.kind !== 'manager') return undefined;
   const { store, nodeId } = membership.cluster;
   const task = store.get('task', asId<TaskId>(id));
-  return task && (task.NodeID !== nodeId || name === id) ? task : undefined;
+  return task && (task.NodeID !== nodeId || path.startsWith(`/containers/${id}/`)) ? task : undefined;
 }
 
 export function addExecHandlers(router: ApiRouter, host: ApiHost): void {

@@ -71,7 +71,7 @@ export async function unrestrictedCluster(host: ApiHost): Promise<ManagedCluster
   return cluster;
 }
 
-function clusterOf(host: ApiHost): ManagedCluster {
+export function clusterOf(host: ApiHost): ManagedCluster {
   const membership = host.membership();
   switch (membership.kind) {
     case 'manager':

@@ -76,7 +76,12 @@ describe('the Docker socket that tasks mount', function () {
 
   it('replaces mounts of the engine’s socket at any path, and leaves other mounts unchanged', async () => {
     const one = agent();
-    for (const source of ['/var/run/docker.sock', '/run/docker.sock', enginePath()]) {
+    for (const source of [
+      '/var/run/docker.sock',
+      '/run/docker.sock',
+      '//var/run/docker.sock',
+      enginePath(),
+    ]) {
       const task = taskWith('t1', 'traefik', source);
       const changed = await one.attach(task);
       assert.equal(sourceOf(changed), given());
