@@ -3,8 +3,9 @@ import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { ListedNode } from '../../proto/api/docker.ts';
+import { dockerSocketTargets } from '../../proto/options/docker-socket.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { ApiClient } from '../client/api-client.ts';
@@ -26,6 +27,7 @@ import { expectedProblems } from '../setup/plan.ts';
 import { Questions } from '../setup/questions.ts';
 import { RemoteHost } from '../setup/remote-host.ts';
 import { setUp } from '../setup/setup.ts';
+import type { SocketTarget } from '../setup/socket-plan.ts';
 import { takeOver } from '../setup/takeover/takeover.ts';
 import { undo } from '../setup/takeover/undo.ts';
 import { upgrade } from '../setup/upgrade.ts';
@@ -48,6 +50,7 @@ interface SetupFlags {
   readonly replaceConnection?: true;
   readonly context?: string;
   readonly dockerGroup: boolean;
+  readonly dockerSocket?: SocketTarget;
   readonly fromSwarm?: true;
   readonly undo?: true;
   readonly volume?: string[];
@@ -73,6 +76,12 @@ export function addSetupCommand(program: Command, context: Context): void {
     )
     .option('--sudo-password-stdin', "read sudo's password from standard input")
     .option('--no-docker-group', 'add no user to the group docker, which amounts to root')
+    .addOption(
+      new Option(
+        '--docker-socket <target>',
+        'what /var/run/docker.sock serves on the hosts (default: cluster with --from-swarm, otherwise no change)',
+      ).choices(dockerSocketTargets),
+    )
     .option('--replace-connection', 'save the connection to this cluster even if another is saved')
     .option('--upgrade', 'make a backup, and upgrade the hosts one at a time')
     .option(
@@ -135,6 +144,10 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     throw new UsageError(
       '--upgrade changes neither managers nor firewalls: leave out --managers and --open-ports',
     );
+  if (flags.dockerSocket && (flags.upgrade || flags.undo))
+    throw new UsageError(
+      `--docker-socket needs a run of its own: leave out ${flags.undo ? '--undo' : '--upgrade'}`,
+    );
   if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
   const choices = takeoverChoices(flags);
@@ -164,6 +177,7 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     isConfirmed: !!flags.yes,
     contextName: flags.context,
     grantsGroup: flags.dockerGroup,
+    dockerSocket: flags.dockerSocket,
     replacesConnection: !!flags.replaceConnection,
   };
   const backUp = async (manager: ApiClient) => {
@@ -215,6 +229,7 @@ function takeoverChoices({
     secrets: new Map(secret.map(readSecret)),
     acceptedLosses: acceptLoss,
     opensPorts: !!flags.openPorts,
+    dockerSocket: flags.dockerSocket,
     clientVersion: packageVersion(),
   };
 }

@@ -47,6 +47,12 @@ export interface SourceService extends Named {
       readonly Mounts?: readonly Mount[] | null;
     };
     readonly Placement?: { readonly Constraints?: readonly string[] | null };
+    readonly RestartPolicy?: {
+      readonly Condition?: string;
+      readonly Delay?: number;
+      readonly MaxAttempts?: number;
+    };
+    readonly ForceUpdate?: number;
     readonly Networks?: readonly (Json & { readonly Target: string })[] | null;
   };
   readonly Networks?: readonly (Json & { readonly Target: string })[] | null;

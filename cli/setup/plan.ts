@@ -55,7 +55,11 @@ export interface Join {
   /** Undefined for a host that the others can't connect to. */
   readonly address: string | undefined;
   /** Further fields of the request to join. */
-  readonly settings?: { readonly Availability: string; readonly DataPathAddr: string };
+  readonly settings?: {
+    readonly Availability: string;
+    readonly DataPathAddr: string;
+    readonly NodeID: string;
+  };
 }
 
 export interface Plan {

@@ -16,8 +16,9 @@ import { clusterPort, type Facts, type HostFacts, isMember, limitsLogins, versio
 import { type Fleet, printPlan, together, update } from './fleet.ts';
 import { installationText, type Release } from './host-faults.ts';
 import { type Join, type Plan, planLines, planSetup, usualManagers, type Wishes } from './plan.ts';
-import { detached, grantCommand, shell } from './programs/programs.ts';
+import { detached, grantCommand, shell, socketCommand } from './programs/programs.ts';
 import type { Questions } from './questions.ts';
+import { planSocket, type SocketPlan, type SocketTarget } from './socket-plan.ts';
 
 export interface Run {
   readonly fleet: Fleet;
@@ -32,16 +33,18 @@ export interface Run {
   readonly contextName: string | undefined;
   readonly replacesConnection: boolean;
   readonly grantsGroup: boolean;
+  /** The value of --docker-socket. */
+  readonly dockerSocket: SocketTarget | undefined;
 }
 
 export async function setUp(run: Run, wishes: Wishes): Promise<void> {
   const { fleet } = run;
   const shown = await survey(run, wishes);
-  const { facts, plan } = shown;
+  const { facts, plan, socket } = shown;
   const context = contextOf(run, facts);
-  fleet.refuse([...plan.faults, ...context.faults]);
+  fleet.refuse([...plan.faults, ...socket.faults, ...context.faults]);
   const cluster = facts.cluster ? 'cluster' : 'the new cluster';
-  printPlan(shown.steps, plan.notes, `Plan for ${cluster} ${context.name}:`);
+  printPlan(shown.steps, [...plan.notes, ...socket.notes], `Plan for ${cluster} ${context.name}:`);
   if (shown.steps.length === 0) print(`Nothing is missing on the hosts of cluster ${context.name}.`);
   if (context.isReused)
     print(`Note: context ${context.name} is of a former cluster on these hosts, and will be replaced`);
@@ -77,8 +80,13 @@ async function survey(run: Run, wishes: Wishes) {
   const toWorkers = promotionProbes(facts, wishes.managers ?? usualManagers);
   const promotable = promotableOf(toWorkers, await fleet.probe(facts, toWorkers));
   const plan = planSetup(facts, answered, wishes, promotable);
-  const steps = [...planLines(plan, facts, run.release), ...grantLines(run, managersOf(facts, plan))];
-  return { facts, plan, steps };
+  const socket = planSocket(facts.hosts, run.release, run.dockerSocket);
+  const steps = [
+    ...planLines(plan, facts, run.release),
+    ...socket.steps,
+    ...grantLines(run, managersOf(facts, plan)),
+  ];
+  return { facts, plan, socket, steps };
 }
 
 /** Returns the named hosts that are managers afterwards. */
@@ -100,6 +108,8 @@ async function carryOut(run: Run, wishes: Wishes, shown: Survey): Promise<HostFa
   if (plan.asksToPromote && !(await agrees(`Promote ${shortList(plan.promotions)}?`)))
     plan = { ...plan, promotions: [] };
   await install(run, facts, plan);
+  // This comes before the joins, because a later run leaves the sockets of members alone.
+  await switchSockets(fleet, shown.socket);
   const joins = plan.joins ?? [];
   const manager = facts.cluster?.manager ?? (await createCluster(run, joins[0]!, plan.encrypts));
   await joinAll(run, manager, facts.cluster ? joins : joins.slice(1));
@@ -114,6 +124,13 @@ export async function openPorts({ fleet }: Run, plan: Plan): Promise<void> {
         remote.run(detached(shell('open-ports', ['set -e', ...commands].join('\n')))),
       ),
     ),
+  );
+}
+
+export function switchSockets(fleet: Fleet, { hosts, target }: SocketPlan): Promise<void> {
+  const doing = `giving the Docker socket to the ${target}`;
+  return together(
+    hosts.map((host) => fleet.step(host, doing, (remote) => remote.run(socketCommand(target)))),
   );
 }
 

@@ -6,6 +6,7 @@ import { dashboard } from './dashboard/dashboard.ts';
 import { dataplane } from './dataplane/dataplane.ts';
 import { degraded } from './degraded.ts';
 import { dependencies } from './dependencies.ts';
+import { dockerSocket } from './docker-socket.ts';
 import { failover } from './failover.ts';
 import { images } from './images/images.ts';
 import { lists } from './lists.ts';
@@ -45,4 +46,5 @@ export const benches: readonly Bench[] = [
   survival,
   images,
   routes,
+  dockerSocket,
 ];

@@ -34,7 +34,14 @@ const routes = [
   'manager/certificates',
   'manager/routes',
 ];
-const setup = ['cli/completion', 'cli/import', 'cli/setup', 'deploy/firewalld', 'deploy/package'];
+const setup = [
+  'cli/completion',
+  'cli/import',
+  'cli/setup',
+  'deploy/firewalld',
+  'deploy/host-socket',
+  'deploy/package',
+];
 const volumes = ['agent/volumes', 'manager/volumes'];
 
 const clusterWith = (...features: string[][]) => [...cluster, ...features.flat()];
@@ -105,7 +112,7 @@ export const table: readonly Row[] = [
     covers: projects,
   },
   { checks: below('lab', 'power routes'), covers: [...projects, ...dashboard] },
-  { checks: below('lab', 'clients setup'), covers: [...projects, ...setup] },
+  { checks: [...below('lab', 'clients setup'), 'bench/docker-socket'], covers: [...projects, ...setup] },
   {
     checks: [
       'campaign/faults',

@@ -239,6 +239,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/from-swarm': { seconds: 300, campaignTests: ['moves the worker'] },
   'lab/setup/from-swarm-full': { seconds: 450, needsQuiet: true, isCampaign: true },
   'lab/setup/from-swarm-kills': { seconds: 3000, isCampaign: true },
+  'lab/setup/from-swarm-tools': { seconds: 330 },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
   'lab/setup/nat': { seconds: 100, isCampaign: true },
   'lab/setup/setup': { seconds: 400, hasSpeedLimits: true },

@@ -33,8 +33,14 @@ say restic restic version
 [ -e /var/lib/shoal/node.json ] && echo has state
 [ -e /snap/bin/docker ] && echo has snap-docker
 # The socket's file stays when Docker stops. A test connection would start Docker, so this looks for the flag of a listening socket.
+# A socket is listed with its first path, also when it has been moved since.
 docker=$(readlink -f /var/run/docker.sock)
-[ -S "$docker" ] && grep -qE " 00010000 .* (/var/run/docker.sock|$docker)\$" /proc/net/unix && echo has docker-socket
+listeners=$(grep -cE " 00010000 .* (/var/run/docker.sock|/run/docker-engine.sock|$docker)\$" /proc/net/unix)
+[ -e /run/docker-engine.sock ] && echo has moved-socket
+systemctl -q is-active shoal-relay.socket && echo has host-relay && listeners=$((listeners - 1))
+[ -S "$docker" ] && [ "$listeners" -gt 0 ] && echo has docker-socket
+# With a second listener, dockerd has replaced the socket of systemd.
+systemctl -q is-active docker.socket && [ "$listeners" = 1 ] && echo has socket-unit
 [ -e /var/lib/docker/swarm/docker-state.json ] && echo has swarm
 say docker dockerd --version
 [ "$(systemctl is-enabled docker.service)" = disabled ] && ! systemctl -q is-enabled docker.socket && echo has disabled-docker

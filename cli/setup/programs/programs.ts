@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { clusterPort } from '../facts.ts';
 import { type Installation, optionalPackages } from '../host-faults.ts';
+import type { SocketTarget } from '../socket-plan.ts';
 
 export interface HostCommand {
   /** The word that stands for the command in sudo's log. */
@@ -61,6 +62,11 @@ export function installCommand({ packages, extras, hasShoal }: Installation): Ho
 
 export function grantCommand(user: string): HostCommand {
   return program('grant', user);
+}
+
+/** The program belongs to the package, because the package's removal needs it too. */
+export function socketCommand(target: SocketTarget): HostCommand {
+  return detached({ name: 'docker-socket', words: ['/usr/lib/shoal/deploy/host-socket/switch.sh', target] });
 }
 
 export function takeoverCommand(step: string, engineRoot: string, ...args: string[]): HostCommand {

@@ -1,10 +1,11 @@
 /** Asks and changes the Docker Engines of the named hosts, and their Swarm. */
 import { createHash, X509Certificate } from 'node:crypto';
 import type { Info, ListedNode } from '../../../proto/api/docker.ts';
+import { isUsualSocket } from '../../../proto/engine/socket-paths.ts';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeAvailability } from '../../../proto/objects/objects.ts';
 import { isLive } from '../../../proto/objects/task-state.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { valuesIn } from '../facts.ts';
@@ -12,7 +13,14 @@ import { type Fleet, together, update } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { Run } from '../setup.ts';
 import { type Layout, lackingServices, type Workload } from './layout.ts';
-import type { EngineContainer, EngineHost, EngineVolume, Survey, TakeoverRecord } from './record.ts';
+import type {
+  EngineContainer,
+  EngineHost,
+  EngineVolume,
+  StandaloneContainer,
+  Survey,
+  TakeoverRecord,
+} from './record.ts';
 
 /** Tasks may have long grace periods, and databases long health checks. */
 const stopTimeoutMs = 30 * 60_000;
@@ -42,6 +50,11 @@ export async function survey(fleet: Fleet): Promise<Survey> {
       systemFolders: valuesIn(output, 'system'),
       volumes: (await remote.engine.get<{ Volumes: EngineVolume[] | null }>('/volumes')).Volumes ?? [],
       containers: await remote.engine.get('/containers/json'),
+      standalone: await standaloneContainers(remote.engine),
+      engineNetworks: await remote.engine.get('/networks'),
+      upstreams: valuesIn(output, 'nameserver'),
+      firewallRules:
+        host.firewall && host.firewall.kind !== 'other' ? host.firewall.rules : valuesIn(output, 'rule'),
       record: JSON.parse(file('record') ?? 'null') ?? undefined,
       savedUntilMs: certificate ? Date.parse(new X509Certificate(certificate).validTo) : undefined,
     };
@@ -49,19 +62,71 @@ export async function survey(fleet: Fleet): Promise<Survey> {
   return { hosts: await Promise.all(examined), cluster };
 }
 
+async function standaloneContainers(engine: ApiClient): Promise<StandaloneContainer[]> {
+  const listed = await engine.get<(EngineContainer & { Id: string })[]>('/containers/json', { all: 'true' });
+  const containers: StandaloneContainer[] = [];
+  for (const { Id } of listed.filter(({ Labels }) => !Labels?.[taskIdLabel])) {
+    const container = await inspectContainer(engine, Id);
+    if (container) containers.push(container);
+  }
+  return containers;
+}
+
+interface InspectedContainer {
+  readonly Name: string;
+  readonly State: { readonly Running: boolean; readonly ExitCode: number };
+  readonly HostConfig: {
+    readonly AutoRemove: boolean;
+    readonly NetworkMode: string;
+    readonly Dns: readonly string[] | null;
+  };
+  readonly Mounts: readonly { readonly Source: string }[] | null;
+  readonly NetworkSettings: { readonly Networks: StandaloneContainer['endpoints'] | null };
+}
+
+/** Undefined if the container has been removed. */
+export async function inspectContainer(
+  engine: ApiClient,
+  id: string,
+): Promise<StandaloneContainer | undefined> {
+  const found = await engine.get<InspectedContainer>(`/containers/${id}/json`).catch(ignoring('not-found'));
+  if (!found) return undefined;
+  const { Name, State, HostConfig, Mounts, NetworkSettings } = found;
+  const endpoints = Object.entries(NetworkSettings.Networks ?? {}).map(
+    ([network, { IPAMConfig, Aliases, Links, GwPriority }]) => [
+      network,
+      { IPAMConfig, Aliases, Links, GwPriority },
+    ],
+  );
+  return {
+    id,
+    name: Name.slice(1),
+    isRunning: State.Running,
+    hasFailed: State.ExitCode !== 0,
+    isRemovedAtStop: HostConfig.AutoRemove,
+    mountsSocket: Mounts?.some(({ Source }) => isUsualSocket(Source)) ?? false,
+    nameservers: HostConfig.Dns ?? [],
+    firstNetwork: HostConfig.NetworkMode,
+    endpoints: Object.fromEntries(endpoints),
+  };
+}
+
 export function filesIn(output: string, key: string): string[] {
   return valuesIn(output, key).map((value) => Buffer.from(value, 'base64').toString());
 }
 
-export function saveRecord(
+/** Saves `changed` with the next serial number, and returns it. */
+export async function saveNext(
   fleet: Fleet,
   hosts: readonly EngineHost[],
-  record: TakeoverRecord,
-): Promise<void> {
+  changed: TakeoverRecord,
+): Promise<TakeoverRecord> {
+  const record = { ...changed, serial: changed.serial + 1 };
   const bytes = Buffer.from(JSON.stringify(record));
-  return together(
+  await together(
     hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('record', engineRoot), [bytes])),
   );
+  return record;
 }
 
 export function digestOf(key: string): string {

@@ -42,12 +42,27 @@ export async function inspect(
   });
   const result = { swarm, hosts: await Promise.all(inspected), images: new Map<string, ImageAccess>() };
   for (const image of new Set(swarm.services.map(imageOf)))
-    if (image)
-      result.images.set(
-        image,
-        known.get(image) ?? (await accessTo(image, engine, loginsFor(image, fleet, hosts))),
-      );
+    if (image) result.images.set(image, known.get(image) ?? (await findImage(image, fleet, hosts, engine)));
   return result;
+}
+
+async function findImage(
+  image: string,
+  fleet: Fleet,
+  hosts: readonly EngineHost[],
+  engine: ApiClient,
+): Promise<ImageAccess> {
+  const access = await accessTo(image, engine, loginsFor(image, fleet, hosts));
+  if (access.refusal === undefined) return access;
+  const copies = hosts.map(async ({ name: host }) => {
+    const found = await fleet
+      .host(host)
+      .engine.get<{ Created: string; RootFS: unknown }>(`/images/${image}/json`)
+      .catch(ignoring('not-found'));
+    // An image has different IDs in the engine's two image stores.
+    return found ? { host, content: JSON.stringify([found.Created, found.RootFS]) } : [];
+  });
+  return { ...access, copies: (await Promise.all(copies)).flat() };
 }
 
 /** The Swarm keeps the logins of its services to itself. So this yields the user's, on this machine and on the managers. */

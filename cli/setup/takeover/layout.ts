@@ -26,6 +26,8 @@ export interface ServiceLayout {
   readonly running: number;
   /** The host of each replica, or null if it has had none. Only a replicated service whose tasks have not all ended has this list. */
   readonly hosts?: readonly (string | null)[];
+  /** The service's own constraints on node.id, which an undo must tell from those that it sets. */
+  readonly idConstraints?: readonly string[];
 }
 
 export type Layout = Readonly<Record<string, ServiceLayout>>;
@@ -88,10 +90,15 @@ export function layoutOf(workload: Workload): Layout {
       : slots.filter(({ task }) => task.Status.State === 'running').length;
     const replicas = slots.some(({ task }) => isLive(task)) ? service.Spec.Mode.Replicated?.Replicas : 0;
     const hosts = Array.from({ length: replicas ?? 0 }, (_, index) => slots[index]?.hostname ?? null);
+    const idConstraints = constraintsOf(service).filter(isNodeIdConstraint);
     // Sorted hosts need fewer rounds in startRounds.
     return [
       service.Spec.Name,
-      { running, ...(replicas && { hosts: usesSlotNumber(service) ? hosts : hosts.sort() }) },
+      {
+        running,
+        ...(replicas && { hosts: usesSlotNumber(service) ? hosts : hosts.sort() }),
+        ...(idConstraints.length > 0 && { idConstraints }),
+      },
     ];
   });
   return Object.fromEntries(layouts);
@@ -138,8 +145,22 @@ export function undoConstraints(service: SourceService, layout: Layout, nodes: W
     .map(({ ID }) => `node.id!=${ID}`);
 }
 
-/** A takeover refuses constraints on node.id, so in a service of the layout they are those of an undo. */
-export function isNodeIdConstraint(constraint: string): boolean {
+/** Returns the service's constraints with `added` in place of those that an undo has set before. */
+export function withUndoConstraints(
+  service: Pick<SourceService, 'Spec'>,
+  layout: Layout,
+  added: readonly string[],
+): string[] {
+  const { idConstraints = [] } = layout[service.Spec.Name] ?? {};
+  const own = constraintsOf(service).filter((one) => !isNodeIdConstraint(one) || idConstraints.includes(one));
+  return [...own, ...added.filter((one) => !own.includes(one))];
+}
+
+function constraintsOf({ Spec }: Pick<SourceService, 'Spec'>): readonly string[] {
+  return Spec.TaskTemplate.Placement?.Constraints ?? [];
+}
+
+function isNodeIdConstraint(constraint: string): boolean {
   return /^\s*node\.id\b/i.test(constraint);
 }
 

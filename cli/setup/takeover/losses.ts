@@ -4,13 +4,13 @@ import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { splitHostPort } from '../../../proto/syntax/host-port.ts';
-import { defaultSocket } from '../../client/hosts.ts';
 import type { SourceSwarm } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
 import { clusterPort, isHealthy, isMember } from '../facts.ts';
 import { about } from '../host-faults.ts';
-import { isNodeIdConstraint, type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
-import { attachedContainers, type EngineContainer, type EngineHost, hasLeft } from './record.ts';
+import { type SourceService, slotsOf, usesSlotNumber } from './layout.ts';
+import { type EngineContainer, type EngineHost, hasLeft, removalFaults } from './record.ts';
+import { attachableNames, containersOn } from './standalone.ts';
 
 /** A volume that a running task mounts. */
 export interface VolumeUse {
@@ -30,6 +30,8 @@ export interface InspectedHost extends EngineHost {
 export interface ImageAccess {
   readonly login?: { readonly header: string; readonly origin: string };
   readonly refusal?: string;
+  /** After a refusal, the hosts that have the image. */
+  readonly copies?: readonly { readonly host: string; readonly content: string }[];
 }
 
 export interface Inspection {
@@ -42,6 +44,11 @@ const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_p
 
 export function imageOf({ Spec }: SourceService): string {
   return Spec.TaskTemplate.ContainerSpec?.Image ?? '';
+}
+
+/** Returns the hosts that have the image, or none if their copies differ. */
+export function agreedHolders({ copies = [] }: ImageAccess): string[] {
+  return copies.every(({ content }) => content === copies[0]!.content) ? copies.map(({ host }) => host) : [];
 }
 
 export function swarmNodeOf({ engineSwarm }: EngineHost, { nodes }: SourceSwarm): ListedNode | undefined {
@@ -99,7 +106,7 @@ export function nodeFaults({ swarm, hosts }: Inspection): string[] {
       !NodeAddr.includes(':') &&
         !ownAddresses(host).includes(NodeAddr) &&
         `its address in the Swarm, ${NodeAddr}, is not one of its own, and behind NAT Shoal needs further ports: move without an outage (docs/guides/moving.md)`,
-      ...attachedContainers(host, swarm.networks, `docker -H unix://${defaultSocket} run`),
+      ...(containersOn(host, attachableNames(swarm.networks)).length > 0 ? removalFaults(host) : []),
     ]);
   });
   return [...ofNodes, ...ofHosts];
@@ -115,15 +122,17 @@ export function serviceFaults(
   acceptedLosses: readonly string[],
 ): string[] {
   return swarm.services.flatMap((service) => {
-    const { Name, TaskTemplate, Mode } = service.Spec;
+    const { Name, Mode } = service.Spec;
     const [image, update] = [imageOf(service), service.UpdateStatus?.State ?? ''];
-    const { refusal } = images.get(image) ?? {};
+    const access = images.get(image) ?? {};
+    const { refusal, copies = [] } = access;
     const accept = `or add --accept-loss ${Name}`;
     const login = `docker login${registryOf(image) === dockerHub ? '' : ` ${registryOf(image)}`}`;
     const losses = [
       refusal &&
         isFromRegistry(image) &&
-        `its image ${image} can’t be pulled (${refusal}): run "${login}" here or on a manager, ${accept}`,
+        agreedHolders(access).length === 0 &&
+        `its image ${image} can’t be pulled (${refusal}), and ${copies.length > 0 ? 'differs between the nodes' : 'no node has it'}: run "${login}" here or on a manager, ${accept}`,
       ...hosts.flatMap(({ hostname, engineRoot, filled }) =>
         filled
           .filter((use) => use.service === Name)
@@ -143,8 +152,6 @@ export function serviceFaults(
       service.JobStatus &&
         slots.some(({ task }) => hasRunningContainer(task)) &&
         'the job is running, and would begin again: wait until it has ended, or remove it',
-      TaskTemplate.Placement?.Constraints?.some(isNodeIdConstraint) &&
-        'it has a constraint on node.id, and the nodes get new IDs: use node.hostname instead, also in its stack file',
       hasGap &&
         usesSlotNumber(service) &&
         'it uses {{.Task.Slot}}, and its slots have a gap, which would be closed: scale it up until no number is missing',

@@ -11,21 +11,16 @@ import { planImport, type SourceSwarm, summaryLines } from '../../import/import-
 import { clusterPort, defaultDataPathPort, type Facts, isMember } from '../facts.ts';
 import { hostFaults, type Release } from '../host-faults.ts';
 import { firewallAdvice, firewallsOf, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
+import { planSocket, type SocketTarget } from '../socket-plan.ts';
+import { containerSteps, gatewayNotes, imageNotes, localImages, rerunNotes, socketNotes } from './changes.ts';
 import { importedTasks, layoutOf, type SourceService } from './layout.ts';
-import {
-  type Inspection,
-  imageOf,
-  isFromRegistry,
-  nodeFaults,
-  serviceFaults,
-  swarmNodeOf,
-  volumeUses,
-} from './losses.ts';
+import { type Inspection, imageOf, nodeFaults, serviceFaults, swarmNodeOf, volumeUses } from './losses.ts';
 
 export interface Choices {
   readonly release: Release;
   readonly clientVersion: string;
   readonly opensPorts: boolean;
+  readonly dockerSocket?: SocketTarget | undefined;
   /** The host name for each volume. */
   readonly volumes: ReadonlyMap<string, string>;
   /** The content of secrets by name, in base64. */
@@ -64,11 +59,12 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     return login ? { ...login, service: service.Spec.Name } : [];
   });
   const RegistryAuth = Object.fromEntries(logins.map(({ service, header }) => [service, header]));
-  const request = { ...objects, Tasks: importedTasks(swarm), RegistryAuth };
+  const request = { ...objects, Tasks: importedTasks(swarm), RegistryAuth, IDs: objectIds(swarm) };
   const owners = chooseOwners(inspection, choices.volumes, choices.preview(request));
   const body: ImportBody = { ...request, Volumes: owners.chosen };
   const summary = choices.preview(body);
   const setup = planHosts(inspection, choices);
+  const socket = planSocket(hosts, choices.release, choices.dockerSocket, true);
   const uses = hosts.flatMap(({ hostname, containers }) =>
     volumeUses(containers, swarm).flatMap(({ name, isAnonymous }) => (isAnonymous ? [] : { name, hostname })),
   );
@@ -77,6 +73,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
   const preparation = planLines({ ...setup, joins: [] }, { hosts, cluster: undefined }, choices.release);
   const faults = [
     ...setup.faults,
+    ...socket.faults,
     ...nodeFaults(inspection),
     swarm.services.length === 0 &&
       'the Swarm has no service to take over: run "docker swarm leave --force" on each host, and then "shoal setup" without --from-swarm',
@@ -87,6 +84,8 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
   ];
   return {
     setup,
+    socket,
+    images: localImages(inspection),
     body,
     layout: layoutOf(swarm),
     volumes: [...recorded, ...unowned].filter(({ name, hostname }) =>
@@ -100,7 +99,9 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
         : []),
       'stop all tasks, which begins the outage',
       'leave the Swarm, whose state stays on its hosts',
+      ...socket.steps,
       ...planLines(setup, { hosts, cluster: undefined }, choices.release).slice(preparation.length),
+      ...containerSteps(inspection),
       ...summaryLines({ ...summary, refused: [], labelled: summary.absent, absent: [] }, []),
       ...[...groupBy(unowned, ({ name }) => name)].map(
         ([name, all]) =>
@@ -110,13 +111,22 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     ],
     notes: [
       ...setup.notes,
-      ...[...groupBy(logins, ({ origin }) => origin)].map(
-        ([origin, all]) =>
-          `the cluster stores the registry login of ${origin} for ${shortList(all.map(({ service }) => service))}`,
-      ),
+      ...socket.notes,
+      ...socketNotes(inspection, socket.target === 'cluster' ? socket.hosts : []),
+      ...loginNotes(logins),
       ...swarmNotes(inspection, lans),
     ],
   };
+}
+
+function objectIds({ networks, configs, secrets, services }: SourceSwarm): Record<string, string> {
+  const overlays = networks.filter(({ Driver }) => Driver === 'overlay');
+  return Object.fromEntries([
+    ...overlays.map(({ Name, Id }) => [`network ${Name}`, Id]),
+    ...configs.map(({ Spec, ID }) => [`config ${Spec.Name}`, ID]),
+    ...secrets.map(({ Spec, ID }) => [`secret ${Spec.Name}`, ID]),
+    ...services.map(({ Spec, ID }) => [`service ${Spec.Name}`, ID]),
+  ]);
 }
 
 /** Clients know the ports that the Swarm has chosen. */
@@ -143,7 +153,15 @@ function withoutSubnets(network: NetworkResource, lans: readonly string[]): Netw
   return overlapsAny(network.IPAM?.Config, lans) ? { ...network, IPAM: {} } : network;
 }
 
-function swarmNotes({ swarm, images }: Inspection, lans: readonly string[]): string[] {
+function loginNotes(logins: readonly { readonly origin: string; readonly service: string }[]): string[] {
+  return [...groupBy(logins, ({ origin }) => origin)].map(
+    ([origin, all]) =>
+      `the cluster stores the registry login of ${origin} for ${shortList(all.map(({ service }) => service))}`,
+  );
+}
+
+function swarmNotes(inspection: Inspection, lans: readonly string[]): string[] {
+  const { swarm } = inspection;
   const overlays = swarm.networks.filter(({ Driver }) => Driver === 'overlay');
   return [
     ...overlays.map(
@@ -155,12 +173,9 @@ function swarmNotes({ swarm, images }: Inspection, lans: readonly string[]): str
     overlays.some(({ Ingress, Options }) => Ingress && Object.keys(Options ?? {}).length > 1) &&
       'the network ingress gets the default options',
     swarm.cluster.Spec.CAConfig.ExternalCAs?.length && 'the cluster gets its own certificate authority',
-    ...[...images].map(
-      ([image, { refusal }]) =>
-        refusal &&
-        !isFromRegistry(image) &&
-        `no registry offers ${image}, so its tasks can start only on nodes that have it`,
-    ),
+    ...imageNotes(inspection),
+    ...rerunNotes(inspection),
+    ...gatewayNotes(inspection),
   ].flatMap((note) => note || []);
 }
 
@@ -224,7 +239,11 @@ function planHosts(
   const joins = hosts.flatMap((host): Join | [] => {
     const node = swarmNodeOf(host, swarm);
     if (!node) return [];
-    const settings = { Availability: node.Spec.Availability, DataPathAddr: host.dataPathAddress };
+    const settings = {
+      Availability: node.Spec.Availability,
+      DataPathAddr: host.dataPathAddress,
+      NodeID: node.ID,
+    };
     return { host: host.name, role: node.Spec.Role, address: host.engineSwarm.NodeAddr, settings };
   });
   return {
@@ -257,11 +276,17 @@ function planHosts(
   };
 }
 
-/** The fields of the request that creates a cluster with the Swarm's settings. Raft's and the heartbeats' settings are not comparable. */
-export function clusterSettings({ cluster }: SourceSwarm) {
+/** The fields of the request that creates a cluster with the Swarm's IDs and settings. Raft's and the heartbeats' settings are not comparable. */
+export function clusterSettings({ cluster, nodes, networks }: SourceSwarm, firstNode: string) {
   const { Labels, Orchestration, TaskDefaults, CAConfig, EncryptionConfig } = cluster.Spec;
   const { DataPathPort, SubnetSize, DefaultAddrPool } = cluster;
   return {
+    KeptIDs: {
+      Cluster: cluster.ID,
+      Node: firstNode,
+      OtherNodes: nodes.map(({ ID }) => ID).filter((id) => id !== firstNode),
+      Ingress: networks.find(({ Ingress }) => Ingress)?.Id,
+    },
     Spec: { Labels, Orchestration, TaskDefaults, CAConfig: { NodeCertExpiry: CAConfig.NodeCertExpiry } },
     AutoLockManagers: EncryptionConfig.AutoLockManagers,
     DataPathPort,

@@ -1,7 +1,6 @@
 /** What a takeover stores on each host for the way back, and when there is no way back. The record has no secret and no spec. Pure. */
 import type { NetworkResource, SwarmInfo } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
-import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Labels, NodeAvailability } from '../../../proto/objects/objects.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
@@ -19,9 +18,46 @@ export interface TakeoverRecord {
   readonly layout: Layout;
   /** The copies that the Swarm's services use. */
   readonly volumes: readonly { readonly name: string; readonly hostname: string }[];
+  /** The names of the Swarm's attachable networks. */
+  readonly networks?: readonly string[];
+  /** The standalone containers on those networks, by host name. */
+  readonly containers?: Readonly<Record<string, readonly MovedContainer[]>>;
+  /** The network docker_gwbridge by host name. Nothing uses it under Shoal, so `docker system prune` removes it. */
+  readonly gatewayBridges?: Readonly<Record<string, NetworkResource>>;
   readonly isImported?: true;
+  readonly areContainersStarted?: true;
   readonly isUndoing?: true;
 }
+
+/** A container that is no task. */
+export interface StandaloneContainer {
+  readonly id: string;
+  readonly name: string;
+  readonly isRunning: boolean;
+  readonly hasFailed: boolean;
+  /** Whether it was started with --rm. */
+  readonly isRemovedAtStop: boolean;
+  readonly mountsSocket: boolean;
+  /** The values of --dns. */
+  readonly nameservers: readonly string[];
+  /** The name or ID with which the container was created, or a mode such as `host`. */
+  readonly firstNetwork: string;
+  /** What `network connect` takes, by the network's name. */
+  readonly endpoints: Readonly<Record<string, EndpointSettings>>;
+}
+
+export interface EndpointSettings {
+  readonly IPAMConfig?: { readonly IPv4Address?: string; readonly IPv6Address?: string } | null | undefined;
+  readonly Aliases?: readonly string[] | null | undefined;
+  readonly Links?: readonly string[] | null | undefined;
+  readonly GwPriority?: number | undefined;
+}
+
+/** A container that changes from one cluster's networks to the other's. `endpoints` has only those, and `nameservers` none of Shoal's. */
+export type MovedContainer = Pick<
+  StandaloneContainer,
+  'id' | 'name' | 'isRunning' | 'nameservers' | 'endpoints'
+>;
 
 export interface EngineVolume {
   readonly Name: string;
@@ -37,7 +73,6 @@ export interface EngineContainer {
   readonly Mounts:
     | readonly { readonly Type: string; readonly Name?: string; readonly Destination: string }[]
     | null;
-  readonly NetworkSettings: { readonly Networks: Readonly<Record<string, unknown>> | null };
 }
 
 /** A host with the facts about its Docker Engine. */
@@ -51,6 +86,12 @@ export interface EngineHost extends HostFacts {
   readonly volumes: readonly EngineVolume[];
   /** Those that run. */
   readonly containers: readonly EngineContainer[];
+  readonly standalone: readonly StandaloneContainer[];
+  readonly engineNetworks: readonly NetworkResource[];
+  /** The name servers outside of the host. */
+  readonly upstreams: readonly string[];
+  /** The firewall's rules for connections to the host. */
+  readonly firewallRules: readonly string[];
   readonly record: TakeoverRecord | undefined;
   /** When the certificate in the Swarm's saved state expires. Undefined without a saved state. */
   readonly savedUntilMs: number | undefined;
@@ -74,22 +115,26 @@ export function savedState({ engineRoot }: EngineHost): string {
   return `${engineRoot}/swarm.before-shoal`;
 }
 
-/** Returns a fault for each container that is no task, but uses a network of the cluster. `run` is the command that creates it later. */
-export function attachedContainers(
-  { containers }: EngineHost,
-  networks: readonly NetworkResource[],
-  run: string,
-): string[] {
-  return containers
-    .filter(({ Labels }) => !Labels?.[taskIdLabel])
-    .flatMap(({ Names, NetworkSettings }) =>
-      networks
-        .filter(({ Name, Scope }) => Scope === 'swarm' && NetworkSettings.Networks?.[Name])
-        .map(({ Name }) => {
-          const container = Names[0]!.slice(1);
-          return `container ${container} would lose its network: run "docker network disconnect ${Name} ${container}" there, and afterwards remove the container and create it again with "${run}"`;
-        }),
+/** Docker's restart would delete these containers. */
+export function removalFaults({ standalone }: EngineHost): string[] {
+  return standalone
+    .filter(({ isRunning, isRemovedAtStop }) => isRunning && isRemovedAtStop)
+    .map(
+      ({ name }) =>
+        `container ${name} was started with --rm, and Docker’s restart would remove it: wait until it has ended, or stop it`,
     );
+}
+
+/** Returns a fault for each running container on one of `networks`, which the Swarm won't have. */
+function strandedContainers({ standalone }: EngineHost, networks: readonly NetworkResource[]): string[] {
+  return standalone.flatMap(({ name, isRunning, endpoints }) =>
+    networks
+      .filter(({ Name, Scope }) => isRunning && Scope === 'swarm' && endpoints[Name])
+      .map(
+        ({ Name }) =>
+          `container ${name} would lose its network: run "docker network disconnect ${Name} ${name}" there`,
+      ),
+  );
 }
 
 /** `volumes` and `networks` are those of the Shoal cluster. */
@@ -109,13 +154,14 @@ export function undoFaults(
       (name) => !names.includes(name),
     ),
   );
+  const lostNetworks = networks.filter(({ Name }) => !record.networks?.includes(Name));
   const hostFaults = hosts
     .filter((host) => names.includes(host.hostname) && hasLeft(host))
     .flatMap((host) => [
       host.savedUntilMs === undefined
         ? `${host.name}: the Swarm’s state in ${savedState(host)} has been removed`
         : host.savedUntilMs < nowMs && `${host.name}: its certificate for the Swarm has expired`,
-      ...attachedContainers(host, networks, 'docker run').map((fault) => `${host.name}: ${fault}`),
+      ...strandedContainers(host, lostNetworks).map((fault) => `${host.name}: ${fault}`),
       host.hasLiveRestore &&
         `${host.name}: Docker can’t start in a Swarm with live-restore: turn that off in /etc/docker/daemon.json, and run "systemctl reload docker"`,
     ]);

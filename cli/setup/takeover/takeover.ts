@@ -3,38 +3,22 @@
  * A run that was killed before that entry has lost the secrets, so the next run brings the Swarm back and begins again.
  */
 
-import type { ListedNode, NetworkResource } from '../../../proto/api/docker.ts';
-import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
+import type { ListedNode } from '../../../proto/api/docker.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { NetworkSpec } from '../../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { defaultSocket } from '../../client/hosts.ts';
 import { print } from '../../output/output.ts';
-import { clusterPort, type HostFacts } from '../facts.ts';
-import { printPlan, together } from '../fleet.ts';
-import { detached, takeoverCommand } from '../programs/programs.ts';
-import { contextOf, finish, grantLines, install, joinAll, openPorts, type Run } from '../setup.ts';
-import {
-  askUnlockKey,
-  digestOf,
-  saveRecord,
-  setAvailability,
-  survey,
-  untilStarted,
-  untilStopped,
-} from './engines.ts';
+import type { HostFacts } from '../facts.ts';
+import { printPlan } from '../fleet.ts';
+import { contextOf, finish, grantLines, install, openPorts, type Run } from '../setup.ts';
+import { ContainerMoves } from './container-moves.ts';
+import { askUnlockKey, digestOf, saveNext, setAvailability, survey, untilStarted } from './engines.ts';
 import { inspect, readSecrets, removeReader } from './inspection.ts';
+import { collectImages, keepImages } from './local-images.ts';
 import { engineFault, type Inspection, swarmNodeOf } from './losses.ts';
-import {
-  type Choices,
-  clusterSettings,
-  overlapsAny,
-  planTakeover,
-  readableSecrets,
-  type TakeoverPlan,
-} from './plan.ts';
+import { stopSwarm, switchOver } from './outage.ts';
+import { type Choices, planTakeover, readableSecrets } from './plan.ts';
 import { newestRecord, type Survey, savedState, type TakeoverRecord } from './record.ts';
 import { bringBack, checkUndo } from './undo.ts';
 
@@ -49,7 +33,9 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
         'the Swarm has been taken over, but no manager of the new cluster answers: name, start and unlock its managers',
       ]);
     print('The Swarm has already been taken over.');
-    return run.isDryRun ? undefined : conclude(run, found.hosts, earlier);
+    if (run.isDryRun) return;
+    await awaitStart(run, found.hosts, earlier);
+    return conclude(run, found.hosts, earlier);
   }
   let key: string | undefined;
   if (earlier) {
@@ -91,6 +77,7 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   await openPorts(run, plan.setup);
   await install(run, found, plan.setup);
   const values = await secretsOf(run, inspection, manager, choices);
+  await collectImages(fleet, manager, plan.images);
   if (!run.isConfirmed)
     await confirm(
       'Everything is ready. Stop all tasks now, and start them under Shoal?',
@@ -99,17 +86,23 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
     );
 
   const { record, frozen } = await offeringUndo(freeze(run, manager, inspection, key));
-  const final = planTakeover(frozen, choices, values);
+  // Only the images of the first plan have been collected.
+  const final = { ...planTakeover(frozen, choices, values), images: plan.images };
   if (final.faults.length > 0) {
     await bringBack(run, found, record, key);
     fleet.refuse(final.faults, 'the Swarm has changed since the plan was made, and keeps running');
   }
-  const complete = { ...record, layout: final.layout, volumes: final.volumes };
-  await saveRecord(fleet, hosts, { ...complete, serial: 2 });
   const startMs = run.clock.monotonicMs();
-  await offeringUndo(switchOver(run, manager, frozen, final, key));
-  await saveRecord(fleet, hosts, { ...complete, serial: 3, isImported: true });
-  await conclude(run, hosts, complete, startMs);
+  const stopped = await offeringUndo(
+    stopSwarm(run, manager, frozen, { ...record, layout: final.layout, volumes: final.volumes }),
+  );
+  await offeringUndo(switchOver(run, manager, frozen, final, stopped, key));
+  const imported = await saveNext(fleet, hosts, { ...stopped, isImported: true });
+  await awaitStart(run, hosts, imported);
+  print(`The outage lasted ${Math.ceil((run.clock.monotonicMs() - startMs) / 1000)} s.`);
+  const copies = plan.images.filter(({ replaces }) => !replaces);
+  await keepImages(fleet, manager, copies).catch((error) => print(`Note: ${messageOf(error.cause)}`));
+  await conclude(run, hosts, imported);
 }
 
 /** For a run that was killed before it could record its import. A takeover needs a service, and the import creates all objects at once. */
@@ -137,77 +130,18 @@ function freeze({ fleet }: Run, manager: string, { hosts, images }: Inspection, 
   return fleet.step(manager, 'pausing the Swarm’s nodes', async ({ engine }) => {
     const nodes = await engine.get<ListedNode[]>('/nodes');
     const availability = Object.fromEntries(nodes.map((node) => [nodeName(node), node.Spec.Availability]));
-    const record: TakeoverRecord = {
+    const record = await saveNext(fleet, hosts, {
       format: 1,
-      serial: 1,
+      serial: 0,
       keyDigest: key && digestOf(key),
       availability,
       layout: {},
       volumes: [],
-    };
-    await saveRecord(fleet, hosts, record);
+    });
     await setAvailability(engine, (name) => (availability[name] === 'drain' ? 'drain' : 'pause'));
     const now = await inspect(fleet, (await survey(fleet)).hosts, engine, images);
     return { record, frozen: { ...now, swarm: { ...now.swarm, nodes } } };
   });
-}
-
-async function switchOver(
-  run: Run,
-  manager: string,
-  { swarm, hosts }: Inspection,
-  plan: TakeoverPlan,
-  UnlockKey: string | undefined,
-) {
-  const { fleet, release } = run;
-  // Leaving alone would kill the tasks without their grace periods.
-  await fleet.step(manager, 'stopping the Swarm’s tasks', async ({ engine }) => {
-    await setAvailability(engine, () => 'drain');
-    await untilStopped(fleet, hosts, manager);
-  });
-  await together(
-    hosts.map(({ name, engineRoot }) =>
-      fleet.step(name, 'leaving the Swarm', (remote) =>
-        remote.run(detached(takeoverCommand('leave', engineRoot))),
-      ),
-    ),
-  );
-  const [first, ...others] = plan.setup.joins;
-  await fleet.step(first!.host, 'creating the cluster', async (remote) => {
-    const AdvertiseAddr = joinHostPort(first!.address!, clusterPort);
-    await remote.api.post('/swarm/init', {
-      ...clusterSettings(swarm),
-      ...first!.settings,
-      AdvertiseAddr,
-      UnlockKey,
-    });
-    await fleet.untilReady(remote, remote, release.version);
-  });
-  await joinAll(run, first!.host, others);
-  await fleet.step(first!.host, 'importing', async ({ api }) => {
-    const ingress = (await api.get<NetworkResource[]>('/networks')).filter(({ Ingress }) => Ingress);
-    const body = avoiding(
-      plan.body,
-      ingress.flatMap(({ IPAM }) => IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? []),
-    );
-    const { refused } = await api.post<ImportSummary>('/swarm/import', { ...body, DryRun: true });
-    if (refused.length > 0)
-      throw new ShoalError(
-        'invalid-argument',
-        refused.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`).join('\n'),
-      );
-    await api.post('/swarm/import', { ...body, DryRun: false });
-  });
-}
-
-/** The new ingress network may have taken the subnet of a network, which then gets another. */
-function avoiding(body: ImportBody, subnets: readonly string[]): ImportBody {
-  const Networks = (body.Networks as NetworkSpec[]).map(({ IPAMOptions, ...network }) => {
-    if (!overlapsAny(IPAMOptions?.Configs, subnets)) return { ...network, IPAMOptions };
-    print(`Note: network ${network.Name} gets a new subnet, because the network ingress has its present one`);
-    return network;
-  });
-  return { ...body, Networks };
 }
 
 function offeringUndo<T>(work: Promise<T>): Promise<T> {
@@ -218,34 +152,42 @@ function offeringUndo<T>(work: Promise<T>): Promise<T> {
   });
 }
 
-/** `startMs` is the beginning of the outage, which only the run that stopped the tasks knows. */
-async function conclude(
-  run: Run,
-  hosts: Survey['hosts'],
-  record: TakeoverRecord,
-  startMs?: number,
-): Promise<void> {
-  const { fleet } = run;
-  const isManager = ({ swarm }: HostFacts) => swarm?.ControlAvailable;
+/** Services and standalone containers may need each other, so a container that fails gets a second start when the services run. */
+async function awaitStart({ fleet }: Run, hosts: Survey['hosts'], record: TakeoverRecord): Promise<void> {
   const manager = hosts.find((host) => isManager(host) || host.engineSwarm.ControlAvailable)!.name;
   const hint = '"shoal service why NAME" on a manager says why';
+  const moves = new ContainerMoves(fleet, hosts, record.areContainersStarted ? {} : record.containers);
+  await moves.start('stopped');
   await offeringUndo(
     fleet.step(manager, 'waiting for the services', ({ api }) =>
       untilStarted(fleet, manager, api, record.layout, hint),
     ),
   );
-  if (startMs !== undefined)
-    print(`The outage lasted ${Math.ceil((run.clock.monotonicMs() - startMs) / 1000)} s.`);
+  await moves.start('failed');
+  await saveNext(fleet, hosts, { ...record, areContainersStarted: true });
+}
+
+function isManager({ swarm }: HostFacts): boolean {
+  return swarm?.ControlAvailable === true;
+}
+
+async function conclude(run: Run, hosts: Survey['hosts'], record: TakeoverRecord): Promise<void> {
+  const { fleet } = run;
   const facts = await fleet.survey();
   const context = contextOf(run, facts);
   const saved = [...new Set(hosts.map((host) => `${savedState(host)}*`))].join(' ');
-  await finish(run, context, facts.hosts.filter(isManager), true).finally(() =>
+  const managers = facts.hosts.filter(isManager);
+  await finish(run, context, managers, true).finally(() =>
     print(
       [
         'From now on:',
         `  Deploy with "shoal stack deploy", or with "docker --context ${context.name} stack deploy".`,
-        `  On a manager, "docker" reaches the cluster with DOCKER_HOST=unix://${defaultSocket}.`,
-        `  A CI job sets DOCKER_HOST=${fleet.host(manager).url}${defaultSocket}, or gets a limited user (docs/guides/deploy-from-ci.md).`,
+        ...(managers.every(({ has }) => has.includes('host-relay'))
+          ? ['  On the managers, and with DOCKER_HOST=ssh://MANAGER, "docker" reaches the cluster as before.']
+          : [
+              `  On a manager, "docker" reaches the cluster with DOCKER_HOST=unix://${defaultSocket}.`,
+              `  A CI job sets DOCKER_HOST=${fleet.host(managers[0]!.name).url}${defaultSocket}, or gets a limited user (docs/guides/deploy-from-ci.md).`,
+            ]),
         ...(record.keyDigest
           ? ['  The Swarm’s unlock key also unlocks this cluster, with "shoal swarm unlock".']
           : []),

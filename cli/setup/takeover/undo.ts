@@ -9,14 +9,18 @@ import type { ApiClient } from '../../client/api-client.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { contextOfCluster, removeContext } from '../../client/contexts.ts';
 import { print } from '../../output/output.ts';
-import { isHealthy, isMember } from '../facts.ts';
+import { type ClusterFacts, isHealthy, isMember } from '../facts.ts';
 import { type Fleet, printPlan, together, update } from '../fleet.ts';
 import { detached, takeoverCommand } from '../programs/programs.ts';
-import type { Run } from '../setup.ts';
+import type { RemoteHost } from '../remote-host.ts';
+import { type Run, switchSockets } from '../setup.ts';
+import { planSocket } from '../socket-plan.ts';
+import { gatewayBridgeOf } from './changes.ts';
+import { ContainerMoves, settingsArguments } from './container-moves.ts';
 import {
   askUnlockKey,
   readWorkload,
-  saveRecord,
+  saveNext,
   setAvailability,
   survey,
   untilStarted,
@@ -25,13 +29,13 @@ import {
 import { removeReader } from './inspection.ts';
 import {
   awaitedServices,
-  isNodeIdConstraint,
   type Layout,
   layoutOf,
   type SourceService,
   startRounds,
   stoppedServices,
   undoConstraints,
+  withUndoConstraints,
 } from './layout.ts';
 import { engineFault } from './losses.ts';
 import {
@@ -42,6 +46,7 @@ import {
   type TakeoverRecord,
   undoFaults,
 } from './record.ts';
+import { byHost, returningContainers } from './standalone.ts';
 
 const swarmTimeoutMs = 180_000;
 /** A task that is not assigned by then does not fit on its node any more. */
@@ -66,12 +71,13 @@ export async function undo(run: Run): Promise<void> {
   printPlan(
     [
       ...(found.hosts.some(isMember) ? ['stop all tasks, and dissolve the Shoal cluster'] : []),
+      ...planSocket(found.hosts, run.release, 'engine').steps,
       ...(restored.length > 0
         ? [
-            `${shortList(restored)}: restart Docker with the Swarm’s state, which also restarts containers that are no tasks`,
+            `${shortList(restored)}: restart Docker with the Swarm’s state, which also restarts standalone containers`,
           ]
         : []),
-      'start each task of the Swarm on the node that has its data',
+      'start each task of the Swarm on the node that has its data, and reconnect the standalone containers',
     ],
     [
       'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
@@ -100,15 +106,23 @@ export async function checkUndo({ fleet, clock }: Run, found: Survey, record: Ta
 }
 
 export async function bringBack(
-  { fleet }: Run,
+  { fleet, release }: Run,
   found: Survey,
   before: TakeoverRecord,
   UnlockKey: string | undefined,
 ): Promise<void> {
   const { hosts } = found;
-  const record = hosts.some(isMember) ? await dissolve(fleet, found, before) : before;
+  const record = before.isUndoing ? before : await recordUndo(fleet, found, before);
+  const moves = new ContainerMoves(fleet, hosts, record.containers);
+  if (found.cluster) await stopTasks(fleet, hosts, found.cluster);
+  // A container is left alone if its host is back in the Swarm, or has never left it.
+  const stranded = new ContainerMoves(fleet, hosts.filter(hasLeft), record.containers);
+  await stranded.stop();
+  await stranded.disconnect();
+  await dissolve(fleet, hosts);
+  await switchSockets(fleet, planSocket(hosts, release, 'engine'));
   // A worker's Docker starts slowly while the managers are locked, so no host waits for another.
-  await together(hosts.map((host) => restore(fleet, host, UnlockKey)));
+  await together(hosts.map((host) => restore(fleet, host, record, UnlockKey)));
   const manager = await managerOf(fleet, hosts);
   await fleet.step(manager, 'starting the Swarm’s tasks', async (remote) => {
     const { engine } = remote;
@@ -116,13 +130,17 @@ export async function bringBack(
       (await readWorkload(engine)).nodes.every(isHealthy) ? undefined : 'not all nodes are ready',
     );
     await startTasks(fleet, hosts, manager, record);
+    // The Swarm attaches containers only on active nodes.
+    await moves.connect('engine');
+    await moves.start('stopped');
     await untilStarted(fleet, manager, engine, record.layout, startHint);
+    await moves.start('failed');
     // Docker Swarm stops scheduling a waiting task when its service changes, so this comes after the wait.
     for (const { Spec } of (await readWorkload(engine)).services) {
       if (!record.layout[Spec.Name]?.hosts) continue;
-      await change(engine, Spec.Name, { constraints: [] });
+      await change(engine, Spec.Name, record.layout, { constraints: [] });
       // Otherwise `docker service rollback` would return to the constraints.
-      await change(engine, Spec.Name, {});
+      await change(engine, Spec.Name, record.layout, {});
     }
     await together(
       hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('forget', engineRoot))),
@@ -130,33 +148,36 @@ export async function bringBack(
   });
 }
 
-/** Returns the record with the hosts on which the tasks ran last, because that is where their newest data is. */
-async function dissolve(
+/** Records the hosts on which the tasks ran last, because that is where their newest data is, and the containers that use the networks now. */
+async function recordUndo(
   fleet: Fleet,
   { hosts, cluster }: Survey,
   before: TakeoverRecord,
 ): Promise<TakeoverRecord> {
-  const workload = cluster && (await readWorkload(fleet.host(cluster.manager).api));
-  const now: Layout = workload && !before.isUndoing ? layoutOf(workload) : {};
+  const now: Layout = cluster ? layoutOf(await readWorkload(fleet.host(cluster.manager).api)) : {};
   const layouts = Object.entries(before.layout).map(([name, old]) => [
     name,
     { ...old, hosts: old.hosts?.map((host, index) => now[name]?.hosts?.[index] ?? host) },
   ]);
-  const record: TakeoverRecord = {
+  return saveNext(fleet, hosts, {
     ...before,
-    serial: before.serial + 1,
     layout: Object.fromEntries(layouts),
+    // Before the import, a container may be between two networks.
+    ...(before.isImported && { containers: byHost(hosts, (host) => returningContainers(host, before)) }),
     isUndoing: true,
-  };
-  await saveRecord(fleet, hosts, record);
-  if (cluster && workload) {
-    await fleet.step(cluster.manager, 'stopping Shoal’s tasks', async ({ api }) => {
-      for (const { ID } of workload.services) await api.post(`/services/${ID}/stop`);
-      await untilStopped(fleet, hosts, cluster.manager);
-    });
-    const context = contextOfCluster(cluster.id);
-    if (context) await removeContext(context.name).catch((error) => print(`Note: ${messageOf(error)}`));
-  }
+  });
+}
+
+async function stopTasks(fleet: Fleet, hosts: readonly EngineHost[], cluster: ClusterFacts): Promise<void> {
+  await fleet.step(cluster.manager, 'stopping Shoal’s tasks', async ({ api }) => {
+    for (const { ID } of (await readWorkload(api)).services) await api.post(`/services/${ID}/stop`);
+    await untilStopped(fleet, hosts, cluster.manager);
+  });
+  const context = contextOfCluster(cluster.id);
+  if (context) await removeContext(context.name).catch((error) => print(`Note: ${messageOf(error)}`));
+}
+
+async function dissolve(fleet: Fleet, hosts: readonly EngineHost[]): Promise<void> {
   // Workers go first, because they report to the managers.
   for (const isManager of [false, true]) {
     const members = hosts.filter((host) => isMember(host) && !!host.swarm?.ControlAvailable === isManager);
@@ -168,14 +189,21 @@ async function dissolve(
       ),
     );
   }
-  return record;
 }
 
-async function restore(fleet: Fleet, host: EngineHost, UnlockKey: string | undefined): Promise<void> {
+async function restore(
+  fleet: Fleet,
+  host: EngineHost,
+  record: TakeoverRecord,
+  UnlockKey: string | undefined,
+): Promise<void> {
   if (hasLeft(host))
-    await fleet.step(host.name, 'restoring the Swarm’s state', (remote) =>
-      remote.run(detached(takeoverCommand('restore', host.engineRoot, networkIdLabel))),
-    );
+    await fleet.step(host.name, 'restoring the Swarm’s state', async (remote) => {
+      const bridge = record.gatewayBridges?.[host.hostname];
+      if (bridge && !gatewayBridgeOf(host)) await restoreBridge(remote, bridge);
+      const settings = settingsArguments(record.containers?.[host.hostname] ?? []);
+      await remote.run(detached(takeoverCommand('restore', host.engineRoot, networkIdLabel, ...settings)));
+    });
   await fleet.step(host.name, 'waiting for the Swarm', (remote) =>
     fleet.until(remote, swarmTimeoutMs, async () => {
       const { Swarm } = await remote.engine.get<Info>('/info');
@@ -184,6 +212,14 @@ async function restore(fleet: Fleet, host: EngineHost, UnlockKey: string | undef
       return Swarm.Error || undefined;
     }),
   );
+}
+
+/** If another network has taken the subnet, the Swarm chooses a new one. */
+async function restoreBridge({ engine, name }: RemoteHost, bridge: NetworkResource): Promise<void> {
+  const { Name, Driver, IPAM, Options, Labels, EnableIPv6 } = bridge;
+  await engine
+    .post('/networks/create', { Name, Driver, IPAM, Options, Labels, EnableIPv6 })
+    .catch((error) => print(`Note: ${name}: ${Name} gets the default settings: ${messageOf(error)}`));
 }
 
 async function managerOf(fleet: Fleet, hosts: readonly EngineHost[]): Promise<string> {
@@ -212,7 +248,10 @@ async function startTasks(
   const services = stoppedServices(await readWorkload(engine), layout, isComplete);
   const stopped = services.map(({ Spec }) => Spec.Name);
   for (const one of services)
-    await change(engine, one.Spec.Name, { replicas: 0, constraints: undoConstraints(one, layout, nodes) });
+    await change(engine, one.Spec.Name, layout, {
+      replicas: 0,
+      constraints: undoConstraints(one, layout, nodes),
+    });
   // Two tasks must never write to one volume.
   await fleet.until(remote, assignTimeoutMs, async () => {
     const now = await readWorkload(engine);
@@ -224,7 +263,7 @@ async function startTasks(
   await untilStopped(fleet, hosts, manager, engine);
   const active = Object.keys(availability).filter((name) => availability[name] === 'active');
   for (const round of startRounds(layout, stopped, active)) {
-    for (const [name, replicas] of round.replicas) await change(engine, name, { replicas });
+    for (const [name, replicas] of round.replicas) await change(engine, name, layout, { replicas });
     await allow(round.hostname);
     const lackOf = (kind: 'required' | 'wanted') => async () => {
       const names = awaitedServices(await readWorkload(engine), layout, round)[kind];
@@ -243,15 +282,21 @@ async function startTasks(
 function change(
   engine: ApiClient,
   name: string,
+  layout: Layout,
   { replicas, constraints }: { readonly replicas?: number; readonly constraints?: readonly string[] },
 ): Promise<unknown> {
-  return update<SourceService>(engine, `/services/${name}`, ({ Mode, TaskTemplate, ...spec }) => {
-    const own = TaskTemplate.Placement?.Constraints?.filter((one) => !isNodeIdConstraint(one)) ?? [];
-    const Placement = constraints && { ...TaskTemplate.Placement, Constraints: [...own, ...constraints] };
+  return update<SourceService>(engine, `/services/${name}`, (Spec) => {
+    const { Mode, TaskTemplate, ...spec } = Spec;
+    const Constraints = constraints && withUndoConstraints({ Spec }, layout, constraints);
+    const Placement = Constraints && { ...TaskTemplate.Placement, Constraints };
+    // The Swarm counts a stopped task that may not restart as a replica, unless the task is outdated.
+    const { Condition, MaxAttempts } = TaskTemplate.RestartPolicy ?? {};
+    const isForced = replicas === 0 && (Condition === 'none' || !!MaxAttempts);
+    const ForceUpdate = (TaskTemplate.ForceUpdate ?? 0) + (isForced ? 1 : 0);
     return {
       ...spec,
       Mode: replicas === undefined ? Mode : { Replicated: { Replicas: replicas } },
-      TaskTemplate: { ...TaskTemplate, ...(Placement && { Placement }) },
+      TaskTemplate: { ...TaskTemplate, ForceUpdate, ...(Placement && { Placement }) },
     };
   });
 }
