@@ -31,7 +31,7 @@ export function examine(
   ];
   const explained = new Set(hasFailed ? [] : explainedSelfTests(checks));
   const listed = problems
-    .filter(({ ID }) => !explained.has(ID))
+    .filter((problem) => !explained.has(problem.ID) && !isFinishedRun(problem))
     .map((problem) => findingOf(withoutDoctor(problem)));
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
   // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
@@ -63,6 +63,11 @@ function explainedSelfTests({ Hosts, FailedProbes = [], BlockedPorts }: HostChec
     ...FailedProbes.flatMap(({ Kind, From }) => (Kind === 'dns' ? `node/${From}/names` : [])),
     ...paths.flatMap(({ From, To }) => [`node/${From}/paths`, `node/${To}/paths`]),
   ];
+}
+
+/** The managers list a run that has ended as intended only to explain why its replicas don't run. */
+function isFinishedRun({ Kind, IsPlanned }: Problem): boolean {
+  return Kind === 'restarts-exhausted' && IsPlanned === true;
 }
 
 function withoutDoctor(problem: Problem): Problem {

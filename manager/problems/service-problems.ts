@@ -10,7 +10,8 @@ import { counted, plural } from '../../proto/syntax/wording.ts';
 import { isDnsHookJob } from '../model/dns-hook.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
+import { dirtyTest } from '../model/services/dirty-task.ts';
+import { endedByItself, failuresWith, lostSince, stableRunMs } from '../model/services/failures.ts';
 import { worksUnobserved } from '../model/services/kept-tasks.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
@@ -37,6 +38,8 @@ const clockToleranceMs = 2_000;
 const failuresOfLoop = 3;
 /** A program that exits with 0 and has at least this restart delay is assumed to run periodically on purpose. */
 const periodicDelayMs = 30_000;
+/** The label with which users ask swarm-cronjob to start a service on a schedule. */
+const cronjobLabel = 'swarm.cronjob.enable';
 
 interface Scene {
   readonly view: View;
@@ -58,7 +61,7 @@ export function serviceProblems(view: View, service: Service, now: number, isLis
   const scene = sceneOf(view, service, now);
   const replicas =
     crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene, isListed);
-  const update = pausedUpdate(service) ?? rolledBack(scene) ?? (replicas ? undefined : waitingUpdate(scene));
+  const update = failedUpdate(scene) ?? rolledBack(scene) ?? (replicas ? undefined : waitingUpdate(scene));
   return [
     // These kinds share one topic, because one kind can turn into another while the service stays down.
     ...(replicas ? [problemOf(serviceObject(service), replicas.kind, { topic: 'tasks', ...replicas })] : []),
@@ -72,7 +75,7 @@ export function isSettled(view: View, service: Service, now: number): boolean {
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
   if (isWaiting || isRollingOut(service) || scene.filled < scene.wanted) return false;
-  return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service) ?? rolledBack(scene));
+  return !(crashLoop(scene) ?? failedRuns(scene) ?? failedUpdate(scene) ?? rolledBack(scene));
 }
 
 /** Nobody expects a stopped service to run, the client of a one-off container reports its failure, and an order reports the DNS hook's. */
@@ -213,7 +216,7 @@ function noRestart(scene: Scene): Found | undefined {
   // Empty slots are not a problem during an update, because the update starts new tasks in them.
   if (isRollingOut(service) || scene.filled >= scene.wanted) return undefined;
   const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
-  const failed = finished.filter((slot) => !hasDoneItsWork(view, slot));
+  const failed = finished.filter((slot) => !hasDoneItsWork(scene, slot.task));
   const slot =
     earliest(failed, emptySinceOf) ?? (finished.length === scene.empty.length ? finished[0] : undefined);
   if (!slot) return undefined;
@@ -221,27 +224,39 @@ function noRestart(scene: Scene): Found | undefined {
   const end = endedByItself(task) ? failures!.Last.Text : stopReason(view, slot, now);
   const what = service.JobStatus ? 'the job has failed' : `${countOf(scene)}, and no task will be started`;
   const remove = service.Spec.Mode.Replicated ? `scale ${name}=0` : `rm ${name}`;
-  return {
+  const found: Found = {
     kind: service.JobStatus ? 'job-failed' : 'restarts-exhausted',
     Cause: `${what}, because ${refusingPolicy(view, task)}. Its last task ended: ${end}`,
+    Advice: [logRemedy(name)],
+    sinceMs: slot.emptySinceMs,
+    TaskID: task.ID,
+  };
+  // Uses a separate topic, so that the slot's earlier failure counts as resolved.
+  if (failed.length === 0) return { ...found, isPlanned: true, topic: 'exited' };
+  const again = task.Status.State === 'complete' ? 'if it is meant to keep running' : 'to start it again';
+  return {
+    ...found,
     Advice: [
-      { Text: 'to start it again', Command: `shoal service update --force ${name}` },
+      { Text: again, Command: `shoal service update --force ${name}` },
       ...(service.JobStatus || endedByItself(task) ? [] : [restartRemedy(service)]),
       logRemedy(name),
       { Text: 'if it is no longer needed', Command: `shoal service ${remove}` },
     ],
-    sinceMs: slot.emptySinceMs,
-    // Uses a separate topic, so that the slot's earlier failure counts as resolved.
-    ...(failed.length === 0 && { isPlanned: true, topic: 'exited' }),
-    TaskID: task.ID,
   };
 }
 
-/** Whether a task ran once and exited as intended. Compose files often have a service that prepares something and exits. */
-function hasDoneItsWork(view: View, { task, failures }: SlotState): boolean {
-  const isShort =
-    task.Status.State === 'complete' && failures !== undefined && failures.Last.RanMs < stableRunMs;
-  return isShort && ['none', 'on-failure'].includes(policyOf(view, task).Condition ?? '');
+/**
+ * Whether a task ran once and exited as intended. Compose files often have a service that prepares something and exits.
+ * A task that ran for long is taken for a server, because servers also exit with 0, for example when their host shuts down.
+ */
+function hasDoneItsWork({ view, service }: Scene, task: Task): boolean {
+  if (task.Status.State !== 'complete' || !endedByItself(task)) return false;
+  if (!['none', 'on-failure'].includes(policyOf(view, task).Condition ?? '')) return false;
+  return isCronjob(service) || failuresWith(task).Last.RanMs < stableRunMs;
+}
+
+function isCronjob(service: Service): boolean {
+  return service.Spec.Labels[cronjobLabel] === 'true';
 }
 
 function policyOf(view: View, task: Task): RestartPolicy {
@@ -292,6 +307,7 @@ function oneOfMany({ service, slots, empty, now }: Scene): SlotState | undefined
 }
 
 function isExpected(scene: Scene, slot: SlotState): boolean {
+  if (hasDoneItsWork(scene, slot.task)) return true;
   return isPeriodic(scene, slot)
     ? !slot.task.Status.Err
     : isStartingAsAsked(scene.view, slot.task, scene.now);
@@ -357,6 +373,23 @@ function waitingUpdate(scene: Scene): Problem | undefined {
 
 function whyRemedy(service: string, Text = 'to see the history of its tasks'): Remedy {
   return readOnly(Text, `shoal service why ${service}`);
+}
+
+function failedUpdate(scene: Scene): Problem | undefined {
+  const paused = pausedUpdate(scene.service);
+  return paused && !isPausedByFinishedRun(scene) ? paused : undefined;
+}
+
+/** As in Docker, any early exit pauses an update. That does no harm if the update only started another run, and the run has succeeded. */
+function isPausedByFinishedRun(scene: Scene): boolean {
+  const { view, service, slots } = scene;
+  const pausedBy = view.get('task', service.Private.PausedBy);
+  if (!pausedBy || !hasDoneItsWork(scene, pausedBy)) return false;
+  const isDirty = dirtyTest(view, service);
+  if (slots.some(({ task }) => runs(view, task) && isDirty(task))) return false;
+  const replacesServer = ({ task }: SlotState) =>
+    view.get('task', task.Private.Replaces)?.Status.State === 'shutdown';
+  return isCronjob(service) || !slots.some(replacesServer);
 }
 
 export function pausedUpdate(service: Service): Problem | undefined {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { examine } from '../../../cli/diagnosis/findings.ts';
 import { newMeta } from '../../../manager/model/change.ts';
 import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
@@ -75,6 +76,86 @@ const withImage =
     ...spec,
     TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { Image }, ...more },
   });
+
+describe('a service whose run ends with status 0', () => {
+  const cronjob = { Labels: { 'swarm.cronjob.enable': 'true' } };
+  const once = restart({ Condition: 'none' });
+  const force = (spec: ServiceSpec) => ({
+    ...spec,
+    TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: Number(spec.TaskTemplate.ForceUpdate ?? 0) + 1 },
+  });
+  const finish = (scene: Scene, runMs: number, tasks = scene.world.run().running('web')) => {
+    scene.world.pass(runMs);
+    for (const task of tasks) scene.end(task, 'complete');
+  };
+  const kindsInDoctor = (scene: Scene) =>
+    examine(scene.problems(), [], 'no checks').flatMap(({ kind }) => kind ?? []);
+
+  for (const Condition of ['none', 'on-failure'] as const) {
+    for (const Mode of [{ Replicated: { Replicas: 1 } }, { Global: {} }]) {
+      it(`is no problem in doctor, also after forced runs (${Condition}, ${Object.keys(Mode)})`, () => {
+        const scene = new Scene(restart({ Condition }), Mode);
+        for (let run = 0; run < 5; run += 1) {
+          if (run > 0) scene.world.updateService('web', force).settle();
+          finish(scene, second);
+          scene.world.pass(minute);
+          assert.deepEqual(kindsInDoctor(scene), []);
+          assert.deepEqual(scene.only().Remedies, ['to see its last log lines: shoal service why web']);
+        }
+        // Docker Swarm pauses such an update too.
+        assert.equal(scene.world.service('web').UpdateStatus?.State, 'paused');
+      });
+    }
+  }
+
+  it('is a problem after a long run, unless swarm-cronjob starts the service', () => {
+    const kindsAfterAnHour = (scene: Scene) => {
+      finish(scene, 60 * minute);
+      return kindsInDoctor(scene);
+    };
+    assert.deepEqual(kindsAfterAnHour(new Scene(once)), ['restarts-exhausted']);
+    assert.deepEqual(kindsAfterAnHour(new Scene({ ...once, ...cronjob })), []);
+  });
+
+  it('has no missing replica while the update that started the run continues', () => {
+    const scene = new Scene({ ...once, ...replicas(2), UpdateConfig: { Parallelism: 1, Delay: 120e9 } });
+    finish(scene, second);
+    scene.world.updateService('web', force).settle();
+    finish(scene, 10 * second);
+    scene.world.pass(minute);
+    assert.equal(scene.world.service('web').UpdateStatus?.State, 'updating');
+    assert.equal(scene.only().IsPlanned, true);
+  });
+
+  it('is a problem if an update has replaced a running server with it', () => {
+    const scene = new Scene(restart({ Condition: 'on-failure' }));
+    scene.world.run().pass(minute).updateService('web', withImage('web:2')).settle();
+    finish(scene, second);
+    assert.deepEqual(kindsInDoctor(scene), ['update-stuck']);
+  });
+
+  for (const [what, Delay] of [
+    ['leaves another replica on the old version', 60e9],
+    ['has stopped another replica', 0],
+  ] as const) {
+    it(`is a problem if the paused update ${what}`, () => {
+      const scene = new Scene({ ...once, ...replicas(2), UpdateConfig: { Parallelism: 1, Delay } });
+      finish(scene, second, scene.world.run().running('web').slice(0, 1));
+      scene.world.updateService('web', withImage('web:2')).settle().run();
+      const updated = scene.world.running('web').filter((task) => scene.world.image(task) === 'web:2');
+      finish(scene, second, updated);
+      assert.deepEqual(kindsInDoctor(scene), ['update-stuck']);
+    });
+  }
+
+  it('is a problem if a forced run of swarm-cronjob fails', () => {
+    const scene = new Scene({ ...once, ...cronjob });
+    finish(scene, second);
+    scene.world.updateService('web', force).settle();
+    scene.crash(second);
+    assert.deepEqual(kindsInDoctor(scene), ['restarts-exhausted', 'update-stuck']);
+  });
+});
 
 describe('the list of problems', () => {
   it('omits a service that runs, is scaled to 0, has just been created, or restarts only once', () => {
