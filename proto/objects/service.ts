@@ -58,6 +58,8 @@ export interface ServiceChangeRecord {
   What: string;
   /** `What` in structured form. Releases up to 0.3.0 did not store it. */
   Update?: DescribedUpdate;
+  /** Set if only the registry credentials changed. Releases up to 0.5.0 did not store it. */
+  IsCredentialsOnly?: true;
 }
 
 export interface DescribedUpdate {

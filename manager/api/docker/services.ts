@@ -29,13 +29,7 @@ import {
   readFilters,
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
-import {
-  buildServiceStatus,
-  lostNodes,
-  serviceJson,
-  serviceResponse,
-  withDefaults,
-} from '../http/object-responses.ts';
+import { buildServiceStatus, lostNodes, serviceJson, serviceResponse } from '../http/object-responses.ts';
 import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
 import {
   apiVersion,
@@ -84,7 +78,7 @@ export function addServiceHandlers(router: ApiRouter, host: ApiHost): void {
     const insertDefaults = strictFlag(request, 'insertDefaults');
     const { store } = await managedCluster(host, request);
     const service = lookup(store, 'service', pathParameter(request, 'id'));
-    response.json(serviceResponse(insertDefaults ? withDefaults(service) : service));
+    response.json(serviceResponse(service, { insertDefaults }));
   });
   router.post('/services/:id/rebalance', async (request, response) => {
     response.json({ Moves: await retryOnConflict(() => rebalance(host, request)) });

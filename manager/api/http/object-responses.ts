@@ -79,11 +79,13 @@ function problemResponse(view: View, problem: NodeProblem): ResponseObject {
   return { ...problem, ...(network ? { Network: network } : {}), ...(service ? { Service: service } : {}) };
 }
 
-export function serviceResponse(service: Service): ResponseObject {
-  const { Private: _private, Spec, PreviousSpec, JobStatus, ...shown } = service;
+export function serviceResponse(service: Service, { insertDefaults = false } = {}): ResponseObject {
+  const { Private, Spec, PreviousSpec: rollbackTarget, JobStatus, ...shown } = service;
+  // Scripts compare both specs to learn what the last update changed. New credentials keep the older rollback target.
+  const PreviousSpec = Private.History?.at(-1)?.IsCredentialsOnly ? Spec : rollbackTarget;
   return {
     ...shown,
-    Spec: specResponse(Spec),
+    Spec: specResponse(insertDefaults ? withDefaults(Spec) : Spec),
     ...(PreviousSpec ? { PreviousSpec: specResponse(PreviousSpec) } : {}),
     ...(JobStatus
       ? { JobStatus: { ...JobStatus, JobIteration: iterationResponse(JobStatus.JobIteration) } }
@@ -122,8 +124,7 @@ function templateResponse(template: TaskSpec): TaskSpec {
 }
 
 /** A service's spec with Docker's defaults written out: GET /services/{id}?insertDefaults=true. */
-export function withDefaults(service: Service): Service {
-  const { Spec } = service;
+function withDefaults(Spec: ServiceSpec): ServiceSpec {
   const task = Spec.TaskTemplate;
   const updates = (config: UpdateConfig | undefined): UpdateConfig => ({
     Parallelism: 1,
@@ -141,13 +142,10 @@ export function withDefaults(service: Service): Service {
     Placement: task.Placement ?? {},
   };
   return {
-    ...service,
-    Spec: {
-      ...Spec,
-      TaskTemplate,
-      UpdateConfig: updates(Spec.UpdateConfig),
-      RollbackConfig: updates(Spec.RollbackConfig),
-    },
+    ...Spec,
+    TaskTemplate,
+    UpdateConfig: updates(Spec.UpdateConfig),
+    RollbackConfig: updates(Spec.RollbackConfig),
   };
 }
 

@@ -149,7 +149,7 @@ function withCredentialsOf(
   { revision, changes }: Target,
   record: ServiceChangeRecord,
 ): ServiceChanges {
-  // Scripts read PreviousSpec after any update. A service that was rolled back has none, and its problem is listed for that reason.
+  // The API now shows a previous spec, so a rollback should find one. A service that was rolled back keeps none, because its problem is listed for that reason.
   const isFirstUpdate = !service.PreviousSpec && !service.UpdateStatus;
   const refreshed: Service = {
     ...service,
@@ -159,7 +159,7 @@ function withCredentialsOf(
       ...service.Private,
       ...(isFirstUpdate && { PreviousRevisionID: service.Private.RevisionID }),
       RevisionID: revision.ID,
-      History: withRecord(service, record),
+      History: withRecord(service, { ...record, IsCredentialsOnly: true }),
     },
   };
   return { service: refreshed, changes: [...changes, { op: 'update', kind: 'service', object: refreshed }] };

@@ -175,4 +175,23 @@ describe('api: unusual service specs from existing clients', () => {
     await edit((spec) => spec, { 'X-Registry-Auth': btoa('{"password":"hush"}') });
     assert.equal((await inspect('web')).PreviousSpec.TaskTemplate.ContainerSpec.Image, 'nginx:1.27');
   });
+
+  it('new credentials after an update show no change of the image, and a rollback still undoes that update', async () => {
+    const images = async () => {
+      const [listed] = (await api.get('/services')).json;
+      const { PreviousSpec, Spec } = await inspect('web?insertDefaults=true');
+      assert.deepEqual(PreviousSpec, listed.PreviousSpec);
+      return [PreviousSpec, Spec].map(({ TaskTemplate }) => TaskTemplate.ContainerSpec.Image);
+    };
+    const rollBack = async () =>
+      api.post(`/services/web/update?rollback=previous&version=${(await inspect('web')).Version.Index}`, web);
+    await createOf(web);
+    await edit((spec) => ({ ...spec, TaskTemplate: { ContainerSpec: { Image: 'nginx:1.28' } } }));
+    await edit((spec) => spec, { 'X-Registry-Auth': btoa('{"password":"hush"}') });
+    assert.deepEqual(await images(), ['nginx:1.28', 'nginx:1.28']);
+    await rollBack();
+    assert.deepEqual(await images(), ['nginx:1.28', 'nginx:1.27']);
+    await rollBack();
+    assert.deepEqual(await images(), ['nginx:1.27', 'nginx:1.28']);
+  });
 });
