@@ -4,6 +4,7 @@
 #   deploy/setup.sh build   npm packages and the build only, with the Node version that Shoal is developed on (deploy/with-node), installed into the clone
 #   deploy/setup.sh test    also what the lab and its Docker clients need; without root or apt this is skipped, and the tests report what they skip
 #   deploy/setup.sh programs   only what `test` adds to `build`
+#   deploy/setup.sh ansible    only Ansible, which is large and is needed only by `npm test -- --all`
 #   deploy/setup.sh versions   only prints the versions of the outside programs that the tests use
 #   deploy/setup.sh use     npm packages and the build, with the machine's own Node
 #   deploy/setup.sh demo    also what a real engine needs (docker.io nftables iproute2 conntrack busybox-static)
@@ -82,6 +83,7 @@ need_modules() {
 
 need_node
 client_packages="/usr/lib/python3/dist-packages/docker/__init__.py:python3-docker"
+ansible_packages="/usr/lib/python3/dist-packages/ansible_collections/community/docker:ansible /usr/lib/python3/dist-packages/jsondiff:python3-jsondiff $client_packages"
 # nft and HAProxy, with all libraries that they load
 nft_packages="nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6"
 haproxy_packages="haproxy libc6 libcrypt1 libjemalloc2 liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libpcre2-8-0 libssl3t64 libstdc++6 libgcc-s1 zlib1g libzstd1"
@@ -114,7 +116,7 @@ print_versions() {
   set +e
   shopt -s nullglob
   echo "Node $(node --version) on $(uname -srm)"
-  echo "installed: $(for pair in $test_packages; do echo "${pair##*:}"; done | xargs dpkg-query --show --showformat '${Package}=${Version} ')"
+  echo "installed: $(for pair in $test_packages $ansible_packages; do echo "${pair##*:}"; done | sort -u | xargs dpkg-query --show --showformat '${Package}=${Version} ')"
   for list in deploy/engine/{,*/}complete node_modules/.cache/shoal-conda*/complete; do
     echo "${list%/complete}: $(grep . "$list" || echo 'unknown; remove this folder to unpack it again')"
   done
@@ -133,11 +135,12 @@ case $purpose in
   # The pipe carries nothing. It runs both at once, waits for both, and fails if one of them fails.
   test) need_test_programs >&2 | build ;;
   programs) need_test_programs >&2 ;;
+  ansible) install_packages lenient $ansible_packages ;;
   versions) print_versions 2>/dev/null ;;
   use | demo)
     [ "$purpose" = use ] || install_packages strict $engine_packages
     need_modules
     npm run -s build >&2
     ;;
-  *) say "usage: deploy/setup.sh build|test|programs|versions|use|demo"; exit 2 ;;
+  *) say "usage: deploy/setup.sh build|test|programs|ansible|versions|use|demo"; exit 2 ;;
 esac

@@ -66,8 +66,10 @@ function testFiles(): string[] {
 }
 
 function prepareSlowFiles(jobs: readonly Job[], { all, only }: Selection): void {
-  if (all && jobs.some(({ isQuick }) => !isQuick))
+  if (all && jobs.some(({ isQuick }) => !isQuick)) {
     spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
+    spawnSync('bash', [join(root, 'deploy', 'setup.sh'), 'ansible'], { stdio: 'inherit' });
+  }
   if (jobs.some(({ needsKernel }) => needsKernel) && !ownKernelsMissing()) {
     console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });

@@ -234,7 +234,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/services': { seconds: 51, feature: 'services' },
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
   'lab/services/three-managers': { seconds: 210 },
-  'lab/services/two-nodes': { seconds: 125 },
+  'lab/services/two-nodes': { seconds: 190 },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/from-swarm': { seconds: 300, campaignTests: ['moves the worker'] },
   'lab/setup/from-swarm-full': { seconds: 450, needsQuiet: true, isCampaign: true },

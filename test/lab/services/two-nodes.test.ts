@@ -1,5 +1,6 @@
 /** The suites that share a cluster of a manager and a worker. */
 
+import { ansibleTests } from '../clients/ansible.ts';
 import { nameTests } from '../networks/names.ts';
 import { shareCluster } from '../shared-cluster.ts';
 import { serviceExtraTests } from './service-extras.ts';
@@ -11,6 +12,7 @@ describe('lab: a manager and a worker', () => {
     {
       'slots with volumes on their node': stickySlotTests,
       'reasons, plans, order and history of services': serviceExtraTests,
+      'Ansible’s modules': ansibleTests,
       'name resolution while an agent is dead': nameTests,
     },
   );
