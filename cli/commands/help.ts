@@ -37,7 +37,7 @@ const swarmFlags: Groups = {
 const flagGroups: Readonly<Record<string, Groups>> = {
   setup: {
     'Common options': 'context dry-run open-ports managers package yes help',
-    Access: 'sudo-password-stdin no-docker-group replace-connection',
+    Access: 'sudo-password-stdin no-docker-group docker-socket replace-connection',
     Upgrades: 'upgrade ignore-doctor backup-key-file',
     'Taking over a Docker Swarm': 'from-swarm undo volume secret accept-loss',
   },
