@@ -54,6 +54,11 @@ export function makesContainer(method: string, path: string): boolean {
   return method === 'POST' && path === '/containers/create';
 }
 
+/** Returns the name of the engine's volume that the request removes. */
+export function removedVolumeIn(method: string, path: string): string | undefined {
+  return method === 'DELETE' ? /^\/volumes\/([\w.-]+)$/.exec(path)?.[1] : undefined;
+}
+
 export function showsContainers(method: string, path: string): boolean {
   return method === 'GET' && /^\/containers\/([^/]+\/)?json$/.test(path);
 }

@@ -42,6 +42,7 @@ import { containerListing } from './engine/container-filters.ts';
 import { ContainerNetworkIds } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { formatRequestHead, hijackConnection, refuseConnection } from './engine/hijack.ts';
+import { removeEngineVolume } from './engine/volume-removal.ts';
 import { addAuditHandlers } from './extensions/audit.ts';
 import { addBackupHandlers } from './extensions/backups.ts';
 import { addDataVersionHandlers } from './extensions/config-secret-versions.ts';
@@ -83,6 +84,7 @@ import {
   isHijacked,
   makesContainer,
   readTarget,
+  removedVolumeIn,
   showsContainers,
 } from './request-destination.ts';
 
@@ -148,7 +150,9 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     });
     // Drop the version prefix, because old engines refuse the version that Shoal's clients send. This response is the same in all versions.
     if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
+    const volume = removedVolumeIn(method, path);
     if (!admitted.isForEngine) app(request, response);
+    else if (volume) await removeEngineVolume(host, engine, volume, request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
     else if (showsContainers(method, path)) await showContainers(request, response);
     else await proxyRequest(engine, request, response, host.log);

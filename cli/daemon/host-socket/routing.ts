@@ -4,6 +4,7 @@ import {
   isEngineRequest,
   makesContainer,
   readTarget,
+  removedVolumeIn,
   showsContainers,
   taskIdIn,
 } from '../../../manager/api/request-destination.ts';
@@ -56,6 +57,7 @@ function routeOfPath(method: string, path: string, filters: string | null): Rout
   const atOnce = (otherwise: Fallback): Route => ({ to: 'shoald', patienceMs: 0, otherwise });
   const afterRestart = (otherwise: Fallback): Route => ({ to: 'shoald', patienceMs: restartMs, otherwise });
   if (path === '/version' || showsContainers(method, path) || taskIdIn(path)) return atOnce('engine');
+  if (removedVolumeIn(method, path)) return atOnce('engine');
   if (path === '/info') return afterRestart('engine-info');
   if (path === '/events') return asksOnlyEngine(filters) ? toEngine : atOnce('engine-until-back');
   if (makesContainer(method, path) || /^\/networks(\/|$)/.test(path)) return afterRestart('engine');

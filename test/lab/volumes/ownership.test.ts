@@ -346,6 +346,17 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal(await hostOf(await running('notes')), host);
   });
 
+  it('`docker volume rm` through a manager’s socket frees the name of a volume without users', async () => {
+    const mount = ['--mount', 'source=scratch,target=/data', '--constraint', `node.hostname==${client.name}`];
+    await create(client, 'scratch', ...mount, ...idle);
+    await running('scratch');
+    await safety.rejects(client.docker('volume', 'rm', 'scratch'), /volume is in use/);
+    await client.shoal('service', 'rm', 'scratch');
+    await waitFor('the volume to be free', 30_000, () => client.docker('volume', 'rm', 'scratch'));
+    await create(client, 'scratch', ...mount, ...idle);
+    await running('scratch');
+  });
+
   it('the node rejects a task when the volume was swapped without an engine event', async () => {
     const task = await running('notes');
     const host = await hostOf(task);

@@ -31,7 +31,13 @@ import { newRemovedVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, presentUsersOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
-import { idMaker, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
+import {
+  idMaker,
+  managedCluster,
+  pathParameter,
+  strictFlag,
+  unrestrictedCluster,
+} from '../../http/request.ts';
 import type { ApiRouter } from '../../http/router.ts';
 import { unusedCopyWarning } from './copies.ts';
 import { volumeRemoval } from './intents.ts';
@@ -71,6 +77,32 @@ export function addRemovalHandlers(router: ApiRouter, host: ApiHost): void {
       obstacleOf(store, volume) !== undefined || liveTasksOf(store, volume).length === 0;
     if (!isSlotPin(volume.Spec.Name)) await until(store, host.clock, stopWaitMs, isSettled);
     response.json(await retryOnConflict(() => remove(host, cluster, unused(), isForced)));
+  });
+}
+
+/**
+ * Removes the record of a volume that a client has just removed from this manager's engine, so that its name can be used again, as in Docker Swarm.
+ * A volume with users or with copies elsewhere keeps its record, and is then `missing`.
+ */
+export async function forgetEngineVolume(host: ApiHost, name: string): Promise<void> {
+  const membership = host.membership();
+  if (membership.kind !== 'manager') return;
+  const { store, nodeId } = membership.cluster;
+  const forgettable = () =>
+    store
+      .find('volume', 'name', name)
+      .find(
+        ({ NodeID }) =>
+          NodeID === nodeId &&
+          presentUsersOf(store, name).length === 0 &&
+          nodesWithData(store, name).every(({ ID }) => ID === nodeId),
+      );
+  // Without a quorum, the read barrier would delay the removal of every other volume.
+  if (!forgettable()) return;
+  await retryOnConflict(async () => {
+    const cluster = await unrestrictedCluster(host);
+    const volume = forgettable();
+    if (volume && !volume.Operation) await remove(host, cluster, volume, false);
   });
 }
 

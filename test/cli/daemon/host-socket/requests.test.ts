@@ -68,6 +68,7 @@ describe('the requests on the host’s Docker socket', () => {
     ['POST /exec/1234/start', 'engine'],
     [`POST /exec/${clusterExecPrefix}34/start`, 'shoald, or refusal'],
     ['POST /build', 'engine'],
+    ['DELETE /volumes/data', 'shoald, or engine'],
     ['POST /containers/create?name=a', 'shoald, or engine'],
     ['GET /networks', 'shoald, or engine'],
     ['GET /v1.23/networks', 'engine'],
