@@ -2,6 +2,7 @@
 import type { Request } from 'express';
 import { type EngineClient, engineError } from '../../../proto/engine/engine-client.ts';
 import { type Network, networkIdLabel } from '../../../proto/objects/objects.ts';
+import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { forgetRemovedContainers } from '../engine/container-networks.ts';
@@ -40,7 +41,9 @@ export async function pruneNetworks(
   });
   if (answer && answer.status !== 200) throw engineError(answer);
   const local = (answer?.json as { NetworksDeleted?: string[] | null } | undefined)?.NetworksDeleted ?? [];
-  const names = isManager ? await pruneCluster(host, request, filters, until) : [];
+  // As in Docker Swarm, `docker system prune` must be able to free a disk on a manager without a quorum.
+  const names =
+    (isManager && (await pruneCluster(host, request, filters, until).catch(ignoring('no-quorum')))) || [];
   return names.length + local.length === 0 ? null : [...local, ...names];
 }
 

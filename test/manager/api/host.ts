@@ -124,6 +124,7 @@ export class TestHost implements ApiHost {
   logLines: LogEntry[] = [];
   /** If set, the log stream ends with this error, as it does when the broker can't reach some nodes. */
   logFailure: Error | undefined;
+  barrierFailure: Error | undefined;
   lastLogRequest: LogQuery | undefined;
   engineFacts: EngineFacts | undefined;
   /** This folder is created when the first blob is stored, and TestApi removes the folder. */
@@ -268,6 +269,7 @@ export class TestHost implements ApiHost {
       preview: (changes) => preview(this.store, changes, this.clock.now(), () => newId(this.random)),
       readBarrier: async () => {
         this.barriers++;
+        if (this.barrierFailure) throw this.barrierFailure;
         await Promise.resolve();
       },
       rebalance: (service) => {

@@ -1,6 +1,7 @@
 /** Tests /networks, which combines the networks of the cluster and of the engine. */
 import assert from 'node:assert/strict';
 import { networkIdLabel } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { FakeEngine } from '../fake-engine.ts';
 import { type Answer, TestApi } from '../host.ts';
@@ -149,6 +150,11 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.deepEqual((await api.post(far)).json, { NetworksDeleted: ['old'] });
     assert.deepEqual((await api.post('/networks/prune')).json, { NetworksDeleted: ['old', 'front'] });
     assert.match(asked[0]!, /"until":\["1h"\],"label!":\["shoal\.network\.id"\]/);
+  });
+
+  it('prunes the engine’s networks without a quorum', async () => {
+    api.host.barrierFailure = new ShoalError('no-quorum', 'no leader');
+    assert.deepEqual((await api.post('/networks/prune')).json, { NetworksDeleted: ['old'] });
   });
 
   it('lists cluster networks without waiting for an engine that hangs', async () => {
