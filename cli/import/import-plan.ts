@@ -62,7 +62,7 @@ export interface SourceService extends Named {
 export type SourceTask = Pick<
   Task,
   'ServiceID' | 'Slot' | 'NodeID' | 'CreatedAt' | 'DesiredState' | 'JobIteration' | 'Status'
-> & { readonly ID: string };
+> & { readonly ID: string; readonly Spec?: object };
 
 export interface SourceSwarm {
   readonly cluster: Cluster;

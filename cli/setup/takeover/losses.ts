@@ -1,10 +1,11 @@
 /** Finds what a takeover would lose or break. In: a Swarm, and what its engines report. Out: a line for each fault, with its remedy. Pure. */
+import { isDeepStrictEqual } from 'node:util';
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { splitHostPort } from '../../../proto/syntax/host-port.ts';
-import type { SourceSwarm } from '../../import/import-plan.ts';
+import type { SourceSwarm, SourceTask } from '../../import/import-plan.ts';
 import { ownAddresses } from '../addresses.ts';
 import { clusterPort, isHealthy, isMember } from '../facts.ts';
 import { about } from '../host-faults.ts';
@@ -41,6 +42,11 @@ export interface Inspection {
 }
 
 const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_paused'];
+
+/** An update stays paused after one failed task, even if its successor runs. The Swarm shows no runtime in a task. */
+function hasCurrentSpec(task: SourceTask, { Spec }: SourceService): boolean {
+  return isDeepStrictEqual({ ...task.Spec, Runtime: '' }, { ...Spec.TaskTemplate, Runtime: '' });
+}
 
 export function imageOf({ Spec }: SourceService): string {
   return Spec.TaskTemplate.ContainerSpec?.Image ?? '';
@@ -146,9 +152,9 @@ export function serviceFaults(
     const hasGap = Mode.Replicated && slots.some(({ number }, index) => number !== index + 1);
     return about(`service ${Name}`, [
       ...(acceptedLosses.includes(Name) ? [] : losses),
-      slots.some(({ task }) => isLive(task)) &&
-        unfinishedUpdates.includes(update) &&
-        `its last update is not complete, so its tasks may run another version than it would start: ${update.endsWith('paused') ? `run "docker service rollback -d ${Name}", or go on with "docker service update -d ${Name}"` : 'wait for it'}`,
+      unfinishedUpdates.includes(update) &&
+        slots.some(({ task }) => isLive(task) && !hasCurrentSpec(task, service)) &&
+        `its last update is not complete, so its tasks may run another version than it would start: ${update.endsWith('paused') ? `go on with "docker service update -d ${Name}", or return to its previous spec with "docker service rollback -d ${Name}"` : 'wait for it'}`,
       service.JobStatus &&
         slots.some(({ task }) => hasRunningContainer(task)) &&
         'the job is running, and would begin again: wait until it has ended, or remove it',

@@ -167,6 +167,12 @@ describe('setup: the takeover of a Swarm', () => {
     });
   }
 
+  it('accepts a paused update whose tasks all have the current spec', () => {
+    const web = service('web', {}, { more: { UpdateStatus: { State: 'paused' } } });
+    const tasks = [{ ...task('web', 1, 1), Spec: web.Spec.TaskTemplate }];
+    assert.deepEqual(plan({ services: [web], tasks }).faults, []);
+  });
+
   it('goes on when the user accepts a loss, and only notes an image that no registry ever had', () => {
     assert.deepEqual(plan({ ...unpullable, hosts: anonymous }, { acceptedLosses: ['web'] }).faults, []);
     const { faults, notes } = plan({ images: [['app:1', { refusal: 'denied' }]] });
