@@ -46,7 +46,7 @@ export function imageNotes(inspection: Inspection): string[] {
     if (replaces)
       return `${image} can’t be pulled (${refusal}), so ${shortList(services)} will run the cluster’s copy from ${holders![0]}`;
     if (holders)
-      return `no registry offers ${image}, so its tasks start only on ${shortList(holders)}, as before. The cluster keeps a copy, which any node can run after "docker service update --image ${clusterHost}/${keptName} ${services[0]}"`;
+      return `no registry offers ${image}, so its tasks start only on ${shortList(holders)}, as before. The cluster keeps a copy, which any node can run after "docker service update --image ${clusterHost}/${keptName} ${services[0]}". Then write that name into the stack’s file too`;
     if (!refusal || isFromRegistry(image)) return [];
     return `no registry offers ${image}, so its tasks can start only on nodes that have it${copies.length > 1 ? `. The cluster keeps no copy, because it differs between ${shortList(copies.map(({ host }) => host))}` : ''}`;
   });

@@ -1,8 +1,12 @@
-/** Gives the cluster a copy of each image that no registry offers. In: the plan's images. Out: kept images, and their references. */
+/** Gives the cluster a copy of each image that no registry offers, and gives the copies their former names in an undo. */
+import { clusterNameOf, engineImageName } from '../../../proto/images/cluster-images.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Fleet } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { LocalImage } from './changes.ts';
+import { readWorkload } from './engines.ts';
+import { imageOf } from './losses.ts';
+import type { Survey, TakeoverRecord } from './record.ts';
 
 /** Takes the images to `manager`, which can push them without this machine's help. This is done before the outage. */
 export async function collectImages(
@@ -40,4 +44,46 @@ export async function keepImages(
     references.set(image, output.split('\n').at(-1)!);
   }
   return references;
+}
+
+export interface PrunedImage {
+  readonly host: string;
+  readonly service: string;
+  /** The Swarm's name for the image, which the host's engine no longer knows. */
+  readonly image: string;
+  /** The engine's name for the cluster's copy. */
+  readonly copy: string;
+}
+
+/** While a service runs the cluster's copy, `docker image prune -a` removes the name that the Swarm needs. */
+export async function prunedImages(
+  fleet: Fleet,
+  { hosts, cluster }: Survey,
+  { images = [] }: TakeoverRecord,
+): Promise<PrunedImage[]> {
+  if (!cluster || images.length === 0) return [];
+  const pruned: PrunedImage[] = [];
+  for (const service of (await readWorkload(fleet.host(cluster.manager).api)).services) {
+    const reference = imageOf(service);
+    const { image } = images.find(({ keptName }) => clusterNameOf(reference) === keptName) ?? {};
+    if (!image) continue;
+    const copy = engineImageName(reference);
+    for (const { name: host } of hosts) {
+      const has = (name: string) =>
+        fleet.host(host).engine.get(`/images/${name}/json`).catch(ignoring('not-found'));
+      if (!(await has(image)) && (await has(copy)))
+        pruned.push({ host, service: service.Spec.Name, image, copy });
+    }
+  }
+  return pruned;
+}
+
+/** An engine can give an image a tag, but no digest. */
+export const canBeTagged = ({ image }: PrunedImage) => !image.includes('@');
+
+export async function tagPrunedImages(fleet: Fleet, images: readonly PrunedImage[]): Promise<void> {
+  for (const { host, image, copy } of images.filter(canBeTagged))
+    await fleet.step(host, `restoring the name ${image}`, ({ engine }) =>
+      engine.post(`/images/${copy}/tag`, undefined, { repo: image }),
+    );
 }

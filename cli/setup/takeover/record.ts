@@ -24,6 +24,8 @@ export interface TakeoverRecord {
   readonly containers?: Readonly<Record<string, readonly MovedContainer[]>>;
   /** The network docker_gwbridge by host name. Nothing uses it under Shoal, so `docker system prune` removes it. */
   readonly gatewayBridges?: Readonly<Record<string, NetworkResource>>;
+  /** The images of which the cluster keeps a copy. */
+  readonly images?: readonly { readonly image: string; readonly keptName: string }[];
   readonly isImported?: true;
   readonly areContainersStarted?: true;
   readonly isUndoing?: true;

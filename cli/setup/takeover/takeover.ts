@@ -94,7 +94,12 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
   }
   const startMs = run.clock.monotonicMs();
   const stopped = await offeringUndo(
-    stopSwarm(run, manager, frozen, { ...record, layout: final.layout, volumes: final.volumes }),
+    stopSwarm(run, manager, frozen, {
+      ...record,
+      layout: final.layout,
+      volumes: final.volumes,
+      images: final.images,
+    }),
   );
   await offeringUndo(switchOver(run, manager, frozen, final, stopped, key));
   const imported = await saveNext(fleet, hosts, { ...stopped, isImported: true });

@@ -37,6 +37,7 @@ import {
   undoConstraints,
   withUndoConstraints,
 } from './layout.ts';
+import { canBeTagged, prunedImages, tagPrunedImages } from './local-images.ts';
 import { engineFault } from './losses.ts';
 import {
   type EngineHost,
@@ -67,6 +68,7 @@ export async function undo(run: Run): Promise<void> {
     return print('There is nothing to undo: these hosts are in their Swarm.');
   }
   await checkUndo(run, found, record);
+  const pruned = await prunedImages(fleet, found, record);
   const restored = found.hosts.filter(hasLeft).map(({ name }) => name);
   printPlan(
     [
@@ -81,11 +83,23 @@ export async function undo(run: Run): Promise<void> {
     ],
     [
       'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
+      ...(found.hosts.some((host) => returningContainers(host, record).length > 0)
+        ? [
+            'standalone containers get new addresses, unless they had chosen one with --ip before the takeover',
+          ]
+        : []),
+      ...pruned
+        .filter((one) => !canBeTagged(one))
+        .map(
+          ({ host, service, image, copy }) =>
+            `${host} no longer has ${image}. If the Swarm can’t pull it, run "docker service update --no-resolve-image --image ${copy} ${service}" while this command waits`,
+        ),
     ],
   );
   if (run.isDryRun) return;
   const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
   if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
+  await tagPrunedImages(fleet, pruned);
   await bringBack(run, found, record, key);
   print(
     'The Swarm runs again. Shoal and its firewall rules stay; "apt-get purge shoal" removes the package.',

@@ -170,9 +170,17 @@ describe('lab: tools and scripts after shoal setup --from-swarm', function () {
     await assertToolsWork('rebooted');
   });
 
-  it('brings the Swarm back with its socket, its containers, and the gateway bridge that a prune has removed', async () => {
+  it('brings the Swarm back with its socket, its containers, and the gateway bridge and an image’s name that a prune has removed', async () => {
     await lab.onHosts('docker network prune --force; ! docker network inspect docker_gwbridge');
+    await manager.shell('docker service update --image shoal.internal/before-shoal/site:1 site');
+    const [host] = (
+      await manager.shell("docker service ps -f desired-state=running --format '{{.Node}}' site")
+    ).split('\n');
+    const holder = host === 'h1' ? manager : worker;
+    // This is what `docker image prune -a` does to the name.
+    await holder.shell('docker rmi --force site:1');
     await lab.setUp('--from-swarm --undo --yes');
+    await holder.shell('docker image inspect site:1');
     await lab.onHosts('test ! -e /run/docker-engine.sock; test ! -e /etc/systemd/system/docker.socket.d');
     await assertToolsWork('undone');
     const bridge = 'ip -o link show docker_gwbridge; ip -o -4 address show docker_gwbridge';
