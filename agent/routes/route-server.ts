@@ -313,6 +313,7 @@ export class RouteServer {
           : []),
         ...this.#probes.problems(this.#routes.table.backends),
       ],
+      closed_addresses: this.#probes.closedAddresses(),
     };
     const text = JSON.stringify(report);
     if (text !== connection.lastReport) connection.send(report);

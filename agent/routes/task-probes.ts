@@ -41,6 +41,11 @@ export class TaskProbes {
     return this.#probes.get(server)?.isAccepted === true;
   }
 
+  closedAddresses(): string[] {
+    const closed = [...this.#probes].filter(([, { refusals }]) => refusals >= leastRefusals);
+    return [...new Set(closed.map(([server]) => splitHostPort(server).host))];
+  }
+
   /** Starts to probe the new servers of `backends`, and stops for all others. */
   follow(backends: readonly Backend[]): void {
     const present = new Set(backends.flatMap(({ servers }) => [...servers.keys()]));

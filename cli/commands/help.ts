@@ -34,6 +34,8 @@ const swarmFlags: Groups = {
     'return-within restart-grace self-healing cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',
 };
 
+const safeguardFlags = 'rollback-on-failure no-rollback-on-failure backup-first no-backup-first';
+
 const flagGroups: Readonly<Record<string, Groups>> = {
   setup: {
     'Common options': 'context dry-run open-ports managers package yes help',
@@ -45,6 +47,11 @@ const flagGroups: Readonly<Record<string, Groups>> = {
   'service update': serviceFlags,
   'swarm init': swarmFlags,
   'swarm update': swarmFlags,
+  'stack deploy': {
+    'Common options': 'compose-file env-file detach prune quiet plan-version help',
+    Images: 'resolve-image with-registry-auth',
+    Safeguards: safeguardFlags,
+  },
   'compose run': {
     'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
@@ -53,6 +60,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     'Common options': 'detach wait wait-timeout dry-run show-values format plan-version help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
     Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
+    Safeguards: safeguardFlags,
     Logs: 'timestamps no-color no-log-prefix',
   },
 };

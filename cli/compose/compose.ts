@@ -15,6 +15,7 @@ import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env
 import { canonicalTree, mergeTrees } from './merge.ts';
 import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
 import { clusterOf } from './project-cluster.ts';
+import { safeguardsOf } from './safeguards.ts';
 import { checkSchema } from './schema-check.ts';
 import { type ParsedCompose, type ReadFile, Scope } from './scope.ts';
 import { buildServiceSpec } from './service.ts';
@@ -120,6 +121,7 @@ function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: st
     places: scope.places,
     source: sourceOf(parsed.tree),
     cluster: clusterOf(toPlain(parsed.tree) as object),
+    safeguards: safeguardsOf(toPlain(parsed.tree) as object),
   };
 }
 

@@ -40,6 +40,10 @@ export interface ProgressOptions {
   readonly output: NodeJS.WriteStream;
   /** Whether the user requested a rollback, which then doesn't count as a failure. */
   readonly isRollback?: boolean;
+  /** Whether the service was changed with its stack, so that undoing it alone would leave mixed versions. */
+  readonly isOfStack?: boolean;
+  /** Called before each look at the service. Its error ends the wait. */
+  readonly check?: (() => Promise<void>) | undefined;
 }
 
 /** Resolves when every task of the service runs the newest revision. Rejects with the reason when that can't happen. */
@@ -57,10 +61,13 @@ export async function waitForService(
   let rollbackCause: string | undefined;
   try {
     while (!interrupt.signal.aborted) {
+      await options.check?.();
       const progress = await readServiceProgress(client, serviceId);
       if (progress.rollback && !progress.rollback.isOver) rollbackCause = progress.rollback.message;
       screen?.draw(progress);
-      if (progress.failure) throw new ShoalError('failed-precondition', progress.failure);
+      const undo =
+        progress.undoCommand && !options.isOfStack ? `\nTo undo, run: ${progress.undoCommand}` : '';
+      if (progress.failure) throw new ShoalError('failed-precondition', progress.failure + undo);
       if (progress.rollback?.isOver && !options.isRollback) {
         const message = rollbackCause ?? progress.rollback.message;
         throw new ShoalError('failed-precondition', `service rolled back: ${message}`);

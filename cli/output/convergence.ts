@@ -31,6 +31,8 @@ export interface ServiceProgress {
   readonly total: number;
   /** Why the service will not converge, such as `update paused: …`. */
   readonly failure: string | undefined;
+  /** The command that undoes an update that has failed. */
+  readonly undoCommand?: string;
   /** Whether an update or a rollback is in progress. */
   readonly isRolling: boolean;
   readonly isJob: boolean;
@@ -90,6 +92,8 @@ export function serviceProgress(
     done: slots.filter((slot) => slot.isDone).length,
     total: slots.length,
     failure: failureOf(service) ?? endFailure(slots),
+    ...(service.UpdateStatus?.State === 'paused' &&
+      service.PreviousSpec && { undoCommand: `shoal service rollback ${service.Spec.Name}` }),
     isRolling: isRollingOut(service),
     isJob: service.JobStatus !== undefined,
     ...(service.IsStopped && { isStopped: true }),
@@ -239,10 +243,7 @@ function rollbackOf(service: Service): ServiceProgress['rollback'] {
 function failureOf(service: Service): string | undefined {
   if (service.IsStopped) return stoppedText(service);
   const status = service.UpdateStatus;
-  if (status?.State === 'paused') {
-    const back = service.PreviousSpec ? `\nTo undo, run: shoal service rollback ${service.Spec.Name}` : '';
-    return `service update paused: ${status.Message}${back}`;
-  }
+  if (status?.State === 'paused') return `service update paused: ${status.Message}`;
   if (status?.State === 'rollback_paused') return `service rollback paused: ${status.Message}`;
   return undefined;
 }

@@ -8,12 +8,13 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /stacks': 'Lists the stacks.',
     'GET /stacks/:name': 'Returns a stack with its objects.',
     'PUT /stacks/:name':
-      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs.',
+      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
-    'GET /stacks/:name/history': 'Lists the deployments.',
+    'GET /stacks/:name/history': 'Lists the deployments, each with its `Outcome` and `Backups`.',
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
     'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',
-    'POST /stacks/:name/rollback': 'Rolls back to the deployment `?to=N`.',
+    'POST /stacks/:name/rollback':
+      'Rolls back to the deployment `?to=N`, or else to the last good one. Takes `?skipJobs=true`.',
     'POST /stacks/:name/rollback/plan': 'Plans that rollback.',
     'DELETE /stacks/:name': 'Removes a stack.',
     'POST /stacks/:name/remove/plan': 'Plans that removal, and lists the `KeptVolumes`.',

@@ -34,6 +34,7 @@ import { routeStatusExpiry } from '../routes/server-status.ts';
 import { avoidanceReconciler } from '../scheduler/avoidance.ts';
 import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
+import { deploymentOutcomes } from '../stack/outcomes.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
 import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
@@ -85,6 +86,8 @@ export function decisions(usage: UsageOf): Decisions {
   return {
     reconcilers: [
       networkReconciler(),
+      // This comes first, so that an update doesn't go on after its deployment has failed.
+      deploymentOutcomes,
       ...reconcilers,
       pairReconciler(),
       volumeOwnership,

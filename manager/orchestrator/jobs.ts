@@ -169,7 +169,17 @@ function withoutEarlierIterations({ service }: ServiceContext, slot: Slot): Slot
 
 /** Creates a slot's first task of an iteration. The task waits for tasks of earlier iterations that are still stopping. */
 function startSlot(context: ServiceContext, slot: Slot): Change {
-  return fillSlot(context, withoutEarlierIterations(context, slot));
+  const creation = fillSlot(context, withoutEarlierIterations(context, slot));
+  const { Private, JobStatus } = context.service;
+  if (
+    Private.SkippedRun !== JobStatus!.JobIteration.Index ||
+    creation.kind !== 'task' ||
+    creation.op !== 'create'
+  )
+    return creation;
+  // With a completed task, dependencies and clients need no rule for a run that was skipped.
+  const Status = { ...creation.object.Status, State: 'complete', Message: 'skipped by a rollback' } as const;
+  return { ...creation, object: { ...creation.object, Status, DesiredState: 'complete' } };
 }
 
 // ---------------------------------------------------------------- replicated jobs

@@ -26,6 +26,7 @@ import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { buildChangeRecord, managersAsAuthor, withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
+import { hasClosedPort, mayBeRolledBack } from '../model/services/watched-deployment.ts';
 import { beganAt, timestamp } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
@@ -57,6 +58,8 @@ interface Rollout extends ServiceContext {
   readonly maxFailureRatio: number;
   readonly failureAction: NonNullable<UpdateConfig['FailureAction']>;
   readonly isStartFirst: boolean;
+  /** Whether each new task must prove itself before the next old one stops, so that a rollback finds replicas that still serve. */
+  readonly isCareful: boolean;
 }
 
 /** Whether a change of `task` may let the service's update go on. */
@@ -99,14 +102,20 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
 }
 
 const updatingMessage = 'update in progress';
+/** By then a program that exits at once has exited, and the nodes have reported a closed port. */
+const carefulDelayMs = 5_000;
+const portCheckMs = 1_000;
 
 function rolloutOf(context: ServiceContext): Rollout {
   const { service } = context;
   const { config, delayMs, monitorMs } = updateTimes(service);
+  const isCareful =
+    service.UpdateStatus?.State !== 'rollback_started' && mayBeRolledBack(context.view, service);
   return {
     ...context,
+    isCareful,
     parallelism: config.Parallelism > 0 ? config.Parallelism : Number.POSITIVE_INFINITY,
-    delayMs,
+    delayMs: isCareful ? Math.max(delayMs, carefulDelayMs) : delayMs,
     monitorMs,
     maxFailureRatio: config.MaxFailureRatio ?? 0,
     failureAction: config.FailureAction || 'pause',
@@ -137,7 +146,10 @@ function slotProgress(context: Rollout, plan: SlotRepair): SlotProgress {
   );
   const lastSettled = latest(attempts.map(settledAtMs));
   const delayEndsAt = lastSettled === undefined ? 0 : beganAt(lastSettled, context) + context.delayMs;
-  const busyUntil = isUnsettled ? Number.POSITIVE_INFINITY : delayEndsAt;
+  const awaitsPort =
+    context.isCareful && attempts.some((task) => isServing(task) && hasClosedPort(context.view, task));
+  const settledUntil = awaitsPort ? Math.max(delayEndsAt, context.now + portCheckMs) : delayEndsAt;
+  const busyUntil = isUnsettled ? Number.POSITIVE_INFINITY : settledUntil;
   return { plan, outdated, isDirty, attempts, isPostponed: attempts.length < created.length, busyUntil };
 }
 

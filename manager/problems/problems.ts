@@ -29,6 +29,7 @@ import { nodeProblems } from './node-problems.ts';
 import { routeProblems } from './route-problems.ts';
 import { selfTestProblems } from './self-test-problems.ts';
 import { serviceProblems } from './service-problems.ts';
+import { stackProblems } from './stack-problems.ts';
 import { subnetProblems } from './subnet-problems.ts';
 
 const userWarningMs = 14 * 24 * 3_600_000;
@@ -64,6 +65,7 @@ export function problemsOf(
     ...view.list('volume').flatMap((volume) => laterCopyProblems(view, volume, nodes, now)),
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
+    ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),
     ...routeProblems(view, now),
     ...backupKeyProblems(view, now),
     ...backupStatuses(view, now).flatMap((status) => [

@@ -13,11 +13,6 @@ import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
 import { endedByItself, failuresWith, lostSince, stableRunMs } from '../model/services/failures.ts';
 import { worksUnobserved } from '../model/services/kept-tasks.ts';
-import { isRecent } from '../model/stored-time.ts';
-import { explainLimit, explainTask } from '../model/task-reason.ts';
-import type { View } from '../model/view.ts';
-import { listedVolume } from '../model/volume-descriptions.ts';
-import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
 import {
   isStartingAsAsked,
   lackingSince,
@@ -26,14 +21,19 @@ import {
   runs,
   type SlotState,
   slotStates,
-} from './slot-states.ts';
+} from '../model/services/slot-states.ts';
+import { isRecent } from '../model/stored-time.ts';
+import { explainLimit, explainTask } from '../model/task-reason.ts';
+import type { View } from '../model/view.ts';
+import { listedVolume } from '../model/volume-descriptions.ts';
+import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
 
 /** The grace period for a missing task. Tasks take a moment to start, and the default restart delay is 5 s. */
 const graceMs = 10_000;
 /** If different replicas keep going missing briefly, one after another, the problem is listed after this time. */
 const lackingMs = 20_000;
 /** How long an automatic rollback is listed. The service is running again, so nothing else would clear the problem. */
-const rollbackShownMs = 60 * 60_000;
+export const rollbackShownMs = 60 * 60_000;
 const clockToleranceMs = 2_000;
 const failuresOfLoop = 3;
 /** A program that exits with 0 and has at least this restart delay is assumed to run periodically on purpose. */

@@ -110,4 +110,5 @@ export const routesReport = message<RoutesReport>({
   is_known: anyValue,
   is_serving: anyValue,
   problems: list(20, routeProblem),
+  closed_addresses: list(100, address),
 });

@@ -38,7 +38,12 @@ export function serverStatusChange(
       };
     },
   );
-  const RouteServer: RouteServerStatus = { IsServing: report.is_serving === true, Problems };
+  const ClosedAddresses = report.closed_addresses ?? [];
+  const RouteServer: RouteServerStatus = {
+    IsServing: report.is_serving === true,
+    Problems,
+    ...(ClosedAddresses.length > 0 && { ClosedAddresses }),
+  };
   return sameValue(RouteServer, node.RouteServer)
     ? undefined
     : { op: 'merge', kind: 'node', id, fields: { RouteServer } };

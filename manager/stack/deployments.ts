@@ -2,9 +2,14 @@
 import type { HistoryEntry } from '../../proto/api/services.ts';
 import type { StackSummary } from '../../proto/api/stacks.ts';
 import type { RevisionId, StackId } from '../../proto/objects/ids.ts';
-import type { Service, Stack, StackDeployment } from '../../proto/objects/objects.ts';
+import type { Service, Stack } from '../../proto/objects/objects.ts';
+import type { DeployBackup, DeploymentOutcome, StackDeployment } from '../../proto/objects/stack.ts';
+import { isOneOff } from '../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { hasOnlyImages } from '../model/images/project-images.ts';
+import { timestamp } from '../model/stored-time.ts';
+import type { View } from '../model/view.ts';
+import { isDeployed, probationMs, verdictOf } from './verdict.ts';
 
 /** The number of earlier deployments that are kept. */
 const maximumDeployments = 10;
@@ -25,6 +30,9 @@ export interface NewDeployment {
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly revisions: readonly RevisionId[];
+  readonly rollsBack?: boolean | undefined;
+  readonly returnsTo?: number | undefined;
+  readonly backups?: readonly Omit<DeployBackup, 'Deployment'>[] | undefined;
 }
 
 /** Returns a stack that has no deployment yet. */
@@ -32,18 +40,107 @@ export function newStack(id: StackId, Name: string, Source: string): Stack {
   return { ...newMeta(id), Spec: { Name, Labels: {} }, Source, History: [] };
 }
 
-/** Returns the new or existing stack with a deployment of `source` added. */
-export function withDeployment(stack: Stack, source: string, deployment: NewDeployment): Stack {
-  const before = stack.Version.Index === 0 || hasOnlyImages(stack) ? undefined : currentDeployment(stack);
-  const Deployment = {
-    Number: (before?.Number ?? 0) + 1,
-    DeployedAt: new Date(deployment.now).toISOString(),
-    By: deployment.by,
-    What: deployment.what,
-    Revisions: [...deployment.revisions],
-  };
-  const History = before ? [before, ...stack.History].slice(0, maximumDeployments) : [];
-  return { ...stack, Source: source, History, Deployment };
+/** Returns the new or existing stack with a deployment of `source` added. `view` is the state before that deployment. */
+export function withDeployment(view: View, stored: Stack, source: string, deployment: NewDeployment): Stack {
+  const { by, what, now, revisions, rollsBack, returnsTo, backups = [] } = deployment;
+  const concluded = withConcludedDeployment(view, stored, now, { isUndone: returnsTo !== undefined });
+  const stack = rollsBack ? withPresentState(view, concluded, now) : concluded;
+  const proven = earlierDeployments(stack).find(isGood)?.Revisions ?? [];
+  const current = stack.Deployment?.Revisions ?? [];
+  const next = pushed(stack, source, {
+    DeployedAt: timestamp(now),
+    By: by,
+    What: what,
+    Revisions: [...revisions],
+    Outcome: { State: 'pending' },
+    Watched: revisions.filter((id) => !proven.includes(id) || !current.includes(id)),
+    ...(rollsBack && { RollsBack: true }),
+    ...(returnsTo !== undefined && { ReturnsTo: returnsTo }),
+  });
+  const made = backups.map((backup) => ({ ...backup, Deployment: next.Deployment!.Number! }));
+  return made.length > 0 ? { ...next, Backups: [...(next.Backups ?? []), ...made] } : next;
+}
+
+function isGood({ Outcome }: StackDeployment): boolean {
+  return Outcome?.State === 'good';
+}
+
+/** Returns the deployments that a further one would follow, newest first. */
+function earlierDeployments(stack: Stack): StackDeployment[] {
+  const isNew = !stack.Deployment && (stack.Version.Index === 0 || hasOnlyImages(stack));
+  return isNew ? [] : deploymentsOf(stack);
+}
+
+function pushed(stack: Stack, Source: string, deployment: Omit<StackDeployment, 'Source' | 'Number'>): Stack {
+  const earlier = earlierDeployments(stack).map(({ Watched: _, ...one }) => one);
+  const lastGood = earlier.find(isGood);
+  const History = earlier.filter((one, index) => index < maximumDeployments || one === lastGood);
+  return { ...stack, Source, History, Deployment: { Number: (earlier[0]?.Number ?? 0) + 1, ...deployment } };
+}
+
+/** Sets the outcome of the current deployment. A good deploy releases the snapshots of earlier ones. */
+export function withOutcome({ Backups = [], ...stack }: Stack, Outcome: DeploymentOutcome): Stack {
+  const Deployment = { ...stack.Deployment!, Outcome };
+  const releases = Outcome.State === 'good' && Deployment.ReturnsTo === undefined;
+  const kept = Backups.filter((one) => !releases || one.Deployment === Deployment.Number);
+  return { ...stack, Deployment, ...(kept.length > 0 && { Backups: kept }) };
+}
+
+/**
+ * Gives the current deployment its outcome, because the next one begins. It counts as good if its services run. One that has failed, or that an older
+ * release has made, must have run without a fault for a minute. One that a rollback undoes doesn't become good.
+ */
+function withConcludedDeployment(
+  view: View,
+  stack: Stack,
+  now: number,
+  { isUndone }: { isUndone: boolean },
+): Stack {
+  const { Deployment } = stack;
+  const state = Deployment?.Outcome?.State;
+  if (!Deployment?.Revisions || state === 'good') return stack;
+  if (state !== 'pending') {
+    const isSteady = !isUndone && verdictSince(view, Deployment.Revisions, now) === 'good';
+    return isSteady ? withOutcome(stack, { State: 'good' }) : stack;
+  }
+  const verdict = verdictOf(view, Deployment, { now });
+  if (verdict.kind === 'failed') return withOutcome(stack, { State: 'failed', ...verdict.failure });
+  const runs = verdict.kind === 'good' || (verdict.kind === 'ready' && !isUndone);
+  return withOutcome(stack, { State: runs ? 'good' : 'replaced' });
+}
+
+/** Judges the revisions as if they had been deployed a minute ago. */
+function verdictSince(view: View, revisions: RevisionId[], now: number) {
+  const lastMinute = { DeployedAt: timestamp(now - probationMs), Revisions: revisions, Watched: revisions };
+  return verdictOf(view, lastMinute, { now }).kind;
+}
+
+/**
+ * Records the running services as a good deployment if no deployment has them, as after `service update` or `docker stack deploy`.
+ * An automatic rollback then undoes only the deploy that has failed.
+ */
+function withPresentState(view: View, stack: Stack, now: number): Stack {
+  const services = view.find('service', 'stack', stack.Spec.Name).filter(({ Spec }) => !isOneOff(Spec));
+  const recorded = stack.Deployment?.Revisions?.filter((id) => isDeployed(view, id)) ?? [];
+  const changed = services.filter(
+    ({ ID }) => !recorded.some((id) => view.get('revision', id)?.ServiceID === ID),
+  );
+  const isRecorded = changed.length === 0 && recorded.length === (stack.Deployment?.Revisions?.length ?? 0);
+  const Revisions = services.map(({ Private }) => Private.RevisionID);
+  if (isRecorded || !['good', 'ready'].includes(verdictSince(view, Revisions, now))) return stack;
+  const What = 'the services as they ran before the next deploy';
+  return pushed(stack, stack.Source, {
+    DeployedAt: timestamp(now),
+    By: '',
+    What,
+    Revisions,
+    Outcome: { State: 'good' },
+  });
+}
+
+/** Returns the newest good deployment before the current one. */
+export function lastGoodDeployment(stack: Stack): StackDeployment | undefined {
+  return stack.History.find(isGood);
 }
 
 /** Returns all stored deployments, newest first. Deployments stored by earlier releases have no revisions for a rollback. */

@@ -35,7 +35,13 @@ import { dependencyCycle, describeCycle } from '../model/services/dependencies.t
 import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
-import { emptySummary, newStack, type StackChanges, withDeployment } from './deployments.ts';
+import {
+  emptySummary,
+  type NewDeployment,
+  newStack,
+  type StackChanges,
+  withDeployment,
+} from './deployments.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
 
@@ -52,6 +58,9 @@ export interface PlanOptions {
   readonly prune: boolean;
   /** Whether only some services of the files were selected. Such a deploy is recorded only if it changes a service. */
   readonly isPartial?: boolean;
+  /** See NewDeployment. */
+  readonly rollsBack?: boolean;
+  readonly backups?: NewDeployment['backups'];
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
@@ -256,12 +265,18 @@ class Plan {
       what: this.#describeChanges(),
       now: this.#options.now,
       revisions: this.#revisions,
+      rollsBack: this.#options.rollsBack,
+      backups: this.#options.backups,
     };
     if (!existing) {
       const empty = newStack(this.#options.newId(), this.#stackName, source);
-      this.#changes.push({ op: 'create', kind: 'stack', object: withDeployment(empty, source, deployment) });
+      this.#changes.push({
+        op: 'create',
+        kind: 'stack',
+        object: withDeployment(this.#view, empty, source, deployment),
+      });
     } else if (existing.Source !== source || this.#changes.length > 0) {
-      const object = withDeployment(existing, source, deployment);
+      const object = withDeployment(this.#view, existing, source, deployment);
       this.#changes.push({ op: 'update', kind: 'stack', object });
     }
   }

@@ -4,91 +4,191 @@
  * earlier revision needs must still exist.
  */
 
-import type { NewId, RevisionId } from '../../proto/objects/ids.ts';
-import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
+import type { NewId, RevisionId, ServiceId } from '../../proto/objects/ids.ts';
+import {
+  type Service,
+  type ServiceRevision,
+  type ServiceSpec,
+  type Stack,
+  stackLabel,
+} from '../../proto/objects/objects.ts';
 import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
+import type { StackDeployment } from '../../proto/objects/stack.ts';
+import { cronOptions } from '../../proto/options/service-options.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack } from '../model/images/project-images.ts';
+import { stackByLabel } from '../model/kinds/kind.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
+import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
-import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
+import {
+  createServiceChanges,
+  type ServiceChanges,
+  updateServiceChanges,
+} from '../model/services/service-changes.ts';
+import { slotStates } from '../model/services/slot-states.ts';
 import type { View } from '../model/view.ts';
-import { deploymentsOf, emptySummary, type StackChanges, withDeployment } from './deployments.ts';
+import {
+  deploymentsOf,
+  emptySummary,
+  lastGoodDeployment,
+  type StackChanges,
+  withDeployment,
+} from './deployments.ts';
 
 export interface RollbackOptions {
   readonly by: string;
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
+  /** Whether jobs get their earlier spec without running again. An old migration often fails on the new schema. */
+  readonly skipsJobs?: boolean;
+  /** Whether the managers undo a failed deployment. */
+  readonly isAutomatic?: boolean;
 }
 
 /**
- * The changes that roll stack `name` back to deployment `to`. Throws ShoalError 'not-found' when the stack or the
+ * The changes that roll stack `name` back to deployment `to`, or to the last good one. Throws ShoalError 'not-found' when the stack or the
  * deployment is not stored, and 'failed-precondition' when something that it needs no longer exists.
  */
-export function rollBackStack(view: View, name: string, to: number, options: RollbackOptions): StackChanges {
+export function rollBackStack(
+  view: View,
+  name: string,
+  to: number | undefined,
+  options: RollbackOptions,
+): StackChanges {
   const stack = deployedStack(view, name);
   if (!stack)
     throw new ShoalError(
       'not-found',
       `stack ${name} was not deployed by shoal, so its deployments are not stored: roll back its services one by one (service history, service rollback --to)`,
     );
-  const target = deploymentsOf(stack).find((one) => one.Number === to);
-  if (!target) {
-    const known = deploymentsOf(stack).map((one) => one.Number);
-    throw new ShoalError(
-      'not-found',
-      `stack ${name} has no deployment ${to}; available deployments: ${known.join(', ') || 'none'}`,
-    );
-  }
-  const author = { by: options.by, what: `stack rollback to ${to}` };
-  const specs = (target.Revisions ?? []).map((id) => specOf(view, name, to, id));
+  const target =
+    to === undefined ? lastGoodDeployment(stack) : deploymentsOf(stack).find((one) => one.Number === to);
+  if (target) return planRollback(view, stack, target, options);
+  const known = deploymentsOf(stack).flatMap((one) => one.Number ?? []);
+  const lack =
+    to === undefined
+      ? 'earlier deployment that is known to be good, so choose one with --to'
+      : `deployment ${to}`;
+  throw new ShoalError(
+    'not-found',
+    `stack ${name} has no ${lack}; available deployments: ${known.join(', ') || 'none'}`,
+  );
+}
+
+export function planRollback(
+  view: View,
+  stack: Stack,
+  target: StackDeployment,
+  options: RollbackOptions,
+): StackChanges {
+  const what = `stack rollback to ${target.Number}`;
+  const earlier = (target.Revisions ?? []).map((id) => revisionOf(view, stack, target, id));
   const changes: Change[] = [];
   const revisions: RevisionId[] = [];
   const summary = emptySummary();
-  for (const earlier of specs) {
-    const existing = view.find('service', 'name', earlier.Name)[0];
-    const spec = existing
-      ? withCurrentCredentials(existing, withCurrentReplicas(existing, earlier))
-      : earlier;
-    if (existing && sameServiceSpec(existing.Spec, spec)) {
-      summary.unchanged.push({ kind: 'service', name: spec.Name });
-      revisions.push(existing.Private.RevisionID);
-      continue;
-    }
-    checkNeeds(view, spec, existing);
-    const next = existing
-      ? updateServiceChanges(view, existing, { spec }, options.now, options.newId, author)
-      : createServiceChanges(spec, options.now, options.newId, author);
-    changes.push(...next.changes);
-    revisions.push(next.service.Private.RevisionID);
-    summary[existing ? 'updated' : 'created'].push({ kind: 'service', name: spec.Name });
+  const rerun: string[] = [];
+  for (const revision of earlier) {
+    const name = revision.Spec.Name;
+    const existing = view.find('service', 'name', name)[0];
+    const next = restoreService(view, revision, existing, what, options);
+    changes.push(...(next?.changes ?? []));
+    revisions.push((next?.service ?? existing!).Private.RevisionID);
+    summary[!next ? 'unchanged' : existing ? 'updated' : 'created'].push({ kind: 'service', name });
+    if (next && runsWhenChanged(next.service) && !options.skipsJobs) rerun.push(name);
   }
-  const kept = new Set(specs.map((spec) => spec.Name));
-  const surplus = view.find('service', 'stack', name).filter((service) => !kept.has(service.Spec.Name));
-  for (const { ID, Spec } of surplus) {
+  for (const { ID, Spec } of surplusServices(view, stack, earlier, options)) {
     changes.push({ op: 'remove', kind: 'service', id: ID });
     summary.removed.push({ kind: 'service', name: Spec.Name });
   }
-  if (changes.length > 0) {
-    const object = withDeployment(stack, target.Source, { ...author, now: options.now, revisions });
-    changes.push({ op: 'update', kind: 'stack', object });
+  if (rerun.length > 0)
+    summary.warnings.push(
+      `the earlier version of ${shortList(rerun)} runs again. If it fails on the present data, or holds up other services, run: shoal stack rollback --skip-jobs --to ${target.Number} ${stack.Spec.Name}`,
+    );
+  if (changes.length > 0 || options.isAutomatic) {
+    const deployment = { ...options, what, revisions, returnsTo: target.Number };
+    changes.push({
+      op: 'update',
+      kind: 'stack',
+      object: withDeployment(view, stack, target.Source, deployment),
+    });
   }
   return { changes, summary };
 }
 
-function specOf(view: View, stack: string, to: number, id: RevisionId): ServiceSpec {
+/** Returns undefined if the service needs no change. */
+function restoreService(
+  view: View,
+  revision: ServiceRevision,
+  existing: Service | undefined,
+  what: string,
+  { by, now, newId, skipsJobs, isAutomatic }: RollbackOptions,
+): ServiceChanges | undefined {
+  const spec = existing
+    ? withCurrentCredentials(existing, withCurrentReplicas(existing, revision.Spec))
+    : revision.Spec;
+  const skips = (service: Service) => skipsJobs === true && runsWhenChanged(service);
+  if (existing && sameServiceSpec(existing.Spec, spec) && !(skips(existing) && !hasCompleted(view, existing)))
+    return undefined;
+  checkNeeds(view, spec, existing);
+  // In a rollback, unlike in an update, a service never goes back to the failed spec by itself, and a scheduled job doesn't run.
+  const isRollback =
+    existing?.ID === revision.ServiceID && (isAutomatic || (skipsJobs && existing.JobStatus));
+  const next = existing
+    ? updateServiceChanges(view, existing, isRollback ? { rollbackTo: revision.ID } : { spec }, now, newId, {
+        by,
+        what,
+      })
+    : createServiceChanges(spec, now, newId, { by, what });
+  const { UpdateStatus, JobStatus, Private } = next.service;
+  const service: Service = {
+    ...next.service,
+    ...(isRollback && UpdateStatus && { UpdateStatus: { ...UpdateStatus, Message: what } }),
+    ...(skips(next.service) && { Private: { ...Private, SkippedRun: JobStatus!.JobIteration.Index } }),
+  };
+  const isOfService = (change: Change) => change.kind === 'service';
+  return {
+    service,
+    changes: next.changes.map((change) =>
+      isOfService(change) ? ({ ...change, object: service } as Change) : change,
+    ),
+  };
+}
+
+function runsWhenChanged({ JobStatus, Spec }: Service): boolean {
+  return JobStatus !== undefined && cronOptions(Spec.Labels) === undefined;
+}
+
+function hasCompleted(view: View, job: Service): boolean {
+  return slotStates(view, job).every(({ task }) => task.Status.State === 'complete');
+}
+
+/** The managers remove only what the failed deployment had, and not one-off containers or services that it had left alone. */
+function surplusServices(
+  view: View,
+  stack: Stack,
+  earlier: readonly ServiceRevision[],
+  { isAutomatic }: RollbackOptions,
+): Service[] {
+  const kept = new Set(earlier.map(({ Spec }) => Spec.Name));
+  const deployed = new Set(stack.Deployment?.Revisions?.map((id) => view.get('revision', id)?.ServiceID));
+  return view
+    .find('service', 'stack', stack.Spec.Name)
+    .filter(({ ID, Spec }) => !kept.has(Spec.Name) && (!isAutomatic || deployed.has(ID)));
+}
+
+function revisionOf(view: View, stack: Stack, deployment: StackDeployment, id: RevisionId): ServiceRevision {
   const revision = view.get('revision', id);
-  if (!revision) {
-    throw new ShoalError(
-      'failed-precondition',
-      `stack ${stack}: a service revision of deployment ${to} is no longer stored`,
-    );
-  }
-  return revision.Spec;
+  if (revision) return revision;
+  throw new ShoalError(
+    'failed-precondition',
+    `stack ${stack.Spec.Name}: a service revision of deployment ${deployment.Number} is no longer stored`,
+  );
 }
 
 function checkNeeds(view: View, spec: ServiceSpec, existing: Service | undefined): void {
@@ -101,4 +201,9 @@ function checkNeeds(view: View, spec: ServiceSpec, existing: Service | undefined
   }
   const conflict = describePortConflict(view, spec, existing?.ID);
   if (conflict) throw new ShoalError('invalid-argument', conflict);
+  // Within the stack, the same entry may pass a route on to another service.
+  const isForeign = (id: string) =>
+    stackByLabel(view.get('service', id as ServiceId)!) !== spec.Labels[stackLabel];
+  const taken = describeRouteConflict(view, spec, existing?.ID ?? '', isForeign);
+  if (taken) throw new ShoalError('taken', taken);
 }

@@ -9,13 +9,13 @@ import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { isFenced, worksUnobserved } from '../model/services/kept-tasks.ts';
+import { slotStates } from '../model/services/slot-states.ts';
 import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, mayBeRecorded, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, isExternal } from '../model/volumes/copies.ts';
 import { mirrorOn } from '../model/volumes/pairs.ts';
 import { makeContext } from '../orchestrator/slot/service-context.ts';
-import { slotStates } from '../problems/slot-states.ts';
 import { copyObstacle, isolationObstacle, notRunning, obstaclesOf, type Scene } from './obstacles.ts';
 import type { Reachability } from './reachability.ts';
 import { pairedWith, type Rehearsal, writesAlone } from './rehearsal.ts';

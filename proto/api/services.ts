@@ -2,6 +2,7 @@
 
 import type { ContainerSpec, CronRun } from '../objects/objects.ts';
 import type { DescribedUpdate, FieldChange } from '../objects/service.ts';
+import type { DeployBackup, DeploymentOutcome } from '../objects/stack.ts';
 import type { Problem } from './problems.ts';
 import type { ListedRoute } from './routes.ts';
 
@@ -16,6 +17,12 @@ export interface HistoryEntry {
   readonly Updates?: readonly DescribedUpdate[] | undefined;
   /** Whether a rollback to this entry is possible. */
   readonly IsKept: boolean;
+  /** The following fields belong to a stack's deployments, and are absent for those of 0.5.0 and earlier. */
+  readonly Outcome?: DeploymentOutcome | undefined;
+  /** Whether all services of a pending deployment run. */
+  readonly IsReady?: true | undefined;
+  readonly ReturnsTo?: number | undefined;
+  readonly Backups?: readonly DeployBackup[] | undefined;
 }
 
 /** The history of a task, and the reason for its present state. */

@@ -29,6 +29,13 @@ export interface CompiledStack {
   readonly cluster?: string | undefined;
   /** The deployed services that keep their versions of secrets and configs. */
   readonly keepVersions?: readonly string[];
+  /** The values of the file's keys, which flags override. */
+  readonly safeguards?: Safeguards;
+}
+
+export interface Safeguards {
+  readonly rollbackOnFailure?: boolean | undefined;
+  readonly backupFirst?: boolean | undefined;
 }
 
 /** Checks a stack's name by Docker's rule. Throws ShoalError 'invalid-argument'. */
@@ -83,6 +90,8 @@ export interface DeployAnswer {
   Removed: ObjectName[];
   Unchanged: ObjectName[];
   Warnings?: readonly string[] | null;
+  /** The number of the deployment that a deploy has made. Managers of 0.5.0 don't send it. */
+  Deployment?: number | undefined;
 }
 
 export interface ObjectName {

@@ -16,6 +16,8 @@ export interface Upkeep {
   readonly retention: Retention;
   /** A prefix of the snapshot id of the last successful backup. */
   readonly lastGood?: string | undefined;
+  /** Prefixes of the ids of snapshots that stay, whatever the retention says. */
+  readonly kept?: readonly string[];
   /** Whether the last check found damage, in which case an old snapshot may be the only restorable snapshot. */
   readonly isDamaged?: boolean;
   /** `all` reads all data, and `repair` repairs the repository first. A number counts the checks so far, and selects which part of the data is read. */
@@ -74,13 +76,12 @@ function withAdvice(error: unknown): unknown {
 async function makeRoom(
   restic: Restic,
   facts: SnapshotFacts,
-  { retention, lastGood }: Upkeep,
+  upkeep: Upkeep,
   isFull: boolean,
 ): Promise<boolean> {
   // Keep the last good snapshot. The newest snapshot may be incomplete, or the other volumes of its run may have no snapshot.
-  const expired = (await restic.expired(retention, facts)).filter(
-    (id) => !lastGood || !id.startsWith(lastGood),
-  );
+  const { lastGood, kept = [] } = upkeep;
+  const expired = await expiredWithout(restic, facts, upkeep, lastGood ? [...kept, lastGood] : kept);
   if (expired.length > 0 || isFull) await restic.freeSpace(expired);
   return expired.length > 0;
 }
@@ -98,13 +99,30 @@ export async function checkAndPrune(
   const isDamaged = check && check.error === undefined ? check.damage !== undefined : upkeep.isDamaged;
   let warning: string | undefined;
   try {
-    if (!isDamaged) await restic.applyRetention(upkeep.retention, facts);
+    if (!isDamaged) await applyRetention(restic, facts, upkeep);
   } catch (error) {
     warning = isShoalError(error, 'disk-full')
       ? await makeRoom(restic, facts, { ...upkeep, lastGood: id }, true).then(() => undefined, messageOf)
       : messageOf(error);
   }
   return { ...(check && { check }), ...(warning && { warning }) };
+}
+
+async function applyRetention(restic: Restic, facts: SnapshotFacts, upkeep: Upkeep): Promise<void> {
+  if (!upkeep.kept?.length) return restic.applyRetention(upkeep.retention, facts);
+  const expired = await expiredWithout(restic, facts, upkeep, upkeep.kept);
+  if (expired.length > 0) await restic.freeSpace(expired);
+}
+
+async function expiredWithout(
+  restic: Restic,
+  facts: SnapshotFacts,
+  { retention }: Upkeep,
+  kept: readonly string[],
+): Promise<string[]> {
+  return (await restic.expired(retention, facts)).filter(
+    (id) => !kept.some((prefix) => id.startsWith(prefix)),
+  );
 }
 
 async function checkOf(

@@ -60,6 +60,8 @@ export type RouteCause = 'not-installed' | 'start-failed' | 'port-denied' | 'por
 /** The state of a node's route server, according to the node's last report. */
 export interface RouteServerStatus {
   readonly IsServing: boolean;
+  /** The addresses of tasks that refuse connections on a route's port. */
+  readonly ClosedAddresses?: readonly string[];
   /**
    * `Host` is set when only that host name is affected. `Service` names the service whose tasks are the cause. `Since` is when
    * the node first reported the problem, in RFC 3339.

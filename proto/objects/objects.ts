@@ -5,10 +5,11 @@
  */
 
 import type { User } from './access.ts';
-import type { ClusterId, ConfigId, NetworkId, NodeId, RevisionId, SecretId, StackId } from './ids.ts';
+import type { ClusterId, ConfigId, NetworkId, NodeId, SecretId, StackId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Driver, Labels, Platform } from './service-spec.ts';
+import type { DeployBackup, StackDeployment } from './stack.ts';
 import type { BackupState, RequestedCheck } from './volume.ts';
 
 export type * from './image.ts';
@@ -107,25 +108,15 @@ export const networkIdLabel = 'shoal.network.id';
 export const stackLabel = 'com.docker.stack.namespace';
 
 /** A deployment of a stack. Deployments stored by version 0.1.0 have only a time and a source. */
-export interface StackDeployment {
-  DeployedAt: string;
-  Source: string;
-  /** The deployment's number, from 1. */
-  Number?: number;
-  By?: string;
-  What?: string;
-  /** The revisions of the stack's services after the deployment. */
-  Revisions?: RevisionId[];
-}
-
 export interface Stack extends Meta<StackId> {
   Spec: { Name: string; Labels: Labels };
   /** The compose files as deployed, after interpolation, in the order given. */
   Source: string;
-  /** Earlier deployments, newest first, at most 10. */
+  /** Earlier deployments, newest first: at most 10, and the last good one. */
   History: StackDeployment[];
   /** The current deployment. Absent if only older releases, which don't store this field, have deployed the stack. */
   Deployment?: Omit<StackDeployment, 'Source'>;
+  Backups?: DeployBackup[];
   /** The image for each tag of a Compose project, oldest tag first, and the last image of each service by its name. */
   Images?: { Tags: ProjectImage[]; Deployed: Record<string, string> };
 }

@@ -41,6 +41,8 @@ export interface Service extends Meta<ServiceId> {
     History?: ServiceChangeRecord[];
     /** The task whose failure last paused an update or a rollback. */
     PausedBy?: TaskId;
+    /** The iteration of a job that counts as complete without running, because a rollback has skipped it. */
+    SkippedRun?: number;
     /** Present for a job with a schedule. */
     Cron?: CronState;
     /** Present for an autoscaled service. */

@@ -89,6 +89,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'proto/backup/restic': { seconds: 19 },
   'proto/backup/targets': { seconds: 20 },
   'proto/backup/upkeep': { seconds: 22 },
+  'simulation/deploys/deploys': { seconds: 40, isLong: true, isBackground: true },
   'simulation/half-alive/half-alive': { seconds: 25, isLong: true, isBackground: true },
   'simulation/planted-bugs': { seconds: 52, isLong: true, isBackground: true },
   'simulation/replication/stories': { seconds: 8 },
@@ -101,6 +102,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/clients/ssh-hosts': { seconds: 40, hasSpeedLimits: true },
   'lab/comparison/comparison': { seconds: 181, isCampaign: true },
   'lab/comparison/requests/requests': { seconds: 45 },
+  'lab/compose/bad-releases': { seconds: 500, isCampaign: true },
   'lab/compose/builds': {
     seconds: 110,
     campaignTests: [

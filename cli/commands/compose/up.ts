@@ -1,18 +1,21 @@
 /** shoal compose up: deploys a project as a stack, and waits for it or follows its logs. */
 
 import { type Command, Option } from 'commander';
+import type { Safeguards } from '../../../proto/api/stacks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect } from '../../client/command-context.ts';
+import { safeguardsOf } from '../../compose/safeguards.ts';
 import { problemWaitMs } from '../../output/convergence.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
-import { deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
+import { chosenSafeguards, deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
+import { awaitOutcome, safeguardOptions, withUndoAdvice } from '../stack/outcome.ts';
 import { noteWhatIf } from '../what-if.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout, removeAnonymousVolumes } from './down.ts';
@@ -24,7 +27,7 @@ import { markImages } from './project-images.ts';
 import { type Goal, readinessOf, withRetries } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
-interface UpFlags extends PreparationFlags, DisplayFlags {
+interface UpFlags extends PreparationFlags, DisplayFlags, Safeguards {
   readonly detach?: boolean;
   readonly wait?: boolean;
   readonly waitTimeout?: string;
@@ -76,7 +79,7 @@ export function addUp(compose: Command, context: Context): void {
     .option('--timestamps', 'show timestamps in the logs');
   // This flag is accepted and ignored, because it describes Shoal's default behaviour.
   command.addOption(new Option('--quiet-pull').hideHelp());
-  refuseUnsupported(displayOptions(deployOptions(command)));
+  refuseUnsupported(displayOptions(safeguardOptions(deployOptions(command))));
   command.action((services: string[], flags: UpFlags) =>
     up(context, compose.opts<ProjectFlags>(), services, flags),
   );
@@ -134,7 +137,12 @@ async function up(
   const prepared = await prepareStack(context, projectFlags, services, flags);
   const { compiled, before, selected, attached, prune, hasNewImages } = prepared;
   const complete = imageVolumeStep(context, before, prepared.project.services, prepared.known, flags);
-  const request = { ...flags, prune, resolveImage: 'never', complete } as const;
+  const safeguards = chosenSafeguards(flags, safeguardsOf(prepared.project));
+  const request = { ...flags, ...safeguards, prune, resolveImage: 'never', complete } as const;
+  if (flags.renewAnonVolumes && (safeguards.rollbackOnFailure || safeguards.backupFirst))
+    throw new UsageError(
+      '-V removes data before the deploy, so add --no-rollback-on-failure and --no-backup-first',
+    );
   if (flags.renewAnonVolumes)
     await removeAnonymousVolumes(
       context,
@@ -149,7 +157,7 @@ async function up(
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
   }
-  const { routes } = await deployStack(context, before.name, compiled, {
+  const { routes, guarded } = await deployStack(context, before.name, compiled, {
     ...request,
     isPartial: services.length > 0,
     detach: true,
@@ -172,10 +180,15 @@ async function up(
     interrupt.abort();
   };
   process.once('SIGINT', onInterrupt);
-  const waiting = { before, selected, routes, signal: interrupt.signal };
+  const waiting = { before, selected, routes, guarded, signal: interrupt.signal };
   try {
     if (isDetached) {
-      await waitUntil(context, flags.wait ? 'healthy' : 'started', waiting, Number(flags.waitTimeout ?? 0));
+      await waitForDeploy(
+        context,
+        flags.wait ? 'healthy' : 'started',
+        waiting,
+        Number(flags.waitTimeout ?? 0),
+      );
       if (!interrupt.signal.aborted) await waitForRemoved(context, before);
       await noteSurvival(context, waiting, flags);
     } else await follow(context, waiting, attached, flags);
@@ -209,7 +222,22 @@ interface Waiting {
   readonly awaited?: readonly string[];
   /** The names of the new routes. */
   readonly routes?: readonly string[];
+  /** The number of the deployment, if the managers roll it back on a failure. */
+  readonly guarded?: number | undefined;
   readonly signal?: AbortSignal;
+}
+
+async function waitForDeploy(
+  context: Context,
+  goal: Goal,
+  waiting: Waiting,
+  timeoutSeconds = 0,
+): Promise<void> {
+  const { before, guarded, routes = [], signal } = waiting;
+  if (guarded === undefined)
+    return waitUntil(context, goal, waiting, timeoutSeconds).catch(withUndoAdvice(context, before.name));
+  await awaitOutcome(context, before.name, guarded, { signal, timeoutMs: timeoutSeconds * 1000 });
+  if (!signal?.aborted) await printNewRoutes(context, routes, { signal });
 }
 
 const pollMs = 250;
@@ -282,7 +310,7 @@ async function follow(
   const stack = await fetchStack(context, before.name);
   const ended = new AbortController();
   const watch = async () => {
-    await waitUntil(context, 'started', waiting);
+    await waitForDeploy(context, 'started', waiting);
     await noteSurvival(context, waiting, flags);
     const isOver = ({ services }: StackState) =>
       services.every(

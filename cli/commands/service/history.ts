@@ -29,8 +29,19 @@ function withoutVariables(entry: HistoryEntry): HistoryEntry {
   return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutVariables)).join('; ') };
 }
 
+/** What the history of a stack has in addition. */
+interface Additions {
+  readonly columns?: readonly Column<HistoryEntry>[];
+  readonly afterTable?: (entries: readonly HistoryEntry[]) => void;
+}
+
 /** Adds the `history` subcommand. `path` is the API path of the objects. */
-export function addHistory(noun: Command, context: Context, path: 'services' | 'stacks'): void {
+export function addHistory(
+  noun: Command,
+  context: Context,
+  path: 'services' | 'stacks',
+  additions: Additions = {},
+): void {
   const what = path === 'services' ? 'service' : 'stack';
   listOptions(
     noun.command('history').description(`show the change history of a ${what}`).argument(`<${what}>`),
@@ -44,10 +55,11 @@ export function addHistory(noun: Command, context: Context, path: 'services' | '
       const isComplete = flags.showValues || (flags.format !== undefined && flags.format !== 'table');
       printList(
         isComplete ? entries : entries.map(withoutVariables),
-        columns,
+        [...columns, ...(additions.columns ?? [])],
         (row) => String(row.Number),
         flags,
       );
+      if (flags.format === undefined) additions.afterTable?.(entries);
     });
 }
 

@@ -6,7 +6,7 @@ import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { stoppedText } from '../../../proto/objects/service.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
-import { waitForService } from '../../output/convergence-progress.ts';
+import { type ProgressOptions, waitForService } from '../../output/convergence-progress.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
@@ -23,6 +23,7 @@ export async function waitForConvergence(
   context: Context,
   serviceId: string,
   flags: WaitFlags & { readonly rollback?: unknown },
+  more: Pick<ProgressOptions, 'isOfStack' | 'check'> = {},
 ): Promise<void> {
   if (flags.detach) return;
   const service = await context.client().get<Service>(`/services/${serviceId}`);
@@ -35,6 +36,7 @@ export async function waitForConvergence(
     clock: context.clock,
     output: process.stderr,
     isRollback: flags.rollback === true,
+    ...more,
   });
 }
 

@@ -6,6 +6,7 @@ import {
   type DeployAnswer,
   deployBody,
   type ObjectName,
+  type Safeguards,
   servicesFilter,
 } from '../../../proto/api/stacks.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
@@ -18,6 +19,8 @@ import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings, waitForConvergence } from '../service/service-edit.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
+import { backUpStack } from './backup-first.ts';
+import { awaitOutcome, withUndoAdvice } from './outcome.ts';
 
 /** A callback that receives the specs with resolved images, and the registry credentials keyed by service name. */
 export type CompleteSpecs = (
@@ -35,7 +38,8 @@ interface RequestFlags {
 }
 
 export type DeployFlags = RequestFlags &
-  WaitFlags & {
+  WaitFlags &
+  Safeguards & {
     readonly planVersion?: string;
     /** Whether only some services of the files were selected. */
     readonly isPartial?: boolean;
@@ -53,14 +57,25 @@ function keepQuery({ keepVersions = [] }: CompiledStack) {
   return { keep: keepVersions.join(',') || undefined };
 }
 
-/** Deploys the stack. Returns the names of its new routes. */
+/** The flags override the keys of the file. */
+export function chosenSafeguards(flags: Safeguards, ofFile: Safeguards = {}): Safeguards {
+  return {
+    rollbackOnFailure: flags.rollbackOnFailure ?? ofFile.rollbackOnFailure,
+    backupFirst: flags.backupFirst ?? ofFile.backupFirst,
+  };
+}
+
+/** Deploys the stack. Returns the names of its new routes, and the deployment's number if the managers roll it back on a failure. */
 export async function deployStack(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: DeployFlags,
-): Promise<{ routes: string[] }> {
-  const { body, routes } = await requestOf(context, name, compiled, flags);
+): Promise<{ routes: string[]; guarded: number | undefined }> {
+  const { body: plain, routes } = await requestOf(context, name, compiled, flags);
+  // Older managers refuse these fields, as they should.
+  const asked = { ...plain, ...(flags.rollbackOnFailure && { RollbackOnFailure: true }) };
+  const body = flags.backupFirst ? await withBackups(context, name, compiled, asked, flags) : asked;
   const done = await context.client().put<DeployAnswer>(stackPath(name), body, {
     planVersion: flags.planVersion,
     partial: flags.isPartial ? 'true' : undefined,
@@ -70,9 +85,27 @@ export async function deployStack(
   await warnOfUnsavedImageVolumes(context.client(), compiled.services);
   if (flags.keepsStdoutFree) printChanges(done, printNote);
   else report(done);
-  await waitForStack(context, name, done, flags);
+  const guarded = flags.rollbackOnFailure ? done.Deployment : undefined;
+  if (guarded === undefined)
+    await waitForStack(context, name, done, flags).catch(withUndoAdvice(context, name));
+  else if (!flags.detach) await awaitOutcome(context, name, guarded, flags);
   await printNewRoutes(context, routes, flags);
-  return { routes };
+  return { routes, guarded };
+}
+
+/** The plan comes first, because a deploy that is refused or changes nothing needs no backup. */
+async function withBackups(
+  context: Context,
+  name: string,
+  compiled: CompiledStack,
+  body: object,
+  flags: WaitFlags,
+): Promise<object> {
+  const plan = await context
+    .client()
+    .post<DeployAnswer>(`${stackPath(name)}/plan`, { ...body, BackedUp: [] }, keepQuery(compiled));
+  const hasChanges = plan.Created.length + plan.Updated.length + plan.Removed.length > 0;
+  return hasChanges ? { ...body, BackedUp: await backUpStack(context, name, flags) } : body;
 }
 
 /** Throws if the managers would refuse the deploy. `isQuiet` leaves the warnings to the deploy that follows. */
@@ -155,14 +188,17 @@ export async function waitForStack(
   name: string,
   done: DeployAnswer,
   flags: WaitFlags,
+  /** Only a rollback has this check, whose error ends the wait. */
+  check?: () => Promise<void>,
 ): Promise<void> {
   if (flags.detach) return;
   const changed = [...done.Created, ...done.Updated].map((one) => one.Name);
   for (const service of await fetchServices(context, [`label=${stackLabel}=${name}`])) {
     if (!flags.quiet) printNote(service.Spec.Name);
     // An unchanged service may still report an earlier rollback, which doesn't mean that this deployment failed.
-    const rollback = !changed.includes(service.Spec.Name);
-    await waitForConvergence(context, service.ID, { ...flags, rollback });
+    const rollback =
+      !changed.includes(service.Spec.Name) || (check !== undefined && service.JobStatus !== undefined);
+    await waitForConvergence(context, service.ID, { ...flags, rollback }, { isOfStack: true, check });
   }
 }
 

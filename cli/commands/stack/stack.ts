@@ -17,20 +17,20 @@ import { showValuesOption } from '../../output/plan-summary.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { refuseFlags } from '../../usage-error.ts';
-import { addHistory } from '../service/history.ts';
 import { fetchServices, serviceColumns } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { type ComposeFlags, compiler, compileStack, composeInput, composeOptions } from './compose-files.ts';
 import {
+  chosenSafeguards,
   type DeployFlags,
   deployStack,
   type PlanFlags,
   printPlan,
-  report,
   stackPath,
-  waitForStack,
 } from './deploy.ts';
+import { safeguardOptions } from './outcome.ts';
+import { addStackHistory, addStackRollback } from './rollback.ts';
 
 interface ListedStack {
   Name: string;
@@ -60,7 +60,7 @@ export function addStackCommands(program: Command, context: Context): void {
     printList(services, serviceColumns, (row) => row.ID, flags);
   });
   addRemove(stack, context);
-  addHistory(stack, context, 'stacks');
+  addStackHistory(stack, context);
   addStackRollback(stack, context);
   const config = composeOptions(
     stack.command('config').description('output the final compose file, after merging and interpolation'),
@@ -119,27 +119,15 @@ function addDeploy(stack: Command, context: Context): void {
       '--plan-version <version>',
       'deploy only if the plan still has this version, which `stack plan` prints',
     );
-  waitOptions(composeOptions(registryOptions(command))).action(
+  waitOptions(safeguardOptions(composeOptions(registryOptions(command)))).action(
     async (name: string, flags: ComposeFlags & DeployFlags) => {
-      await deployStack(context, name, await compileStack(name, flags), flags);
+      const compiled = await compileStack(name, flags);
+      await deployStack(context, name, compiled, {
+        ...flags,
+        ...chosenSafeguards(flags, compiled.safeguards),
+      });
     },
   );
-}
-
-function addStackRollback(stack: Command, context: Context): void {
-  const command = stack
-    .command('rollback')
-    .description('roll back a stack to an earlier deployment')
-    .argument('<stack>')
-    .requiredOption('--to <number>', 'deployment to roll back to (see `stack history`)');
-  waitOptions(command).action(async (name: string, flags: WaitFlags & { readonly to: string }) => {
-    const done = await context
-      .client()
-      .post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, { to: flags.to });
-    printWarnings(done.Warnings);
-    report(done);
-    await waitForStack(context, name, done, flags);
-  });
 }
 
 function addPlan(stack: Command, context: Context): void {

@@ -50,7 +50,9 @@ export function addVolumeBackup(volume: Command, context: Context): void {
       "back up a volume to the cluster's backup target, together with the volumes that are mounted with it",
     )
     .argument('<volume>')
-    .action((name: string, flags: WaitFlags & CheckFlags) => backUp(context, name, flags));
+    .action((name: string, flags: WaitFlags & CheckFlags) =>
+      backUpVolume(context, name, flags).then(() => {}),
+    );
   listOptions(volume.command('snapshots'))
     .description('list the backups of a volume, even if the volume is not in this cluster')
     .argument('<volume>')
@@ -79,12 +81,20 @@ export function addVolumeBackup(volume: Command, context: Context): void {
     .action((name: string, snapshot: string, flags: RestoreFlags) => restore(context, name, snapshot, flags));
 }
 
-async function backUp(context: Context, name: string, flags: WaitFlags & CheckFlags): Promise<void> {
+/** Returns the names of all volumes that are saved with this one. */
+export async function backUpVolume(
+  context: Context,
+  name: string,
+  flags: WaitFlags & CheckFlags,
+): Promise<readonly string[]> {
   const client = context.client();
   const { ID, Volumes } = await client.post<StartedOperation>(`${volumePath(name)}/backup`, undefined, {
     check: checkOf(flags),
   });
-  if (flags.detach) return print(`The backup of ${Volumes.join(', ')} has started.`);
+  if (flags.detach) {
+    print(`The backup of ${Volumes.join(', ')} has started.`);
+    return Volumes;
+  }
   await followOperation(context, name, ID, progressLine(context, flags));
   for (const one of Volumes) {
     const { Backup = {} } = await getVolume(client, one);
@@ -94,6 +104,7 @@ async function backUp(context: Context, name: string, flags: WaitFlags & CheckFl
     if (Warning) printNote(`old snapshots of ${one} were not removed: ${Warning}`);
     reportCheck(Backup, flags, `volume ${one}`, `shoal volume backup ${one}`);
   }
+  return Volumes;
 }
 
 async function restore(context: Context, name: string, wanted: string, flags: RestoreFlags): Promise<void> {

@@ -3,11 +3,13 @@
 import type { Request } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
+import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
 import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
+import { verdictOf } from '../../stack/verdict.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { buildRemovalPlan } from '../http/plans.ts';
@@ -18,10 +20,12 @@ import {
   managedCluster,
   pathParameter,
   query,
+  strictFlag,
   versionParameter,
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
+import { requireNewManagers } from '../validation/safeguards.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { buildStackPlan, commitStackChanges, stackSummaryAnswer } from './stacks.ts';
 
@@ -58,6 +62,9 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
     }
     const stack = lookup(store, 'stack', name);
     if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
+    const isReady = (one: StackDeployment) =>
+      one.Outcome?.State === 'pending' &&
+      ['ready', 'good'].includes(verdictOf(store, one, { now: host.clock.now() }).kind);
     return deploymentsOf(stack).map(
       (one): HistoryEntry => ({
         Number: one.Number ?? 0,
@@ -66,6 +73,10 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
         What: one.What ?? '',
         Updates: [{ Summary: one.What ?? '', Changes: [] }],
         IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
+        Outcome: one.Outcome,
+        IsReady: isReady(one) || undefined,
+        ReturnsTo: one.ReturnsTo,
+        Backups: stack.Backups?.filter(({ Deployment }) => Deployment === one.Number),
       }),
     );
   });
@@ -105,9 +116,16 @@ async function planServiceRollback(host: ApiHost, request: Request) {
 }
 
 function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => StackChanges {
-  const to = readNumber(query(request, 'to'));
+  const to = query(request, 'to') === '' ? undefined : readNumber(query(request, 'to'));
+  const skipsJobs = strictFlag(request, 'skipJobs');
   return (cluster) => {
-    const options = { by: authorOf(request, cluster), now: host.clock.now(), newId: idMaker(host) };
+    if (skipsJobs) requireNewManagers(cluster.store, '--skip-jobs');
+    const options = {
+      skipsJobs,
+      by: authorOf(request, cluster),
+      now: host.clock.now(),
+      newId: idMaker(host),
+    };
     const planned = rollBackStack(cluster.store, pathParameter(request, 'name'), to, options);
     for (const change of planned.changes) {
       if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);

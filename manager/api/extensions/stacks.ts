@@ -8,7 +8,7 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
 import { type CompiledStack, checkStackName } from '../../../proto/api/stacks.ts';
-import { type Labels, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
@@ -43,6 +43,7 @@ import {
 import type { ReadOptions } from '../validation/fields.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
+import { checkRollbackTarget, readSafeguards } from '../validation/safeguards.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
@@ -81,12 +82,17 @@ export function addStackHandlers(router: ApiRouter, host: ApiHost): void {
 /** Deploys the stack atomically in one log entry. With planVersion, the deploy is refused unless its changes still match that plan. */
 async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
   const plan = deployPlanner(host, request);
-  const { answer } = await commitPlanned(host, request, (cluster) => {
+  const { answer, changes } = await commitPlanned(host, request, (cluster) => {
     const planned = plan(cluster);
     requireShownPlan(request, () => buildPlan(cluster, planned.changes, planned.answer));
     return planned;
   });
-  return answer;
+  return { ...answer, Deployment: deployedBy(changes)?.Deployment?.Number };
+}
+
+/** Returns the stack as the changes leave it, if they add a deployment. */
+function deployedBy(changes: readonly Change[]): Stack | undefined {
+  return changes.flatMap((change) => (change.kind === 'stack' && 'object' in change ? change.object : []))[0];
 }
 
 /**
@@ -146,6 +152,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       { ...compiled, services, keepVersions: query(request, 'keep').split(',') },
       body.Source,
       {
+        ...readSafeguards(cluster.store, body),
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
         by: authorOf(request, cluster),
@@ -155,6 +162,8 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         check: stackObjectChecks(cluster.store, isPreview),
       },
     );
+    const stack = deployedBy(changes);
+    if (stack) checkRollbackTarget(cluster.store, caller, stack);
     const warnings = [
       ...named.warnings,
       ...mountWarningsAfter(cluster.store, changes, services),
@@ -235,6 +244,7 @@ function summary(view: View, name: string): Record<string, unknown> {
     History: _history,
     Deployment: _present,
     Images: _images,
+    Backups: _backups,
     ...withObject
   } = stack ?? {};
   return {

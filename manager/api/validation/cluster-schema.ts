@@ -193,6 +193,9 @@ const stackRequest = z.strictObject({
   Prune: flag,
   /** Maps each service's name to the registry credentials for its image, in the format of X-Registry-Auth. */
   Credentials: map,
+  RollbackOnFailure: flag,
+  /** The volumes whose last backup was made for this deploy. */
+  BackedUp: texts,
 });
 
 /** Body of PUT /stacks/{name}. Its specs are read separately. */

@@ -162,7 +162,7 @@ function refusalOfService(
 }
 
 /** No grant gives access to a secret that the cluster itself uses. */
-function refusalOfSpec(
+export function refusalOfSpec(
   view: View,
   caller: Caller,
   spec: ServiceSpec,

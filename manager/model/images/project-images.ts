@@ -31,7 +31,7 @@ export function deployedStack(view: View, name: string): Stack | undefined {
 
 export function stackRemoval(stack: Stack): Change {
   if (!stack.Images) return { op: 'remove', kind: 'stack', id: stack.ID };
-  const { Deployment: _, ...rest } = stack;
+  const { Deployment: _deployment, Backups: _backups, ...rest } = stack;
   return { op: 'update', kind: 'stack', object: { ...rest, Source: '', History: [] } };
 }
 

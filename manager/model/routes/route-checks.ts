@@ -66,8 +66,16 @@ export function describeTakenRoute(claim: string, holder: string): string {
 }
 
 /** Describes a route of `spec` that a service other than `self` already has. */
-export function describeRouteConflict(view: View, spec: ServiceSpec, self: string): string | undefined {
-  const isOther = (claim: string) => (view.claims.holder(claim)?.id ?? self) !== self;
+export function describeRouteConflict(
+  view: View,
+  spec: ServiceSpec,
+  self: string,
+  counts: (holder: string) => boolean = () => true,
+): string | undefined {
+  const isOther = (claim: string) => {
+    const holder = view.claims.holder(claim)?.id ?? self;
+    return holder !== self && counts(holder);
+  };
   const claim = routeClaims(spec).find(isOther);
   const holder = claim && view.get('service', view.claims.holder(claim)!.id as never);
   return holder ? describeTakenRoute(claim, holder.Spec.Name) : undefined;

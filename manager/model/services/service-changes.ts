@@ -120,13 +120,7 @@ export function updateServiceChanges(
     Spec,
     Endpoint: endpointOf({ Spec, Endpoint: service.Endpoint }),
     PreviousSpec: service.Spec,
-    ...(isRollback && {
-      UpdateStatus: {
-        State: 'rollback_started',
-        StartedAt: timestamp(now),
-        Message: 'manually requested rollback',
-      },
-    }),
+    ...(isRollback && { UpdateStatus: rollbackStatus(service, now) }),
     ...(job && { JobStatus: job.JobStatus }),
     Private: {
       ...keptPrivate,
@@ -138,6 +132,14 @@ export function updateServiceChanges(
     },
   };
   return { service: next, changes: [...target.changes, { op: 'update', kind: 'service', object: next }] };
+}
+
+/** A job has no rolling update that would end its rollback. */
+function rollbackStatus({ JobStatus }: Service, now: number): UpdateStatus {
+  const status = { StartedAt: timestamp(now), Message: 'manually requested rollback' };
+  return JobStatus
+    ? { ...status, State: 'rollback_completed', CompletedAt: timestamp(now) }
+    : { ...status, State: 'rollback_started' };
 }
 
 /**

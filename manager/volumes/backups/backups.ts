@@ -91,7 +91,10 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     node: run.nodeName(first.NodeID),
     volumes: volumes.map((volume) => ({
       ...sourceOf(volume),
-      upkeep: planUpkeep(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
+      upkeep: {
+        ...planUpkeep(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
+        ...keptSnapshots(view, volume),
+      },
       stack: volume.Spec.Labels[stackLabel] ?? '',
       series: seriesOf(volume),
     })),
@@ -102,6 +105,13 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     retention: serviceOption(service?.Spec.Labels ?? {}, 'backup.keep'),
     lostHosts: lostHosts(view, first.Backup),
   };
+}
+
+/** The snapshots that were made before a stack's deploys. */
+function keptSnapshots(view: View, { Spec }: Volume): { kept?: string[] } {
+  const backups = view.list('stack').flatMap(({ Backups = [] }) => Backups);
+  const kept = backups.filter(({ Volume }) => Volume === Spec.Name).map(({ Snapshot }) => Snapshot);
+  return kept.length > 0 ? { kept } : {};
 }
 
 function methodOf(view: View, volume: Volume, service: Service | undefined): BackupMethod {

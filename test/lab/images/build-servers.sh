@@ -80,7 +80,7 @@ SCRIPT
 server_python() {
   # Names the libraries' dependencies for the same reason.
   unpack python3.11-minimal libpython3.11-{minimal,stdlib} \
-    python3-{psycopg2,redis,tornado,async-timeout,deprecated,packaging,typing-extensions,wrapt}
+    python3-{alembic,mako,markupsafe,sqlalchemy,psycopg2,redis,tornado,async-timeout,deprecated,packaging,typing-extensions,wrapt}
   (cd "$packages" && cp -a --parents usr/bin/python3.11 usr/lib/python3{,.11} "$root")
   ln -s python3.11 "$root/usr/bin/python3"
   add_libraries "$root"/usr/{bin/python3.11,lib/python3.11/lib-dynload/_{ssl,hashlib}.*.so,lib/python3/dist-packages/psycopg2/*.so}

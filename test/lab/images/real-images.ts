@@ -8,7 +8,7 @@
  * - mariadb: port 3306, data in /var/lib/mysql; needs MARIADB_ROOT_PASSWORD, MARIADB_DATABASE, MARIADB_USER and MARIADB_PASSWORD,
  *   and imports /docker-entrypoint-initdb.d/*.sql at its first start; has mariadb, mariadb-admin and mariadb-dump.
  * - rabbitmq: port 5672, user guest, data in /var/lib/rabbitmq; has amqp-declare-queue, amqp-publish and amqp-get.
- * - python: has python3 with psycopg2, redis and tornado.
+ * - python: has python3 with alembic, psycopg2, redis and tornado.
  * - glibc-client, musl-client: `resolve NAME` prints the addresses from getaddrinfo, and `resolve NAME COUNT` the median
  *   latency in microseconds. glibc-client also has kdig.
  */

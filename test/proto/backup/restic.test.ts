@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { realClock } from '../../../cli/runtime.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
+import { checkAndPrune } from '../../../proto/backup/upkeep.ts';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
 import { waitClosely } from '../../lab/lab.ts';
 import { prepareRepository } from './test-repository.ts';
@@ -149,6 +150,18 @@ for (const [release, folder] of [
           ['shoal', '/proc/self/cwd/_data', 'run=r3'],
           ['shoal', '/proc/self/cwd/_data', 'run=r5'],
         ],
+      );
+    });
+
+    it('keeps the snapshot of a deploy, whatever the retention says', async () => {
+      const own = { ...facts, series: 'deploys' };
+      const save = (run: string) => resticWith().backup(nodeDirectory(run), '_data', { ...own, run }, true);
+      const [kept, _expired, last] = [await save('d1'), await save('d2'), await save('d3')];
+      await checkAndPrune(resticWith(), last, own, { retention: { last: 1 }, kept: [kept.slice(0, 8)] });
+      const left = (await resticWith().snapshots())!.filter(({ series }) => series === own.series);
+      assert.deepEqual(
+        left.map(({ run }) => run),
+        ['d1', 'd3'],
       );
     });
 

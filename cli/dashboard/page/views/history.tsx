@@ -3,6 +3,7 @@
 import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import type { HistoryEntry, Run, RunsAnswer } from '../../../../proto/api/services.ts';
+import { outcomeText } from '../../../../proto/objects/stack.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { RollBackAction, type Target } from '../actions/planned-change.tsx';
 import { useApi } from '../data/api.ts';
@@ -49,6 +50,9 @@ export function History({ kind, name, version }: Target & { version: number }) {
           timeColumn('Time', ({ At }) => At),
           { title: 'By', value: ({ By }) => By },
           { title: 'Change', value: linesOf },
+          ...(kind === 'stack'
+            ? [{ title: 'Outcome', value: ({ Outcome }: HistoryEntry) => outcomeText(Outcome) }]
+            : []),
           { title: 'Action', value: () => '', show: rollBack },
         ]}
       />

@@ -12,6 +12,7 @@ import { autoscaler } from '../../../../manager/orchestrator/autoscale.ts';
 import { reconcilers as plain } from '../../../../manager/orchestrator/orchestrator.ts';
 import { avoidanceReconciler } from '../../../../manager/scheduler/avoidance.ts';
 import { schedulerReconciler } from '../../../../manager/scheduler/scheduler.ts';
+import { deploymentOutcomes } from '../../../../manager/stack/outcomes.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
@@ -44,7 +45,12 @@ export class World {
   #steadySince = this.now;
   /** Tasks' resource usage, as their agents would report it. */
   readonly usage = new Map<string, TaskUsage>();
-  readonly #reconcilers = [...plain, volumeOwnership, autoscaler((id) => this.usage.get(id))];
+  readonly #reconcilers = [
+    deploymentOutcomes,
+    ...plain,
+    volumeOwnership,
+    autoscaler((id) => this.usage.get(id)),
+  ];
   #dirty: Set<string>[];
   readonly #hasRealScheduler: boolean;
 

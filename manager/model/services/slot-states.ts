@@ -1,14 +1,14 @@
-/** Summarizes the state of a service's slots for the problem rules. Pure. */
+/** Summarizes the state of a service's slots for the problem rules and for the outcome of a deployment. Pure. */
 
-import type { Failures, Service, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
-import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
-import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
-import { clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
-import { endedByItself, failuresWith, lostSince, notRunningSince } from '../model/services/failures.ts';
-import { isRecent } from '../model/stored-time.ts';
-import type { View } from '../model/view.ts';
+import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
+import { compareTaskStates, currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { waitsOnFullNetwork } from '../networks/address-supply.ts';
+import { clusterAttachments, hasAddresses } from '../networks/network-attachment.ts';
+import { isRecent } from '../stored-time.ts';
+import type { View } from '../view.ts';
+import { endedByItself, failuresWith, lostSince, notRunningSince } from './failures.ts';
 
 /** A task that a user started may take this long to pull its image and become healthy. */
 export const longestStartMs = 5 * 60_000;

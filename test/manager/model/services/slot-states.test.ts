@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { lackingSince, type SlotState } from '../../../manager/problems/slot-states.ts';
-import { makeTask } from '../orchestrator/world/objects.ts';
+import { lackingSince, type SlotState } from '../../../../manager/model/services/slot-states.ts';
+import { makeTask } from '../../orchestrator/world/objects.ts';
 
 /** Returns a slot that was empty from `fromMs` until `untilMs`, or that is still empty without `untilMs`. */
 function gap(fromMs: number, untilMs?: number): SlotState {
@@ -9,7 +9,7 @@ function gap(fromMs: number, untilMs?: number): SlotState {
   return { isFilled, task, isFinished: false, failures: undefined, emptySinceMs: fromMs };
 }
 
-describe('manager/problems/slot-states: the time at which a service began to lack replicas', () => {
+describe('manager/model/services/slot-states: the time at which a service began to lack replicas', () => {
   for (const [what, slots, expected] of [
     ['no time without slots', [], undefined],
     ['no time when all slots are filled', [gap(10, 20), gap(15, 30)], undefined],

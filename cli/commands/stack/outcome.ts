@@ -1,0 +1,157 @@
+/** Follows a deployment to its outcome, and says how to undo one that has failed. */
+import type { Command } from 'commander';
+import type { HistoryEntry } from '../../../proto/api/services.ts';
+import type { DeployBackup, DeploymentFailure } from '../../../proto/objects/stack.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import type { Context } from '../../client/command-context.ts';
+import { printNote } from '../../output/output.ts';
+import { lastLogLines } from '../service/logs.ts';
+
+const pollMs = 500;
+const shownLines = 20;
+/** An election and a manager's restart are over by then. */
+const silenceMs = 60_000;
+
+export function safeguardOptions(command: Command): Command {
+  return command
+    .option(
+      '--rollback-on-failure',
+      'let the managers roll the stack back if the deploy fails, and wait for the outcome',
+    )
+    .option('--no-rollback-on-failure', 'ignore x-shoal-rollback-on-failure in the file')
+    .option('--backup-first', 'back up the volumes before anything changes')
+    .option('--no-backup-first', 'ignore x-shoal-backup-first in the file');
+}
+
+/** Returns the newest deployment first. */
+export function fetchHistory(context: Context, stack: string): Promise<HistoryEntry[]> {
+  return context.client().get(`/stacks/${encodeURIComponent(stack)}/history`);
+}
+
+export interface OutcomeWait {
+  readonly quiet?: boolean | undefined;
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Resolves when deployment `number` is good. After a failure, it waits for the managers' rollback, and throws. */
+export async function awaitOutcome(
+  context: Context,
+  stack: string,
+  number: number,
+  wait: OutcomeWait,
+): Promise<void> {
+  const say = (line: string) => wait.quiet || printNote(line);
+  say(
+    `Waiting for deployment ${number}. If it fails, the managers roll it back, also if you end this command.`,
+  );
+  const ready = await follow(context, stack, number, wait, ({ IsReady }) => IsReady === true);
+  if (ready?.IsReady) say('All services run, and are watched for a minute.');
+  const { Outcome } = (await follow(context, stack, number, wait, () => false)) ?? {};
+  if (Outcome === undefined) return;
+  if (Outcome.State === 'good') return void say(`Deployment ${number} is good.`);
+  if (Outcome.State !== 'failed')
+    throw new ShoalError(
+      'conflict',
+      `the stack was changed again before deployment ${number} had an outcome, so that is not rolled back`,
+    );
+  await printLastLines(context, Outcome);
+  const failure = `deployment ${number} has failed: ${failureText(Outcome)}`;
+  if (!Outcome.IsRolledBack)
+    throw new ShoalError(
+      'failed-precondition',
+      `${failure}\nIt was not rolled back, because ${Outcome.NoRollback}. Nothing was removed.`,
+    );
+  say(`Deployment ${number} has failed, and is being rolled back.`);
+  const rollback = await follow(
+    context,
+    stack,
+    number + 1,
+    { signal: wait.signal },
+    ({ IsReady }) => IsReady === true,
+  );
+  const lines = [failure, ...(rollback ? [rollbackText(stack, rollback)] : [])];
+  if (rollback) lines.push(...restoreLines(await fetchHistory(context, stack), rollback.ReturnsTo!));
+  throw new ShoalError('failed-precondition', lines.join('\n'));
+}
+
+/** Returns the deployment once it has an outcome or `isEnough`, and undefined after an interruption. */
+async function follow(
+  context: Context,
+  stack: string,
+  number: number,
+  { signal, timeoutMs }: OutcomeWait,
+  isEnough: (deployment: HistoryEntry) => boolean,
+): Promise<HistoryEntry | undefined> {
+  const { clock } = context;
+  const startMs = clock.monotonicMs();
+  for (let answeredMs = startMs; !signal?.aborted; await delay(clock, pollMs)) {
+    const history = await fetchHistory(context, stack).catch((error) => {
+      if (isShoalError(error, 'not-found') || clock.monotonicMs() - answeredMs > silenceMs) throw error;
+    });
+    if (!history) continue;
+    answeredMs = clock.monotonicMs();
+    const deployment = history.find((one) => one.Number === number);
+    if (!deployment) throw new ShoalError('not-found', `stack ${stack} no longer has deployment ${number}`);
+    if (deployment.Outcome?.State !== 'pending' || isEnough(deployment)) return deployment;
+    if (timeoutMs && answeredMs - startMs >= timeoutMs)
+      throw new ShoalError(
+        'unavailable',
+        `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "shoal stack history ${stack}"`,
+      );
+  }
+  return undefined;
+}
+
+export function failureText({ Service, Reason }: DeploymentFailure): string {
+  return `service ${Service}: ${Reason}`;
+}
+
+function rollbackText(stack: string, { Outcome, ReturnsTo }: HistoryEntry): string {
+  if (Outcome?.State === 'failed')
+    return `The rollback to deployment ${ReturnsTo} has failed too: ${failureText(Outcome)}\nSee: shoal service why ${Outcome.Service}`;
+  if (Outcome?.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
+  return `Stack ${stack} runs deployment ${ReturnsTo} again. Its data is as the failed deployment left it.`;
+}
+
+async function printLastLines(context: Context, { Service, TaskID }: DeploymentFailure): Promise<void> {
+  // The task may never have had a container, or may be gone with its service.
+  const lines = TaskID ? await lastLogLines(context, TaskID, shownLines).catch(() => []) : [];
+  if (lines.length > 0) printNote([`The last lines of ${Service}:`, ...lines].join('\n  '));
+}
+
+/** Returns the commands that bring back the data from before the first deploy after deployment `to`. Nothing ever runs them. */
+export function restoreLines(history: readonly HistoryEntry[], to: number): string[] {
+  const first = history.findLast(({ Number: number, Backups }) => number > to && Backups?.length);
+  if (!first) return [];
+  const commandOf = ([volume, ...others]: readonly DeployBackup[]) => {
+    const directories = others
+      .filter(({ Volume }) => isDirectoryName(Volume))
+      .flatMap(({ Volume }) => ['--with', Volume]);
+    return `  ${shellLine(['shoal', 'volume', 'restore', '--force', ...directories, volume!.Volume, volume!.Snapshot])}`;
+  };
+  const groups = groupBy(first.Backups!, ({ At }) => At);
+  const since = [...groups.keys()].sort()[0]!.replace(/\.\d+/, '');
+  return [
+    `To also return to the data from before deployment ${first.Number}, which discards all writes to these volumes since ${since}, run:`,
+    ...[...groups.values()].map(commandOf),
+  ];
+}
+
+/** Adds the command that undoes the newest deployment to the error of a wait for it. */
+export function withUndoAdvice(context: Context, stack: string): (error: unknown) => Promise<never> {
+  return async (cause) => {
+    if (!isShoalError(cause, 'failed-precondition')) throw cause;
+    const [newest, ...earlier] = await fetchHistory(context, stack).catch(() => []);
+    const target =
+      newest?.Outcome?.State !== 'good' &&
+      earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
+    if (!target) throw cause;
+    const advice = `To undo the deploy, run: shoal stack rollback --skip-jobs --to ${target.Number} ${stack}`;
+    throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
+  };
+}

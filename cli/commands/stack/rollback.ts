@@ -1,0 +1,79 @@
+/** shoal stack history and shoal stack rollback. */
+import type { Command } from 'commander';
+import type { HistoryEntry } from '../../../proto/api/services.ts';
+import type { DeployAnswer } from '../../../proto/api/stacks.ts';
+import { firstReleaseWithOutcomes, outcomeText } from '../../../proto/objects/stack.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { compareVersions } from '../../../proto/syntax/release.ts';
+import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
+import { printNote } from '../../output/output.ts';
+import { addHistory } from '../service/history.ts';
+import { printWarnings } from '../service/service-edit.ts';
+import { report, stackPath, waitForStack } from './deploy.ts';
+import { failureText, fetchHistory, restoreLines } from './outcome.ts';
+
+interface RollbackFlags extends WaitFlags {
+  readonly to?: string;
+  readonly skipJobs?: true;
+}
+
+export function addStackHistory(stack: Command, context: Context): void {
+  addHistory(stack, context, 'stacks', {
+    columns: [{ heading: 'OUTCOME', field: 'Outcome', value: ({ Outcome }) => outcomeText(Outcome) }],
+    afterTable: printRestoreCommands,
+  });
+}
+
+/** Prints them if the newest deployment is a rollback. */
+function printRestoreCommands(history: readonly HistoryEntry[]): void {
+  const to = history[0]?.ReturnsTo;
+  const lines = to === undefined ? [] : restoreLines(history, to);
+  if (lines.length > 0) printNote(lines.join('\n'));
+}
+
+export function addStackRollback(stack: Command, context: Context): void {
+  const command = stack
+    .command('rollback')
+    .description('roll back a stack to an earlier deployment')
+    .argument('<stack>')
+    .option('--to <number>', 'deployment to roll back to (default: the last good one in `stack history`)')
+    .option('--skip-jobs', 'give jobs their earlier spec without running them again');
+  waitOptions(command).action((name: string, flags: RollbackFlags) => rollBack(context, name, flags));
+}
+
+async function rollBack(context: Context, name: string, flags: RollbackFlags): Promise<void> {
+  if (flags.skipJobs) await requireSkipping(context);
+  const query = { to: flags.to, skipJobs: flags.skipJobs && 'true' };
+  const done = await context.client().post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, query);
+  printWarnings(done.Warnings);
+  report(done);
+  const history = await fetchHistory(context, name);
+  printRestoreCommands(history);
+  const { Number: number, ReturnsTo } = history[0]!;
+  const hasChanged = done.Created.length + done.Updated.length + done.Removed.length > 0;
+  const check = async () => {
+    if (!hasChanged) return;
+    const { Outcome } = (await fetchHistory(context, name)).find((one) => one.Number === number) ?? {};
+    if (Outcome?.State === 'failed')
+      throw new ShoalError('failed-precondition', `the rollback has failed: ${failureText(Outcome)}`);
+  };
+  await waitForStack(context, name, done, flags, check).catch(async (cause) => {
+    const { Outcome } = (await fetchHistory(context, name))[0]!;
+    if (!isShoalError(cause) || Outcome?.State !== 'failed' || !Outcome.IsJob) throw cause;
+    const advice = `To go back without running jobs, run: shoal stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;
+    throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
+  });
+}
+
+/** An older manager would ignore the parameter, and run the jobs. */
+async function requireSkipping(context: Context): Promise<void> {
+  const { Components } = await context
+    .client()
+    .get<{ Components: { Name: string; Version: string }[] }>('/version');
+  const version = Components.find(({ Name }) => Name === 'Shoal')?.Version ?? '';
+  if (compareVersions(version, firstReleaseWithOutcomes) < 0)
+    throw new ShoalError(
+      'not-supported',
+      `--skip-jobs needs Shoal ${firstReleaseWithOutcomes} on the managers: upgrade them first`,
+    );
+}

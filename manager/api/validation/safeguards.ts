@@ -1,0 +1,52 @@
+/** Checks the parts of a deploy that ask for an automatic rollback, or name the backups that were made for it. */
+import type { Caller } from '../../../proto/objects/access.ts';
+import type { Stack } from '../../../proto/objects/objects.ts';
+import { firstReleaseWithOutcomes } from '../../../proto/objects/stack.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { refusalOfSpec } from '../../model/access/change-rights.ts';
+import { haveAllManagers } from '../../model/manager-releases.ts';
+import type { View } from '../../model/view.ts';
+import { volumeNamed } from '../../model/volumes/claims.ts';
+import { lastGoodDeployment, type NewDeployment } from '../../stack/deployments.ts';
+import type { StackRequest } from './cluster-schema.ts';
+import { checkAllowed } from './spec-validation.ts';
+
+/** An older leader would neither roll back, nor keep the snapshots, nor skip a job. `options` names what needs that. */
+export function requireNewManagers(view: View, options: string): void {
+  if (haveAllManagers(view, firstReleaseWithOutcomes)) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `${options} needs Shoal ${firstReleaseWithOutcomes} on all managers: upgrade them first`,
+  );
+}
+
+export function readSafeguards(
+  view: View,
+  { RollbackOnFailure, BackedUp }: StackRequest,
+): Pick<NewDeployment, 'backups'> & { rollsBack: boolean } {
+  if (RollbackOnFailure) requireNewManagers(view, '--rollback-on-failure');
+  if (BackedUp) requireNewManagers(view, '--backup-first');
+  const backups = (BackedUp ?? []).map((Volume) => {
+    const { Snapshot, At } = volumeNamed(view, Volume)?.Backup?.LastSuccess ?? {};
+    if (Snapshot && At) return { Volume, Snapshot, At };
+    throw new ShoalError('invalid-argument', `BackedUp: volume ${Volume} has no backup`);
+  });
+  return { rollsBack: RollbackOnFailure === true, backups };
+}
+
+/** The managers roll back without any check of rights, so the caller must be allowed to do that by hand. `stack` has the new deployment. */
+export function checkRollbackTarget(view: View, caller: Caller, stack: Stack): void {
+  const target = stack.Deployment?.RollsBack && lastGoodDeployment(stack);
+  if (!target) return;
+  for (const id of target.Revisions ?? []) {
+    const spec = view.get('revision', id)?.Spec;
+    if (!spec) continue;
+    checkAllowed(view, spec);
+    const refusal = caller.Role === 'admin' ? undefined : refusalOfSpec(view, caller, spec);
+    if (refusal)
+      throw new ShoalError(
+        'permission-denied',
+        `--rollback-on-failure would return to deployment ${target.Number}, but ${refusal}`,
+      );
+  }
+}

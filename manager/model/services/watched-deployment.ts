@@ -1,0 +1,20 @@
+/** What rolling updates and the outcome of a deployment both need to know about new tasks. Pure. */
+import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import { stackByLabel } from '../kinds/kind.ts';
+import type { View } from '../view.ts';
+
+/** Whether the service belongs to a deployment that is rolled back if it fails, and whose outcome is open. */
+export function mayBeRolledBack(view: View, service: Service): boolean {
+  const { RollsBack, Outcome } = view.find('stack', 'name', stackByLabel(service) ?? '')[0]?.Deployment ?? {};
+  return RollsBack === true && Outcome?.State === 'pending';
+}
+
+/** Whether a node that serves routes reports that the task refuses connections on a route's port. */
+export function hasClosedPort(view: View, task: Task): boolean {
+  const addresses = (task.NetworksAttachments ?? []).flatMap(({ Addresses }) => Addresses ?? []).map(hostOf);
+  return view
+    .find('node', 'hasRouteStatus', 'true')
+    .filter(({ Status }) => Status.State === 'ready')
+    .some(({ RouteServer }) => RouteServer?.ClosedAddresses?.some((one) => addresses.includes(one)));
+}

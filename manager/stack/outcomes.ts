@@ -1,0 +1,72 @@
+/**
+ * Records the outcome of each stack's deployment, and rolls a failed one back on request. In: the store and the time. Out: changes. Pure.
+ * The failure and its rollback are one log entry, so no later leader repeats or misses the rollback.
+ */
+import type { NewId } from '../../proto/objects/ids.ts';
+import type { Stack } from '../../proto/objects/objects.ts';
+import type { DeploymentFailure } from '../../proto/objects/stack.ts';
+import { isShoalError } from '../../proto/runtime/errors.ts';
+import type { Change } from '../model/change.ts';
+import { stackByLabel } from '../model/kinds/kind.ts';
+import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
+import { endedByItself } from '../model/services/failures.ts';
+import { managersAsAuthor } from '../model/services/service-changes.ts';
+import type { View } from '../model/view.ts';
+import { lastGoodDeployment, withOutcome } from './deployments.ts';
+import { planRollback } from './rollback.ts';
+import { verdictOf } from './verdict.ts';
+
+/** A verdict reads all tasks of the stack. So only failures ask for one at once, and all else waits for this interval. */
+const checkEveryMs = 2_000;
+
+const isPending = (stack: Stack | undefined) => stack?.Deployment?.Outcome?.State === 'pending';
+
+export const deploymentOutcomes: Reconciler = {
+  name: 'deployment-outcomes',
+  keysFor(event, view) {
+    if (event.kind === 'stack') return isPending(event.object) ? [event.object.Spec.Name] : [];
+    if (event.kind !== 'task' || !(endedByItself(event.object) || event.object.Status.IsUnhealthy)) return [];
+    const service = view.get('service', event.object.ServiceID);
+    return [(service && stackByLabel(service)) ?? []].flat();
+  },
+  allKeys: (view) =>
+    view
+      .list('stack')
+      .filter(isPending)
+      .map(({ Spec }) => Spec.Name),
+  reconcile(view, name, now, newId, steadySince) {
+    const [stack] = view.find('stack', 'name', name);
+    if (!stack?.Deployment || !isPending(stack)) return nothing;
+    const verdict = verdictOf(view, stack.Deployment, { now, steadySince });
+    if (verdict.kind === 'failed') return { changes: afterFailure(view, stack, verdict.failure, now, newId) };
+    if (verdict.kind === 'good' || verdict.kind === 'replaced')
+      return {
+        changes: [{ op: 'update', kind: 'stack', object: withOutcome(stack, { State: verdict.kind }) }],
+      };
+    return { changes: [], wakeAt: now + checkEveryMs };
+  },
+};
+
+function afterFailure(
+  view: View,
+  stack: Stack,
+  failure: DeploymentFailure,
+  now: number,
+  newId: NewId,
+): Change[] {
+  const failed = (more: Partial<DeploymentFailure>) =>
+    withOutcome(stack, { State: 'failed', ...failure, ...more });
+  const record = (more: Partial<DeploymentFailure>): Change[] => [
+    { op: 'update', kind: 'stack', object: failed(more) },
+  ];
+  if (!stack.Deployment!.RollsBack) return record({});
+  const target = lastGoodDeployment(stack);
+  if (!target) return record({ NoRollback: 'the stack has no good deployment to return to' });
+  try {
+    const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true, skipsJobs: true };
+    return planRollback(view, failed({ IsRolledBack: true }), target, options).changes;
+  } catch (error) {
+    if (!isShoalError(error)) throw error;
+    return record({ NoRollback: error.message });
+  }
+}

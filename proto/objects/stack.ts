@@ -1,0 +1,56 @@
+/** A stack's deployments as they are stored, with their outcomes. */
+import type { RevisionId, TaskId } from './ids.ts';
+
+export const firstReleaseWithOutcomes = '0.6.0';
+
+export interface StackDeployment {
+  DeployedAt: string;
+  Source: string;
+  /** The deployment's number, from 1. */
+  Number?: number;
+  By?: string;
+  What?: string;
+  /** The revisions of the stack's services after the deployment. */
+  Revisions?: RevisionId[];
+  /** Releases up to 0.5.0 stored none of the following fields. */
+  Outcome?: DeploymentOutcome;
+  /** The revisions that decide the outcome: those that are new, or that no good deployment had. */
+  Watched?: RevisionId[];
+  /** Whether the managers roll the stack back if this deployment fails. */
+  RollsBack?: true;
+  /** If this deployment is a rollback, the number of the deployment to which it returns. */
+  ReturnsTo?: number;
+}
+
+export type DeploymentOutcome =
+  | { readonly State: 'pending' | 'good' }
+  /** A later deploy, or a change of one of its services, came before the outcome. */
+  | { readonly State: 'replaced' }
+  | ({ readonly State: 'failed' } & DeploymentFailure);
+
+export interface DeploymentFailure {
+  /** The name of the service that has failed. */
+  readonly Service: string;
+  readonly Reason: string;
+  readonly TaskID?: TaskId;
+  readonly IsJob?: true;
+  /** Set if the managers have rolled the stack back. The next deployment is that rollback. */
+  readonly IsRolledBack?: true;
+  /** Why the managers have not rolled the stack back, although the deploy asked for that. */
+  readonly NoRollback?: string;
+}
+
+/** A snapshot that was made just before a deployment. Retention keeps it until a later deploy is good. */
+export interface DeployBackup {
+  readonly Deployment: number;
+  readonly Volume: string;
+  readonly Snapshot: string;
+  /** When the backup began. Volumes that were saved together have the same time. */
+  readonly At: string;
+}
+
+/** Empty for a deployment of an older release. */
+export function outcomeText(outcome: DeploymentOutcome | undefined): string {
+  if (outcome?.State !== 'failed') return outcome?.State ?? '';
+  return `${outcome.IsRolledBack ? 'failed and rolled back' : 'failed'}: ${outcome.Service}: ${outcome.Reason}`;
+}

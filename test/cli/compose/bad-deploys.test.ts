@@ -1,0 +1,112 @@
+/** What the commands say and do after a deploy that fails, with the real Compose and a daemon with simulated containers. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
+import assert from 'node:assert/strict';
+import { restoreLines } from '../../../cli/commands/stack/outcome.ts';
+import { safeguardsOf } from '../../../cli/compose/safeguards.ts';
+import type { HistoryEntry } from '../../../proto/api/services.ts';
+import { waitFor } from '../../lab/lab.ts';
+import { TestDaemon } from '../clusters/daemon.ts';
+import { needsCompose } from './plugin.ts';
+import { ProjectFolder, shoalCompose } from './project-folder.ts';
+
+const depends_on = { migrate: { condition: 'service_completed_successfully' } };
+const services = {
+  // The node's label stands for the schema: the old migration can't run on the new one.
+  migrate: { image: 'job:exit-0', deploy: { placement: { constraints: ['node.labels.schema==${V}'] } } },
+  web: { image: 'web:${V}', restart: 'always', depends_on },
+  api: { image: '${API}', restart: 'always', depends_on },
+};
+
+describe('a deploy that fails', function () {
+  this.timeout(180_000);
+  needsCompose();
+  let daemon: TestDaemon;
+  let project: ProjectFolder;
+
+  before(async () => {
+    daemon = await TestDaemon.start('node-1');
+    await daemon.out('swarm', 'init');
+  });
+  afterEach(() => project?.remove());
+  after(() => daemon?.destroy());
+
+  async function up(V: string, API: string, ...flags: string[]) {
+    await daemon.out('node', 'update', '--label-add', `schema=${V}`, 'node-1');
+    return shoalCompose(daemon.socket, project.path, ['up', ...flags], { V, API });
+  }
+
+  const images = async (stack: string) =>
+    (await daemon.out('stack', 'services', stack, '--format', '{{.Image}} {{.Replicas}}')).trim().split('\n');
+  const good = ['api:1 1/1', 'job:exit-0 0/1 (1/1 completed)', 'web:1 1/1'];
+
+  it('is marked in the history, and names a command that takes all services back without the old migration', async () => {
+    project = new ProjectFolder('shop', { 'compose.yaml': { services } });
+    assert.equal((await up('1', 'api:1', '--wait')).status, 0);
+    const { status, stderr } = await up('2', 'fail:exit-1', '--wait');
+    assert.equal(status, 1);
+    assert.doesNotMatch(stderr, /service rollback/);
+    assert.match(await daemon.out('stack', 'history', 'shop'), /\n2 .* failed: shop_api: .*\n1 .* good/);
+    const plain = await daemon.shoal('stack', 'rollback', '-d', 'shop');
+    assert.match(plain.stderr, /shop_migrate runs again.*--skip-jobs --to 1 shop/);
+    await daemon.out(.../run: shoal (stack rollback .*)/.exec(stderr)![1]!.split(' '));
+    assert.deepEqual(await images('shop'), good);
+  });
+
+  it('is rolled back on request, which the file can make too, and the command fails', async () => {
+    project = new ProjectFolder('safe', {
+      'compose.yaml': { services, 'x-shoal-rollback-on-failure': true },
+    });
+    assert.equal((await up('1', 'api:1', '--wait', '--no-rollback-on-failure')).status, 0);
+    const { status, stderr } = await up('2', 'fail:exit-1', '-d');
+    assert.equal(status, 1);
+    assert.match(stderr, /deployment 2 has failed: service safe_api: .*\nStack safe runs deployment 1 again/);
+    assert.deepEqual(await images('safe'), good);
+    await waitFor('the problem', 30_000, async () =>
+      /stack safe was rolled back to deployment 1/.test((await daemon.shoal('doctor')).stdout),
+    );
+  });
+
+  it('removes nothing if it is the first', async () => {
+    project = new ProjectFolder('first', { 'compose.yaml': { services } });
+    const { status, stderr } = await up('1', 'fail:exit-1', '-d', '--rollback-on-failure');
+    assert.equal(status, 1);
+    assert.match(stderr, /not rolled back, because the stack has no good deployment/);
+    assert.equal((await images('first')).length, 3);
+  });
+
+  it('changes nothing if a backup fails', async () => {
+    const db = { image: '${API}', restart: 'always', volumes: ['data:/data'] };
+    project = new ProjectFolder('data', { 'compose.yaml': { services: { db }, volumes: { data: {} } } });
+    assert.equal((await up('1', 'db:1', '--wait', '--backup-first')).status, 0);
+    const { status, stderr } = await up('1', 'db:2', '-d', '--backup-first');
+    assert.equal(status, 1);
+    assert.match(stderr, /nothing was deployed, because volume data_data could not be backed up/);
+    assert.deepEqual(await images('data'), ['db:1 1/1']);
+  });
+
+  it('refuses a misspelled key', () => {
+    assert.throws(() => safeguardsOf({ 'x-shoal-rollback': true }), /write x-shoal-rollback-on-failure/);
+    assert.throws(() => safeguardsOf({ 'x-shoal-backup-first': 'yes' }), /true or false/);
+  });
+
+  it('names one restore for volumes that were saved together, from before the first deploy that is undone', () => {
+    const backup = (Volume: string, Snapshot: string, At: string) => ({
+      Volume,
+      Snapshot,
+      At: `2026-01-01T${At}:00.123Z`,
+    });
+    const history = [
+      { Number: 4, Backups: [backup('db', 'late', '12:00')] },
+      {
+        Number: 3,
+        Backups: [backup('db', 'a', '11:00'), backup('wal', 'b', '11:00'), backup('files', 'c', '11:01')],
+      },
+      { Number: 2, Backups: [backup('db', 'early', '10:00')] },
+    ] as unknown as HistoryEntry[];
+    assert.deepEqual(restoreLines(history, 2), [
+      'To also return to the data from before deployment 3, which discards all writes to these volumes since 2026-01-01T11:00:00Z, run:',
+      '  shoal volume restore --force db a',
+      '  shoal volume restore --force files c',
+    ]);
+  });
+});

@@ -1,0 +1,6 @@
+FROM python:lab
+ARG RELEASE PORT
+ENV RELEASE=$RELEASE PORT=$PORT
+WORKDIR /app
+COPY . .
+CMD ["python3", "app.py"]

@@ -1,0 +1,8 @@
+"""Runs Alembic's migrations in one transaction."""
+from alembic import context
+from sqlalchemy import create_engine
+
+with create_engine("postgresql://postgres@db/postgres").connect() as connection:
+    context.configure(connection=connection)
+    with context.begin_transaction():
+        context.run_migrations()

@@ -1,0 +1,198 @@
+/** The outcomes of deployments and the rollbacks that follow, with the real orchestrator and tasks that the test controls. */
+import assert from 'node:assert/strict';
+import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
+import { deploymentsOf } from '../../../manager/stack/deployments.ts';
+import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
+import { rollBackStack } from '../../../manager/stack/rollback.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Task } from '../../../proto/objects/objects.ts';
+import { compile } from '../../cli/compose/compiler/files.ts';
+import { World } from '../orchestrator/world/world.ts';
+
+const minuteMs = 60_000;
+
+class Shop extends World {
+  deploy(version: number, options: Partial<PlanOptions> = {}, more: object = {}): this {
+    const migrate = { image: `migrate:${version}`, deploy: { mode: 'replicated-job' } };
+    const labels = { 'shoal.depends-on': 'migrate:service_completed_successfully' };
+    const web = { image: `web:${version}`, deploy: { replicas: 2, labels } };
+    const compiled = compile(JSON.stringify({ services: { migrate, web, ...more } }));
+    const all = { prune: true, now: this.now, newId: this.newId as never, ...options };
+    this.apply(planStack(this.store, 'app', compiled, compiled.source, all).changes);
+    return this.settle();
+  }
+
+  rollBack(to: number | undefined, skipsJobs = false) {
+    const planned = rollBackStack(this.store, 'app', to, {
+      by: 'me',
+      now: this.now,
+      newId: this.newId as never,
+      skipsJobs,
+    });
+    this.apply(planned.changes);
+    return planned.summary;
+  }
+
+  idOf(name: string): string {
+    return this.store.find('service', 'name', `app_${name}`)[0]!.ID;
+  }
+
+  newest(name: string): Task {
+    return this.active(this.idOf(name)).at(-1)!;
+  }
+
+  get stack() {
+    return this.store.list('stack')[0]!;
+  }
+
+  /** Oldest first. */
+  get outcomes(): string {
+    return deploymentsOf(this.stack)
+      .map(({ Outcome }) => Outcome?.State)
+      .reverse()
+      .join(' ');
+  }
+
+  get serving(): string[] {
+    return this.running(this.idOf('web'))
+      .map((task) => this.image(task))
+      .sort();
+  }
+
+  /** Gives a task an address, and lets a node report it as closed. */
+  closePort({ ID }: Task): this {
+    const NetworksAttachments = [{ Network: { ID: 'ingress' }, Addresses: ['10.0.0.9/24'] }] as never;
+    const RouteServer = { IsServing: true, Problems: [], ClosedAddresses: ['10.0.0.9'] };
+    this.apply([
+      { op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } },
+      { op: 'merge', kind: 'node', id: 'n1' as NodeId, fields: { RouteServer } },
+    ]);
+    return this;
+  }
+}
+
+const guarded = { rollsBack: true };
+const old = ['web:1', 'web:1'];
+
+describe('manager/stack: the outcome of a deployment', () => {
+  let shop: Shop;
+  beforeEach(() => {
+    shop = new Shop().deploy(1).runFor(70_000, 5_000);
+  });
+
+  it('is good once the new tasks have run for a minute', () => {
+    assert.equal(shop.deploy(2).runFor(55_000, 5_000).outcomes, 'good pending');
+    assert.equal(shop.runFor(15_000, 5_000).outcomes, 'good good');
+  });
+
+  const faults: [string, (shop: Shop) => unknown, string, string[]][] = [
+    ['an exit at once', (one) => one.run().report(one.newest('web').ID, 'failed'), 'app_web', ['web:1']],
+    [
+      'an exit after 20 s',
+      (one) => one.runFor(20_000).report(one.newest('web').ID, 'failed'),
+      'app_web',
+      ['web:2'],
+    ],
+    ['a failed job', (one) => one.schedule().report(one.newest('migrate').ID, 'failed'), 'app_migrate', old],
+    [
+      'a closed port',
+      (one) => one.run().closePort(one.newest('web')).runFor(59_000).pass(3_000),
+      'app_web',
+      ['web:1', 'web:2'],
+    ],
+  ];
+  for (const [name, fail, service, serving] of faults) {
+    it(`is a failure after ${name}, and the stack goes back once, without a job`, () => {
+      fail(shop.deploy(2, guarded, { added: { image: 'added' } }));
+      shop.newLeader();
+      assert.deepEqual(shop.settle().serving, serving);
+      assert.equal(shop.outcomes, 'good failed pending');
+      const { Outcome } = shop.stack.History[0]!;
+      assert.equal(Outcome?.State === 'failed' && Outcome.Service, service);
+      assert.deepEqual(shop.runFor(80_000, 1_000).serving, old);
+      assert.equal(shop.outcomes, 'good failed good');
+      assert.equal(shop.store.list('service').length, 2);
+      const run = shop.tasks(shop.idOf('migrate')).at(-1)!;
+      assert.deepEqual([shop.image(run), run.Status.Message], ['migrate:1', 'skipped by a rollback']);
+      const problems = problemsOf(shop.store, shop.now).filter(({ Object: { Type } }) => Type === 'service');
+      assert.deepEqual(
+        problems.map(({ Kind }) => Kind),
+        ['update-rolled-back'],
+      );
+    });
+  }
+
+  it('only records a failure without the option, and a rollback then takes the last good deployment', () => {
+    shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
+    shop.deploy(3).run().report(shop.newest('web').ID, 'failed').settle();
+    assert.equal(shop.outcomes, 'good failed failed');
+    assert.match(
+      shop.rollBack(undefined).warnings.join(),
+      /app_migrate runs again.* --skip-jobs --to 1 app$/,
+    );
+  });
+
+  it('ends a rollback that a job holds up, which then goes on without the job', () => {
+    shop.deploy(2).runFor(70_000, 5_000).rollBack(1);
+    // The job's task gets no node.
+    assert.equal(shop.pass(11 * minuteMs).outcomes, 'good good failed');
+    assert.deepEqual(
+      shop.stack.Deployment?.Outcome?.State === 'failed' && shop.stack.Deployment.Outcome.IsJob,
+      true,
+    );
+    shop.rollBack(1, true);
+    assert.deepEqual(shop.runFor(10_000).serving, old);
+  });
+
+  it('waits for a running migration, however long that takes', () => {
+    shop.deploy(2, guarded).schedule().report(shop.newest('migrate').ID, 'running');
+    assert.equal(shop.pass(30 * minuteMs).outcomes, 'good pending');
+  });
+
+  it('leaves a failed first deploy as it is', () => {
+    shop = new Shop().deploy(1, guarded).run();
+    shop.report(shop.newest('web').ID, 'failed').settle();
+    assert.deepEqual([shop.outcomes, shop.store.list('service').length], ['failed', 2]);
+  });
+
+  function hotfix(Image: string): Shop {
+    const web = shop.service(shop.idOf('web'));
+    const spec = { ...web.Spec, TaskTemplate: { ...web.Spec.TaskTemplate, ContainerSpec: { Image } } };
+    shop.apply(updateServiceChanges(shop.store, web, { spec }, shop.now, shop.newId as never).changes);
+    return shop;
+  }
+
+  it('never undoes a later change of a service', () => {
+    shop.deploy(2, guarded).run();
+    hotfix('web:fixed').run().report(shop.newest('web').ID, 'failed').runFor(20_000);
+    assert.equal(shop.outcomes, 'good replaced');
+    assert.equal(shop.service(shop.idOf('web')).Spec.TaskTemplate.ContainerSpec.Image, 'web:fixed');
+  });
+
+  it('returns to an earlier change of a service, which no deployment had', () => {
+    hotfix('web:fixed').runFor(20_000).deploy(2, guarded).run();
+    shop.report(shop.newest('web').ID, 'failed').runFor(20_000);
+    assert.deepEqual(shop.serving, ['web:fixed', 'web:fixed']);
+  });
+
+  it('keeps the last good deployment beyond the history’s limit', () => {
+    for (let version = 2; version < 16; version++)
+      shop.deploy(version).schedule().report(shop.newest('migrate').ID, 'failed').runFor(1_000);
+    shop.rollBack(undefined, true);
+    assert.equal(shop.stack.Deployment?.ReturnsTo, 1);
+    assert.deepEqual(shop.runFor(10_000).serving, old);
+  });
+
+  it('keeps the snapshots of a deploy until a later one is good, and a rollback doesn’t count', () => {
+    const backups = (Snapshot: string) => [{ Volume: 'db', Snapshot, At: '' }];
+    const kept = () => shop.stack.Backups?.map(({ Snapshot }) => Snapshot);
+    shop.deploy(2, { ...guarded, backups: backups('a') }).run();
+    shop.report(shop.newest('web').ID, 'failed').runFor(80_000, 2_000);
+    assert.deepEqual([shop.outcomes, kept()], ['good failed good', ['a']]);
+    shop.deploy(3, { backups: backups('b') }).run();
+    assert.deepEqual(kept(), ['a', 'b']);
+    shop.runFor(80_000, 5_000);
+    assert.deepEqual(kept(), ['b']);
+  });
+});
