@@ -115,9 +115,17 @@ function passwordRules(list: string, route: string): string[] {
   ];
 }
 
-/** A page's relative links would otherwise leave the prefix. Browsers don't remember 307, so the option can be removed again. */
+/**
+ * A page's relative links would otherwise leave the prefix. Only a browser's navigation is redirected, because programs may not follow. Browsers send
+ * Sec-Fetch-Mode only over HTTPS, and Accept doesn't tell them from programs. They don't remember 307, so the option can be removed again.
+ */
 function slashRule(prefix: string): string {
-  const isPage = `METH_GET { var(txn.path) -m str ${prefix} } !{ req.hdr(upgrade) -m found }`;
+  const isPage = [
+    '{ req.hdr(sec-fetch-mode) -m str navigate }',
+    '{ req.hdr(upgrade-insecure-requests) -m found }',
+  ]
+    .map((isNavigation) => `METH_GET { var(txn.path) -m str ${prefix} } ${isNavigation}`)
+    .join(' || ');
   return `http-request redirect location %[pathq,regsub(^[^?]*,${prefix}/)] code 307 if ${isPage}`;
 }
 

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import https from 'node:https';
 import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
-import { WebSocket } from 'ws';
+import { chromium } from 'playwright-core';
 import { mostAttempts } from '../../../agent/routes/haproxy-routes.ts';
+import { browserMissing } from '../../cli/dashboard/browser.ts';
 import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
 import { endpoint, service } from './states.ts';
 
@@ -37,6 +40,7 @@ describeWithEachHaproxy('the options of routes', (started) => {
       `shop.test/admin=${web.port} passwords=admins`,
       `shop.test/admin/public=${web.port}`,
       `shop.test/api=${web.port} strip-prefix`,
+      `tls.shop.test/api=${web.port} strip-prefix`,
       `inner.test=${web.port} allow=192.0.2.0/24 allow=::1`,
       `inner.test/open=${web.port}`,
       `other.test=${web.port} passwords=others`,
@@ -75,7 +79,7 @@ describeWithEachHaproxy('the options of routes', (started) => {
         resolve(port),
       ),
     );
-    const certificates = [{ id: 'grpc', pem, hosts: ['grpc.test'] }];
+    const certificates = [{ id: 'grpc', pem, hosts: ['grpc.test', 'tls.shop.test'] }];
     settings = { complete: true, certificates, passwords: [{ id: '/admins', users }] };
     await node.follow(...services());
   });
@@ -114,13 +118,42 @@ describeWithEachHaproxy('the options of routes', (started) => {
     }
   });
 
-  it('add the slash after a removed prefix for pages, but not for other methods or websockets', async () => {
-    const { status, location } = await node.request('shop.test', { path: '/api?a=1' });
-    assert.deepEqual([status, location], [307, '/api/?a=1']);
-    assert.equal((await node.request('shop.test', { path: '/api', method: 'POST' })).url, '/');
-    const socket = new WebSocket(`ws://127.0.0.1:${node.httpPort}/api`, { headers: { host: 'shop.test' } });
-    await once(socket, 'open');
-    socket.close();
+  it('pass a program’s request for the prefix itself on to the task', async () => {
+    const url = `http://127.0.0.1:${node.httpPort}/api?a=1`;
+    const { stdout } = await promisify(execFile)('curl', ['--noproxy', '*', '-H', 'Host: shop.test', url]);
+    assert.match(stdout, /"url":"\/\?a=1"/);
+    // Java's HttpURLConnection asks for HTML by default.
+    const headers = { accept: 'text/html, image/gif, image/jpeg, */*; q=0.2' };
+    assert.equal((await node.request('shop.test', { path: '/api', headers })).url, '/');
+  });
+
+  it('add the slash after a removed prefix when Chromium navigates, but not for its scripts or forms', async function () {
+    if (browserMissing()) return this.skip();
+    this.timeout(120_000);
+    const args = [
+      '--no-proxy-server',
+      '--ignore-certificate-errors',
+      '--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND',
+    ];
+    const browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args });
+    try {
+      const page = await browser.newPage();
+      // Chromium sends other headers without TLS.
+      for (const site of [`http://shop.test:${node.httpPort}`, `https://tls.shop.test:${node.httpsPort}`]) {
+        const redirect = await (await page.goto(`${site}/api?a=1`))!.request().redirectedFrom()?.response();
+        assert.deepEqual([redirect?.status(), page.url()], [307, `${site}/api/?a=1`]);
+        const fetched = `fetch('/api', { headers: { accept: 'text/html' } }).then(({ status, url }) => [status, url])`;
+        assert.deepEqual(await page.evaluate(fetched), [200, `${site}/api`]);
+        const opened = `new Promise((onopen, onclose) => {
+          Object.assign(new WebSocket('${site.replace('http', 'ws')}/api'), { onopen, onclose });
+        }).then(({ type }) => type)`;
+        assert.equal(await page.evaluate(opened), 'open');
+        await page.setContent('<form method="post" action="/api"><button>Send</button></form>');
+        await Promise.all([page.waitForURL(`${site}/api`), page.click('button')]);
+      }
+    } finally {
+      await browser.close();
+    }
   });
 
   it('limit a route to addresses, which only trusted proxies can vouch for', async () => {
