@@ -18,6 +18,7 @@ import {
   selfHealingLabel,
 } from '../../proto/options/cluster-settings.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
+import { raisedLimitsLabel, withRaisedLimits } from '../../proto/options/raised-limits.ts';
 import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
@@ -333,6 +334,11 @@ function addUpdate(swarm: Command, context: Context): void {
       `maximum number of replicas per service (default ${defaultMaxReplicas})`,
     )
     .option(
+      '--limit <name=number>',
+      'raise a limit of stacks or routes for the requests of admins (an empty number restores the default)',
+      collect,
+    )
+    .option(
       '--restart-grace <duration>',
       `how long tasks stay on a node while its daemon restarts (default ${formatDurationMs(defaultRestartGraceMs)}; 0s to disable)`,
     )
@@ -371,6 +377,7 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags, LogFlags
   allowPrivileges?: string;
   returnWithin?: string;
   maxReplicas?: string;
+  limit?: string[];
   restartGrace?: string;
   selfHealing?: string | boolean;
   cleanupAfter?: string;
@@ -415,7 +422,14 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (routeSettings) await context.client().requireShoal();
   const before = await updateSwarm(context, (spec) => ({
     ...spec,
-    Labels: { ...spec.Labels, ...labels, ...routeSettings?.(spec.Labels) },
+    Labels: {
+      ...spec.Labels,
+      ...labels,
+      ...routeSettings?.(spec.Labels),
+      ...(flags.limit && {
+        [raisedLimitsLabel]: withRaisedLimits(spec.Labels[raisedLimitsLabel], flags.limit),
+      }),
+    },
     Orchestration: { ...spec.Orchestration, ...changes.Orchestration },
     CAConfig: { ...spec.CAConfig, ...changes.CAConfig },
     Dispatcher: { ...spec.Dispatcher, ...changes.Dispatcher },

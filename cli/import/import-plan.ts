@@ -256,7 +256,7 @@ export function sharedSubnets(
 
 /** Returns a line for each object. The prefixes are + for created, = for already existing, ~ for labelled, and ! for not imported. */
 export function summaryLines(summary: ImportSummary, untaken: readonly Untaken[]): string[] {
-  const { created, existing, refused, labelled, absent, stacks, volumes = [] } = summary;
+  const { created, existing, refused, labelled, absent, stacks, volumes = [], warnings = [] } = summary;
   return [
     ...stacks.map((name) => `+ stack ${name}`),
     ...created.map(({ kind, name }) => `+ ${kind} ${name}`),
@@ -266,5 +266,6 @@ export function summaryLines(summary: ImportSummary, untaken: readonly Untaken[]
     ...untaken.map(({ what, why }) => `! ${what}: ${why}`),
     ...refused.map(({ kind, name, reason }) => `! ${kind} ${name}: ${reason}`),
     ...absent.map((name) => `! labels of node ${name}: it has not joined yet; import again when it has`),
+    ...warnings.map((warning) => `Warning: ${warning}`),
   ];
 }

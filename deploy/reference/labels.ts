@@ -26,6 +26,7 @@ const clusterFlags = {
   'shoal.cleanup.min-free': '--cleanup-min-free',
   'shoal.encrypt': '--encrypt',
   'shoal.entry-address': '--entry-address',
+  'shoal.limits': '--limit',
   'shoal.max-replicas': '--max-replicas',
   'shoal.restart-grace': '--restart-grace',
   'shoal.self-healing': '--self-healing',

@@ -4,14 +4,19 @@ import { maximumDepth } from '../../manager/api/http/json.ts';
 import { maximumBodyBytes } from '../../manager/api/server.ts';
 import { mostPorts, openPorts } from '../../proto/networks/published-ports.ts';
 import { defaultMaxReplicas, highestMaxReplicas } from '../../proto/options/cluster-settings.ts';
-import { fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
+import { boundOf, fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
 import { routeLimits } from '../../proto/routes/route-limits.ts';
-import { page, table } from './markdown.ts';
+import { code, page, table } from './markdown.ts';
 
 const number = (value: number) => value.toLocaleString('en-US');
 
+const { body, filter, labelFilter, ...others } = limits;
+const ofSpecs = Object.values(others);
+const sizeOf = ({ most, unit }: Limit) => `${number(most)} ${unit}`;
+
 /** The values that have checks of their own. */
 const ranges = {
+  ...Object.fromEntries([body, filter, labelFilter].map((limit) => [limit.what, sizeOf(limit)])),
   "a request's body": `${maximumBodyBytes / 2 ** 20} MiB (an import: 256 MiB) and ${maximumDepth} levels`,
   "a request's URL and headers": '256 KiB',
   'all changes of one request': '16 MiB',
@@ -24,7 +29,7 @@ const ranges = {
   '`shoal.autoscale.min`, `.max`': '0 to 10,000, and 1 to 10,000',
   '`shoal.cron.history`': '0 to 100',
   '`shoal.rebalance`': 'up to 9,999',
-  '`shoal.volume.headroom`': 'up to `1024g`',
+  '`shoal.volume.headroom`': 'up to `1024g`; an admin gets a warning for more, and `1024g` applies',
   '`shoal.route.wait`; `shoal.backup.max-pause`': 'up to 10 minutes; up to an hour',
   'the durations of autoscaling, `shoal.volume.replace-after`, `--restart-grace`': 'up to a day',
   'durations in a spec': 'up to 292 years',
@@ -41,24 +46,38 @@ const ranges = {
 };
 
 export function limitsPage(): string {
+  const columns = ['value', 'limit', 'admins', 'name'];
+  const byDefault = { raised: new Map(), warn() {} };
   const rows = (all: readonly Limit[]) =>
-    all.filter(({ what }) => what !== '').map(({ what, most, unit }) => [what, `${number(most)} ${unit}`]);
+    all
+      .filter(({ what }) => what !== '')
+      .map((limit) => [
+        limit.what,
+        sizeOf(limit),
+        ...(limit.name ? [number(boundOf(limit, byDefault)), code(limit.name)] : ['any', '']),
+      ]);
   return page(
     'Limits',
     'A manager refuses a request that exceeds a limit, and names the field and the limit.',
     'An object from an earlier release may exceed the limits of fields, stacks, templates and routes. It keeps running, and you can deploy it again, change it, roll it back and remove it. A value above its limit may stay or shrink, but not grow.',
+    '## Admins',
+    'An admin who exceeds a limit of fields, stacks or templates gets a warning instead. For secrets, configs and one-off containers outside of a deploy, the warning is in the log of the manager.',
+    'Some values cost the managers or HAProxy time that all stacks share. Their limits have a name, and admins are refused above the number in the column `admins`, or above a limit of [routes](#routes). The refusal names the command that raises that number:',
+    '    shoal swarm update --limit passwords=3200 --limit mounts=2000\n    shoal swarm update --limit mounts=          # restores the default',
+    'Other users always keep the limits on this page. They can deploy and change a larger stack that an admin has created, but not enlarge it.',
     '## Fields',
-    'These limits apply to the specs and other bodies of requests to the cluster. Items are separated by commas. The lists of one field count together, such as the aliases on all networks of a service.',
-    table(['value', 'limit'], rows(fieldLimits)),
-    '## Requests, stacks and templates',
+    "These limits apply to the specs and other bodies of requests to the cluster. Admins can exceed them only in services, the cluster's networks, secrets and configs. Items are separated by commas. The lists of one field count together, such as the aliases on all networks of a service.",
+    table(columns, rows(fieldLimits)),
+    '## Stacks and templates',
     'A template takes a step for each text, action, field, argument and round of a loop, and more for long arguments. `{{.Task.Slot}}` takes two.',
-    table(['value', 'limit'], rows(Object.values(limits))),
+    table(columns, rows(ofSpecs)),
     '## Routes',
     "All stacks share each node's HAProxy, which these limits keep quick to start. A service outside of stacks counts as a stack. Replicas count with `shoal.autoscale.max`, and a SHA hash once for each 5,000 rounds.",
     table(
-      ['value', 'limit'],
-      Object.values(routeLimits).map(({ what, most }) => [what, number(most)]),
+      ['value', 'limit', 'name'],
+      Object.values(routeLimits).map(({ what, most, name }) => [what, number(most), code(name)]),
     ),
+    `These limits hold for admins too, until they [raise](#admins) one. Each password hash adds about 3 ms to every reload of HAProxy, and changes of other routes wait for that. Both limits of passwords can be raised to ${number(routeLimits.passwords.highest)}. While the cluster has more than ${number(routeLimits.allPasswords.most)} hashes, only admins can add one. If all routes together would take more than about 36 s to load, those of the costliest services answer 503, and \`doctor\` names them.`,
     '## Other ranges',
     table(['value', 'range'], Object.entries(ranges)),
     'A service above the limit of replicas keeps its tasks, but gets no more until you raise the limit. Autoscaling stops there too. Each reconciliation costs the leader 0.3 s of CPU time per 100,000 tasks.',

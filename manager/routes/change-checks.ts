@@ -18,7 +18,11 @@ import { checkRouteLimits } from './limit-checks.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
 import { passwordsOf } from './route-passwords.ts';
 
-export function checkRouteChanges(before: View, changes: readonly Change[]): void {
+export function checkRouteChanges(
+  before: View,
+  changes: readonly Change[],
+  raisedLimits?: ReadonlyMap<string, number>,
+): void {
   const changed = changes.flatMap((change) =>
     change.kind === 'service' && 'object' in change ? [change.object] : [],
   );
@@ -42,7 +46,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
   // The store will refuse these changes too, with its own message.
   if (!after.apply({ now: 0, changes }).ok) return;
   const services = [...new Set(ids)].flatMap((id) => after.get('service', id) ?? []);
-  checkRouteLimits(before, after, services);
+  checkRouteLimits(before, after, services, raisedLimits);
   for (const service of services) {
     const present = before.get('service', service.ID);
     checkPorts(after, present, service);

@@ -1,5 +1,6 @@
 /** Checks the limits on routes. Pure. In: the store before and after a change. Out: an error if the change raises a total above its limit. */
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
+import { raiseAdvice } from '../../proto/options/limits.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { costOf } from '../../proto/routes/passwords.ts';
 import { routesOf } from '../../proto/routes/route.ts';
@@ -43,8 +44,13 @@ const totals: Record<keyof typeof routeLimits, Total> = {
   allPasswords: (view) => passwords(view, view.find('service', 'routes', 'true')),
 };
 
-/** A total that an older release has accepted may stay or fall. */
-export function checkRouteLimits(before: View, after: View, changed: readonly Service[]): void {
+/** A total that an older release has accepted may stay or fall. Only an admin's changes have `raised` limits. */
+export function checkRouteLimits(
+  before: View,
+  after: View,
+  changed: readonly Service[],
+  raised?: ReadonlyMap<string, number>,
+): void {
   const byStack = new Map(changed.map((service) => [service.Spec.Labels[stackLabel] ?? service, service]));
   for (const [stack, { ID, Spec }] of byStack) {
     const servicesIn = (view: View) =>
@@ -52,16 +58,19 @@ export function checkRouteLimits(before: View, after: View, changed: readonly Se
         ? view.find('service', 'stack', stack)
         : [view.get('service', ID) ?? []].flat();
     const [present, next] = [servicesIn(before), servicesIn(after)];
-    for (const [name, { what, most, remedy }] of Object.entries(routeLimits)) {
+    for (const [key, limit] of Object.entries(routeLimits)) {
       // Only a stack with passwords needs the total of the whole cluster.
-      if (name === 'allPasswords' && passwords(after, next) === 0) continue;
-      const totalOf = totals[name as keyof typeof totals];
+      if (key === 'allPasswords' && passwords(after, next) === 0) continue;
+      const totalOf = totals[key as keyof typeof totals];
+      const { name, what, remedy } = limit;
+      const most = raised?.get(name) ?? limit.most;
       const total = totalOf(after, next);
       if (total <= most || total <= totalOf(before, present)) continue;
       const subject = typeof stack === 'string' ? `stack ${stack}` : `service ${Spec.Name}`;
+      const canRaise = raised && !('highest' in limit && total > limit.highest);
       throw new ShoalError(
         'invalid-argument',
-        `${subject}: there may be ${most} ${what}, and this change makes ${total}: ${remedy} (docs/reference/limits.md)`,
+        `${subject}: there may be ${most} ${what}, and this change makes ${total}: ${remedy}${canRaise ? raiseAdvice(name, total) : ''} (docs/reference/limits.md)`,
       );
     }
   }

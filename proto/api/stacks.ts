@@ -72,6 +72,8 @@ export interface ImportSummary {
   /** The objects whose names are already in use. */
   readonly existing: readonly StackObjectName[];
   readonly refused: readonly Refusal[];
+  /** The limits that imported objects exceed. */
+  readonly warnings?: readonly string[];
   /** Hostnames of nodes that get new labels. */
   readonly labelled: readonly string[];
   /** Hostnames for which this cluster has no node. */

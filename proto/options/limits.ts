@@ -1,6 +1,7 @@
 /**
  * The limits of what a request may contain. In: a request's body or a spec. Out: an error that names the field and its limit. Pure.
  *
+ * An admin may exceed a limit with a warning. A limit with a `name` protects other stacks, so there the warning ends at a bound, which admins can raise.
  * Only new requests are checked. Code that reads stored specs must accept any size, because older releases had no limits.
  */
 import { ShoalError } from '../runtime/errors.ts';
@@ -14,11 +15,29 @@ export interface Limit {
   readonly what: string;
   readonly most: number;
   readonly unit: Unit;
+  /** The name for `swarm update --limit`. Only limits of values that cost more than their bytes in the request have one. */
+  readonly name?: string;
 }
 
+/** What applies to an admin's request. Other users' requests have none. */
+export interface AdminLimits {
+  /** The bounds that `swarm update --limit` has set, by name. */
+  readonly raised: ReadonlyMap<string, number>;
+  warn(warning: string): void;
+}
+
+/** An admin's bound is this many times a named limit. The managers' work for such a stack still takes only seconds. */
+export const adminFactor = 4;
+
 /** `field` is matched against the name of a value's parent and its own name, as in `Mounts.Target`. */
-function row(most: number, unit: Unit, field: RegExp, what = ''): Limit & { readonly field: RegExp } {
-  return { most, unit, field, what };
+function row(
+  most: number,
+  unit: Unit,
+  field: RegExp,
+  what = '',
+  name?: string,
+): Limit & { readonly field: RegExp } {
+  return { most, unit, field, what, ...(name && { name }) };
 }
 
 const anyField = /^/;
@@ -33,12 +52,12 @@ export const fieldLimits = [
   row(Infinity, 'characters', /^\.Data$/i),
   row(Infinity, 'entries', /^EndpointSpec\.Ports$/i),
   // The scheduler builds a tree of all nodes with a level for each preference, and subnets are compared in pairs.
-  row(100, 'entries', /^(Placement\.Preferences|IPAM\.Config|IPAMOptions\.Configs)$/i, 'placement preferences; the subnets of a network'),
+  row(100, 'entries', /^(Placement\.Preferences|IPAM\.Config|IPAMOptions\.Configs)$/i, 'placement preferences; the subnets of a network', 'preferences'),
   // The leader goes through these lists for each task or node, and through the mounts for each volume.
-  row(250, 'entries', /\.(Mounts|Networks|GenericResources)$/i, 'the mounts, networks or generic resources of a service'),
-  row(2_000, 'entries', /\.(Constraints|Aliases|Secrets|Configs)$/i, 'the constraints, aliases, secrets or configs of a service'),
+  row(250, 'entries', /\.(Mounts|Networks|GenericResources)$/i, 'the mounts, networks or generic resources of a service', 'mounts'),
+  row(2_000, 'entries', /\.(Constraints|Aliases|Secrets|Configs)$/i, 'the constraints, aliases, secrets or configs of a service', 'constraints'),
   row(10_000, 'entries', anyField, 'any other list or map, such as variables, labels and options'),
-  row(500, 'items', listOption, listOptions),
+  row(500, 'items', listOption, listOptions, 'label-items'),
   row(65_536, 'characters', listOption, listOptions),
   row(2 ** 20, 'characters', /^Labels\.shoal\.(route|backup\.(dump|load)|publish-addresses|acme\.(ca|dns\.command))$/i, '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`'),
   row(4_096, 'characters', /^Labels\.shoal\./i, 'any other label `shoal.*`'),
@@ -51,34 +70,75 @@ export const fieldLimits = [
 // biome-ignore format: a row is easier to read on one line
 export const limits = {
   name: { most: 1_024, unit: 'characters', what: 'the name of a label, an option or a field' },
-  body: { most: 250_000, unit: 'values', what: "a request's JSON, except that of an import" },
+  body: { most: 250_000, unit: 'values', what: "the JSON in a request of a user who is not an admin" },
   filter: { most: 10_000, unit: 'values', what: 'a filter of a list' },
   labelFilter: { most: 100, unit: 'values', what: 'a filter by labels' },
-  stackServices: { most: 500, unit: 'entries', what: 'the services or networks of a stack' },
-  stackData: { most: 2_000, unit: 'entries', what: 'the secrets or configs of a stack' },
-  stackReplicas: { most: highestMaxReplicas, unit: 'tasks', what: "all of a stack's services together" },
-  templates: { most: 100_000, unit: 'steps', what: 'the templates of all services, secrets or configs in a request' },
+  stackServices: { most: 500, unit: 'entries', what: 'the services or networks of a stack', name: 'services' },
+  stackData: { most: 2_000, unit: 'entries', what: 'the secrets or configs of a stack', name: 'secrets' },
+  stackReplicas: { most: highestMaxReplicas, unit: 'tasks', what: "all of a stack's services together", name: 'tasks' },
+  templates: { most: 100_000, unit: 'steps', what: 'the templates of all services, secrets or configs in a request', name: 'templates' },
   // The leader expands these templates for each task.
-  nameTemplates: { most: 5_000, unit: 'steps', what: "the templates in a service's host name and mount sources" },
+  nameTemplates: { most: 5_000, unit: 'steps', what: "the templates in a service's host name and mount sources", name: 'name-templates' },
 } as const satisfies Record<string, Limit>;
 
-/** Throws 'invalid-argument' if `size` is above the limit and above the size that is already stored. */
-export function refuseAbove({ most, unit }: Limit, where: string, size: number, storedSize = () => 0): void {
+/** Returns the largest size that the caller may ask for. */
+export function boundOf({ most, name }: Limit, admin: AdminLimits | undefined): number {
+  if (!admin) return most;
+  return name === undefined ? Infinity : Math.max(most * adminFactor, admin.raised.get(name) ?? 0);
+}
+
+export const raiseAdvice = (name: string, size: number | 'NUMBER') =>
+  `, or run "shoal swarm update --limit ${name}=${size}"`;
+
+interface Exceptions {
+  readonly admin?: AdminLimits | undefined;
+  readonly storedSize?: () => number;
+}
+
+/** Throws 'invalid-argument' if `size` is above the caller's bound and above the size that is already stored. Warns an admin above the limit. */
+export function refuseAbove(
+  limit: Limit,
+  where: string,
+  size: number,
+  { admin, storedSize = () => 0 }: Exceptions = {},
+): void {
+  const { most, unit, name } = limit;
   if (size <= most || size <= storedSize()) return;
+  const bound = boundOf(limit, admin);
+  if (size <= bound) {
+    admin?.warn(
+      `${where} has ${size} ${unit}: only admins may exceed the limit of ${most} (docs/reference/limits.md)`,
+    );
+    return;
+  }
   const advice = unit === 'characters' ? 'shorten it' : 'use fewer';
+  // Steps are only counted up to the bound, so the size that is needed is not known.
+  const raising = admin && name ? raiseAdvice(name, unit === 'steps' ? 'NUMBER' : size) : '';
   throw new ShoalError(
     'invalid-argument',
-    `${where} must be within the limit of ${most} ${unit}, but has ${size}: ${advice} (docs/reference/limits.md)`,
+    `${where} must be within the limit of ${bound} ${unit}, but has ${size}: ${advice}${raising} (docs/reference/limits.md)`,
   );
 }
 
 /** Checks every list, map and text in `value`. A field may be as large as the same field in any of the `stored` values. */
-export function checkLimits(value: unknown, what: string, stored: () => readonly unknown[] = () => []): void {
+export function checkLimits(
+  value: unknown,
+  what: string,
+  stored: () => readonly unknown[] = () => [],
+  admin?: AdminLimits,
+): void {
   let storedSizes: Map<string, number> | undefined;
+  // Each field gets one warning, however many of its values are too large.
+  const warnings = new Map<string, string>();
   findExcess(value, what, (limit, field, path, size) => {
+    const key = `${limit.unit} ${field}`;
     storedSizes ??= largestExcess(stored());
-    refuseAbove(limit, path, size, () => storedSizes?.get(`${limit.unit} ${field}`) ?? 0);
+    refuseAbove(limit, path, size, {
+      admin: admin && { ...admin, warn: (warning) => warnings.set(key, warning) },
+      storedSize: () => storedSizes?.get(key) ?? 0,
+    });
   });
+  for (const warning of warnings.values()) admin?.warn(warning);
 }
 
 function largestExcess(values: readonly unknown[]): Map<string, number> {

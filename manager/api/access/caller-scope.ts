@@ -2,6 +2,7 @@
 
 import { problemFor } from '../../../proto/api/problems.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
+import { raisedLimitsOf } from '../../../proto/options/raised-limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
 import { refusalOfChanges, refusalOfExec } from '../../model/access/change-rights.ts';
@@ -52,7 +53,11 @@ export class CallerScope implements RequestScope {
     const { store } = cluster;
     const check = (changes: readonly Change[]): void => {
       this.require(refusalOfChanges(store, caller, changes));
-      checkRouteChanges(store, changes);
+      checkRouteChanges(
+        store,
+        changes,
+        caller.Role === 'admin' ? raisedLimitsOf(store.cluster()) : undefined,
+      );
       checkDnsHookChanges(store, changes);
       checkClusterSecrets(store, changes);
     };

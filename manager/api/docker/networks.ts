@@ -5,6 +5,7 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Network, type NetworkSpec, networkIdLabel } from '../../../proto/objects/objects.ts';
+import { checkLimits } from '../../../proto/options/limits.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { newMeta } from '../../model/change.ts';
 import { subnetUse } from '../../model/networks/address-supply.ts';
@@ -34,6 +35,7 @@ import { lookup } from '../http/lookup.ts';
 import { localNetwork, networkResponse, predefinedNetworks } from '../http/object-responses.ts';
 import { actionPlan, requireShownPlan } from '../http/plans.ts';
 import {
+  adminLimitsOf,
   apiVersion,
   commit,
   idMaker,
@@ -43,9 +45,11 @@ import {
   query,
   requireOwnStack,
   strictFlag,
+  uncheckedBody,
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { type NetworkCreateRequest, readNetworkCreate } from '../validation/cluster-schema.ts';
+import type { Warn } from '../validation/fields.ts';
 import { checkNetwork } from '../validation/network-validation.ts';
 import { networkUser } from '../validation/removal-check.ts';
 import { networkRemoval } from '../validation/removal-intents.ts';
@@ -254,15 +258,16 @@ async function inspectLocal({ engine, request }: Call, local: NetworkResource) {
 
 async function createNetwork(call: Call): Promise<void> {
   const { engine, request, response } = call;
-  const raw = jsonBody(request);
+  const raw = uncheckedBody(request);
   if (!isClusterNetwork(raw)) {
+    checkLimits(raw, 'body');
     await refuseTakenName(call, nameOf(raw));
     sendEngineResponse(await forwardRequest(engine, request, 'POST', '/networks/create'), response);
     return;
   }
   const warnings: string[] = [];
-  const body = readNetworkCreate(raw, { warn: (warning) => warnings.push(warning) });
-  const { Id, overlap } = await createClusterNetwork(call, body);
+  const warn = (warning: string) => warnings.push(warning);
+  const { Id, overlap } = await createClusterNetwork(call, readNetworkCreate(raw, { warn }), warn);
   response.status(201).json({ Id, Warning: [...warnings, ...(overlap ? [overlap] : [])].join('; ') });
 }
 
@@ -289,10 +294,11 @@ async function refuseTakenName(call: Call, name: string): Promise<void> {
   if (cluster && cluster.view.find('network', 'name', name).length > 0) throw nameTaken(name);
 }
 
-async function createClusterNetwork({ host, engine, request }: Call, body: NetworkCreateRequest) {
+async function createClusterNetwork({ host, engine, request }: Call, body: NetworkCreateRequest, warn: Warn) {
   const Spec = specOf(body);
   requireOwnStack(request, 'network', Spec);
   const cluster = await managedCluster(host, request);
+  checkLimits(body, 'body', () => [], adminLimitsOf(request, cluster, warn));
   if (isPredefined(Spec.Name)) {
     throw new ShoalError(
       'permission-denied',

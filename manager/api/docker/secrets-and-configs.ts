@@ -24,13 +24,14 @@ import { lookup } from '../http/lookup.ts';
 import { secretResponse } from '../http/object-responses.ts';
 import { actionPlan, requireShownPlan } from '../http/plans.ts';
 import {
+  adminLimitsOf,
   apiVersion,
   commit,
   idMaker,
-  jsonBody,
   managedCluster,
   pathParameter,
   specBody,
+  uncheckedBody,
   versionParameter,
   warningInLog,
 } from '../http/request.ts';
@@ -100,10 +101,15 @@ function listObjects(view: View, kind: DataKind, filters: Filters): DataObject[]
 
 async function createObject(host: ApiHost, kind: DataKind, request: Request): Promise<string> {
   const { readSpec, checkSpec } = differences[kind];
-  const Spec = readSpec(jsonBody(request), warningInLog(host, request));
+  const Spec = readSpec(uncheckedBody(request), warningInLog(host, request));
   refuseEarlyTemplating(kind, Spec.Templating, apiVersion(request));
   const cluster = await managedCluster(host, request);
-  checkSpecLimits(cluster.store, kind, [Spec]);
+  checkSpecLimits(
+    cluster.store,
+    kind,
+    [Spec],
+    adminLimitsOf(request, cluster, warningInLog(host, request).warn),
+  );
   checkSpec(Spec);
   if (cluster.store.find(kind, 'name', Spec.Name).length > 0) {
     throw swarmError('already-exists', `${kind} ${Spec.Name} already exists`);
@@ -124,7 +130,12 @@ async function updateLabels(host: ApiHost, kind: DataKind, request: Request): Pr
     throw swarmError('invalid-argument', 'only updates to Labels are allowed');
   }
   const Spec = { ...current.Spec, Labels: spec.Labels };
-  checkLimits(Spec, 'Spec', () => [current.Spec]);
+  checkLimits(
+    Spec,
+    'Spec',
+    () => [current.Spec],
+    adminLimitsOf(request, cluster, warningInLog(host, request).warn),
+  );
   if (kind === 'secret') checkBackupSecret(cluster.store, Spec);
   const object = { ...current, Spec, Version: { Index: version } };
   await commit(cluster, [{ op: 'update', kind, object } as Change]);

@@ -4,7 +4,7 @@ import type { Request } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
-import type { CronRun, Service, ServiceMode } from '../../../proto/objects/objects.ts';
+import type { CronRun, Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { withEditedNetworks } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -17,7 +17,7 @@ import {
 } from '../../model/services/service-changes.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
-import type { ApiHost } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { serviceForVersion } from '../http/api-versions.ts';
 import {
   checkFilters,
@@ -32,11 +32,11 @@ import { lookup } from '../http/lookup.ts';
 import { buildServiceStatus, lostNodes, serviceJson, serviceResponse } from '../http/object-responses.ts';
 import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
 import {
+  adminLimitsOf,
   apiVersion,
   authorOf,
   commit,
   idMaker,
-  jsonBody,
   looseFlag,
   managedCluster,
   pathParameter,
@@ -44,6 +44,7 @@ import {
   requireOwnStack,
   specBody,
   strictFlag,
+  uncheckedBody,
   versionParameter,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
@@ -168,13 +169,25 @@ function readService(request: Request, sent: unknown) {
   return { body, read: readServiceSpec(body, { warn: (warning) => ignored.push(warning) }), ignored };
 }
 
+/** Throws if the caller may not exceed a limit that `spec` exceeds. */
+function limitWarnings(request: Request, cluster: ManagedCluster, spec: ServiceSpec): string[] {
+  const warnings: string[] = [];
+  checkSpecLimits(
+    cluster.store,
+    'service',
+    [spec],
+    adminLimitsOf(request, cluster, (one) => warnings.push(one)),
+  );
+  return warnings;
+}
+
 async function createService(host: ApiHost, request: Request): Promise<{ ID: string; Warnings?: string[] }> {
-  const { body, read, ignored } = readService(request, jsonBody(request));
+  const { body, read, ignored } = readService(request, uncheckedBody(request));
   const named = read.Name === '' ? { ...read, Name: randomName(host.random) } : read;
   requireOwnStack(request, 'service', named);
   const credentials = registryAuthOf(request);
   const cluster = await managedCluster(host, request);
-  checkSpecLimits(cluster.store, 'service', [named]);
+  const ofLimits = limitWarnings(request, cluster, named);
   const spec = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
   if (cluster.store.find('service', 'name', spec.Name).length > 0) {
     throw swarmError(
@@ -187,7 +200,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   });
   const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
   await commit(cluster, changes);
-  const Warnings = [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  const Warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
 }
 
@@ -201,7 +214,7 @@ async function planUpdate(host: ApiHost, request: Request) {
   const cluster = await managedCluster(host, request);
   const current = lookup(cluster.store, 'service', pathParameter(request, 'id'));
   if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
-  if (rollback !== 'previous') checkSpecLimits(cluster.store, 'service', [read]);
+  const ofLimits = rollback === 'previous' ? [] : limitWarnings(request, cluster, read);
   const update: ServiceUpdate =
     rollback === 'previous'
       ? { rollback: 'previous' }
@@ -216,7 +229,7 @@ async function planUpdate(host: ApiHost, request: Request) {
     one.kind === 'service' && one.op === 'update' ? [one.object.Spec] : [],
   );
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
-  const warnings = [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   return { cluster, changes, warnings };
 }
 

@@ -13,6 +13,7 @@ import {
 import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
+import { checkRaisedLimits, raisedLimitsLabel } from '../../../proto/options/raised-limits.ts';
 import { formatUnlockKey, lockedMessage, parseUnlockKey } from '../../../proto/pki/credentials.ts';
 import { entryAddressesOf, withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -285,7 +286,9 @@ function checkSwarmSpec(before: SwarmSpec, after: SwarmSpec): void {
   readReturnWithinMs(after.Labels);
   checkHeartbeat(after.Dispatcher.HeartbeatPeriod, before.Dispatcher.HeartbeatPeriod);
   // Labels that are already stored are not checked, because an invalid stored label would block all other changes.
-  checkClusterSettings(newLabels(after.Labels, before.Labels));
+  const labels = newLabels(after.Labels, before.Labels);
+  checkClusterSettings(labels);
+  checkRaisedLimits(labels[raisedLimitsLabel]);
   if (after.Name !== before.Name) {
     throw swarmError('invalid-argument', 'modification of cluster name is not allowed');
   }

@@ -4,7 +4,8 @@ import { raw } from 'express';
 import * as z from 'zod';
 import type { ImportBody, Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
-import { checkLimits, limits } from '../../../proto/options/limits.ts';
+import { type AdminLimits, checkLimits } from '../../../proto/options/limits.ts';
+import { raisedLimitsOf } from '../../../proto/options/raised-limits.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
 import { type ImportedObjects, planImport } from '../../stack/cluster-import.ts';
@@ -52,11 +53,7 @@ export function addImportHandlers(router: ApiRouter, host: ApiHost): void {
     '/swarm/import',
     raw({ type: () => true, limit: maximumBodyBytes }),
     async (request, response) => {
-      const body = check<ImportRequest>(
-        importRequest,
-        uncheckedBody(request, { ...limits.body, most: Infinity }),
-        'Import',
-      );
+      const body = check<ImportRequest>(importRequest, uncheckedBody(request), 'Import');
       const cluster = await managedCluster(host, request);
       const { changes, summary } = decideImport(cluster.store, body, host.clock.now(), idMaker(host));
       if (!body.DryRun && changes.length > 0) await commit(cluster, changes);
@@ -67,7 +64,10 @@ export function addImportHandlers(router: ApiRouter, host: ApiHost): void {
 
 export function decideImport(view: View, body: ImportBody, now: number, newId: NewId) {
   const unreadable: Refusal[] = [];
-  const objects = readObjects(view, body, unreadable);
+  const warnings: string[] = [];
+  // Only admins can import.
+  const admin = { raised: raisedLimitsOf(view.cluster()), warn: (warning: string) => warnings.push(warning) };
+  const objects = readObjects(view, body, unreadable, admin);
   const options = {
     now,
     newId,
@@ -76,11 +76,17 @@ export function decideImport(view: View, body: ImportBody, now: number, newId: N
     check: stackObjectChecks(view),
   };
   const { changes, summary } = planImport(view, objects, options);
-  return { changes, summary: { ...summary, refused: [...unreadable, ...summary.refused] } };
+  const refused = [...unreadable, ...summary.refused];
+  return { changes, summary: { ...summary, refused, ...(warnings.length > 0 && { warnings }) } };
 }
 
 /** An object that can't be parsed or exceeds a limit is reported in `unreadable`, and the other objects are still imported. */
-function readObjects(view: View, body: ImportBody, unreadable: Refusal[]): ImportedObjects {
+function readObjects(
+  view: View,
+  body: ImportBody,
+  unreadable: Refusal[],
+  admin: AdminLimits,
+): ImportedObjects {
   const read = <T extends Spec>(
     kind: StackObjectKind,
     bodies: readonly unknown[],
@@ -89,7 +95,7 @@ function readObjects(view: View, body: ImportBody, unreadable: Refusal[]): Impor
     bodies.flatMap((one) => {
       try {
         const spec = reader(one);
-        checkSpecLimits(view, kind, [spec]);
+        checkSpecLimits(view, kind, [spec], admin);
         return [spec];
       } catch (error) {
         if (!isShoalError(error)) throw error;

@@ -20,6 +20,7 @@ import { withIds } from '../../stack/references.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import {
+  adminLimitsOf,
   authorOf,
   commit,
   idMaker,
@@ -29,6 +30,7 @@ import {
   scopeOf,
   uncheckedBody,
   unrestrictedCluster,
+  warningInLog,
 } from '../http/request.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
@@ -91,8 +93,9 @@ async function createJob(host: ApiHost, request: Request): Promise<Service> {
       : withDataIds(store, readServiceSpec(body.Spec));
   requireOwnStack(request, 'service', source);
   const overridden = { Image: '', ...(body.Overrides as OneOffOverrides) };
+  const admin = adminLimitsOf(request, cluster, warningInLog(host, request).warn);
   for (const TaskTemplate of [source.TaskTemplate, { ContainerSpec: overridden }])
-    checkSpecLimits(store, 'service', [{ ...source, TaskTemplate }]);
+    checkSpecLimits(store, 'service', [{ ...source, TaskTemplate }], admin);
   // A service outside of the caller's stacks may have this name, and its credentials and data are not the caller's.
   const deployed = store
     .find('service', 'name', source.Name)

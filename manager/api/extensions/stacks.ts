@@ -22,6 +22,7 @@ import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
 import {
+  adminLimitsOf,
   authorOf,
   commit,
   idMaker,
@@ -140,7 +141,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
   const credentials = registryAuthOf(request);
   const { caller } = scopeOf(request);
   return (cluster: ManagedCluster) => {
-    const compiled = readCompiled(cluster.store, name, body);
+    const compiled = readCompiled(cluster, request, name, body);
     const services = compiled.services.map((spec) => {
       const existing = cluster.store.find('service', 'name', spec.Name)[0];
       const given = body.Credentials?.[spec.Name] ?? credentials;
@@ -175,8 +176,16 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
   };
 }
 
-function readCompiled(view: View, name: string, { Compiled, Source }: StackRequest): CompiledStack {
-  checkStackSize(view, name, Compiled);
+function readCompiled(
+  cluster: ManagedCluster,
+  request: Request,
+  name: string,
+  { Compiled, Source }: StackRequest,
+): CompiledStack {
+  const view = cluster.store;
+  const warnings: string[] = [];
+  const admin = adminLimitsOf(request, cluster, (warning) => warnings.push(warning));
+  checkStackSize(view, name, Compiled, admin);
   const read = <T extends { Labels: Labels }>(
     part: keyof StackRequest['Compiled'],
     reader: (body: unknown, options: ReadOptions) => T,
@@ -194,13 +203,13 @@ function readCompiled(view: View, name: string, { Compiled, Source }: StackReque
     networks: read('Networks', readNetworkSpec),
     secrets: read('Secrets', readSecretSpec),
     configs: read('Configs', readConfigSpec),
-    warnings: [],
+    warnings,
     refusals: [],
     places: new Map(Object.entries(Compiled.Places ?? {})),
     source: Source,
   };
-  for (const kind of parts) checkSpecLimits(view, kind, compiled[`${kind}s`]);
-  checkStackReplicas(view, name, compiled.services);
+  for (const kind of parts) checkSpecLimits(view, kind, compiled[`${kind}s`], admin);
+  checkStackReplicas(view, name, compiled.services, admin);
   return compiled;
 }
 

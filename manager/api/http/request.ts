@@ -7,7 +7,8 @@ import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
-import { checkLimits, type Limit, limits } from '../../../proto/options/limits.ts';
+import { type AdminLimits, checkLimits, limits } from '../../../proto/options/limits.ts';
+import { raisedLimitsOf } from '../../../proto/options/raised-limits.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { maximumMinor } from '../../../proto/runtime/version.ts';
@@ -43,6 +44,17 @@ export function scopeOf(request: IncomingMessage): RequestScope {
   if (!scope) throw new ShoalError('internal', 'the request has not passed access control');
   return scope;
 }
+
+/** Returns how far the caller may exceed the limits of specs; undefined unless the caller is an admin. */
+export function adminLimitsOf(
+  request: Request,
+  { store }: ManagedCluster,
+  warn: AdminLimits['warn'],
+): AdminLimits | undefined {
+  return isAdmin(request) ? { raised: raisedLimitsOf(store.cluster()), warn } : undefined;
+}
+
+const isAdmin = (request: Request) => scopeOf(request).caller.Role === 'admin';
 
 /** Refuses to create an object outside the caller's stacks. Call this early, or the caller may get a name conflict error instead. */
 export function requireOwnStack(
@@ -176,7 +188,7 @@ export function jsonBody(request: Request): unknown {
 }
 
 /** Like jsonBody, for specs that may replace stored ones. The caller must check the limits, which depend on what is stored. */
-export function uncheckedBody(request: Request, valueLimit: Limit = limits.body): unknown {
+export function uncheckedBody(request: Request): unknown {
   const type = request.headers['content-type'] ?? '';
   const text = textBody(request);
   if (text.trim() === '') {
@@ -188,7 +200,7 @@ export function uncheckedBody(request: Request, valueLimit: Limit = limits.body)
       `unsupported Content-Type header (${type}): must be 'application/json'`,
     );
   }
-  return parseJson(text, valueLimit);
+  return parseJson(text, isAdmin(request) ? { ...limits.body, most: Infinity } : limits.body);
 }
 
 /** Like uncheckedBody, for an update. dockerode repeats the query's `version` in the body, so that duplicate is removed. */

@@ -35,7 +35,6 @@ import {
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
-import { maxHeadroom } from '../../../proto/volumes/mirror-requests.ts';
 import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
@@ -102,7 +101,6 @@ export function acceptServiceSpec(view: View, spec: ServiceSpec, self?: ServiceI
 /** Checks a service against the cluster's settings. Throws ShoalError. */
 export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
-  checkHeadroom(view, spec);
   checkPrivileges(view, spec);
   requirePortAddresses(view, spec);
   requireRouteSupport(view, spec);
@@ -113,18 +111,6 @@ function checkScale(view: View, spec: ServiceSpec): void {
   const before = view.find('service', 'name', spec.Name)[0]?.Spec;
   const fault = scaleFault(spec, before, maxReplicasOf(view.cluster()?.Spec));
   if (fault !== undefined) throw invalid(fault);
-}
-
-/** A service from before the limit may keep its headroom, and return to it. */
-function checkHeadroom(view: View, spec: ServiceSpec): void {
-  const headroomOf = (one: ServiceSpec | undefined) =>
-    serviceOption(one?.Labels ?? {}, 'volume.headroom') ?? 0;
-  const [stored] = view.find('service', 'name', spec.Name);
-  if (headroomOf(spec) <= Math.max(maxHeadroom, headroomOf(stored?.Spec), headroomOf(stored?.PreviousSpec)))
-    return;
-  throw invalid(
-    `ServiceSpec.Labels: shoal.volume.headroom must be at most ${maxHeadroom / 2 ** 30}g, because both nodes reserve that space and a volume never shrinks`,
-  );
 }
 
 /** Checks that the cluster allows the service's privileges, and that a service with GPU access reserves a GPU. */

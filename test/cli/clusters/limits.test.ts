@@ -28,6 +28,11 @@ describe('cli: large numbers', function () {
     ['service create --publish 1-65535:1-65535 nginx', /65535 ports; a service can have at most 20000/],
     ['service create --publish 1-5000 nginx', /5000 ports are published without a number/],
     ['service create --restart-delay 99999999h nginx', /--restart-delay: "99999999h" is too large/],
+    ['swarm update --limit mount=2000', /"mount=2000" names no limit: choose one of preferences, mounts, /],
+    ['swarm update --limit mount=', /"mount=" names no limit/],
+    ['swarm update --limit mounts', /"mounts" needs a whole number from 1000 /],
+    ['swarm update --limit mounts=10', /"mounts=10" needs a whole number from 1000 /],
+    ['swarm update --limit passwords=20000', /needs a whole number from 1600 to 10000/],
     ['swarm update --dispatcher-heartbeat 1ns', /HeartbeatPeriod must be at least 10ms/],
     ['network create -d overlay --subnet 128.0.0.0/1 big', /128\.0\.0\.0\/1 is too large/],
   ];
@@ -47,6 +52,34 @@ describe('cli: large numbers', function () {
       assert.equal(status, 1);
       assert.match(stderr, /shop\.yml:2: services\.web: service shop_web asks for 1000000000 replicas/);
     }
+  });
+
+  it('give an admin a warning, or name the command that raises their limit', async () => {
+    const file = join(daemon.folder, 'large.yml');
+    const deploy = (verb: string, count: number) => {
+      const preferences = Array.from({ length: count }, (_, at) => ({ spread: `node.labels.a${at}` }));
+      writeFileSync(
+        file,
+        JSON.stringify({ services: { web: { image: 'nginx', deploy: { placement: { preferences } } } } }),
+      );
+      return daemon.shoal('stack', ...verb.split(' '), '-c', file, 'large');
+    };
+    const warned = await deploy('deploy --detach', 101);
+    assert.equal(warned.status, 0, warned.stderr);
+    assert.match(
+      warned.stderr,
+      /service large_web: Spec.TaskTemplate.Placement.Preferences has 101 entries: only admins may exceed the limit of 100/,
+    );
+    assert.match(
+      (await deploy('plan', 401)).stderr,
+      /limit of 400 entries, but has 401: use fewer, or run "shoal swarm update --limit preferences=401"/,
+    );
+    await daemon.out('swarm', 'update', '--limit', 'preferences=401', '--limit', 'mounts=2000');
+    await daemon.out('swarm', 'update', '--limit', 'mounts=', '--limit', 'routes=3000');
+    const read = '{{index .Swarm.Cluster.Spec.Labels "shoal.limits"}}';
+    assert.equal(await daemon.out('info', '-f', read), 'preferences=401,routes=3000');
+    assert.equal((await deploy('deploy --detach', 401)).status, 0);
+    await daemon.out('stack', 'rm', 'large');
   });
 
   it('are accepted if Shoal 0.1.0 accepted them, and the tasks start', async () => {

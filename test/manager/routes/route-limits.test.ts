@@ -102,6 +102,20 @@ describe('api: limits and rights of routes', function () {
       await bounded(() => succeeds(api.post(`/services/${largest.Name}/stop`)));
     });
 
+  for (const [key, { name, most }] of Object.entries(routeLimits))
+    it(`lets an admin raise the limit ${name} with the command that the refusal names`, async () => {
+      const reach = reaching[key as keyof typeof reaching];
+      await succeeds(create(await reach(most)));
+      const spec = await reach(most + 1);
+      const [, raised = ''] = /--limit (\S+)"/.exec((await update(spec)).json.message) ?? [];
+      assert.ok(raised.startsWith(`${name}=`), raised);
+      await succeeds(cluster.raiseLimits(raised));
+      const user = await cluster.user({ Stacks: ['blog'], Grants: ['domain:test'] });
+      await refused(update(spec, user), new RegExp(`there may be ${most} (?!.*--limit)`));
+      await succeeds(update(spec));
+      await succeeds(update(spec, user));
+    });
+
   it('accepts every option at its limit in one service', async () => {
     const { routes, addresses, passwords } = routeLimits;
     await succeeds(secret('blog_staff', usersOf(passwords.most).join('\n'), 'blog'));

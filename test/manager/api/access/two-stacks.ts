@@ -5,6 +5,7 @@ import { type Api, createApi } from '../../../../manager/api/server.ts';
 import { changeOfUser } from '../../../../manager/model/access/users.ts';
 import type { AuditRecord, Caller } from '../../../../proto/objects/access.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { raisedLimitsLabel } from '../../../../proto/options/raised-limits.ts';
 import { testUser } from '../../model/test-user.ts';
 import { type Answer, TestApi, TestHost, testTask } from '../host.ts';
 
@@ -88,6 +89,13 @@ export class TwoStacks {
 
   service(name: string) {
     return this.host.store.find('service', 'name', name)[0]!;
+  }
+
+  raiseLimits(label: string): Promise<Answer> {
+    const { Version, Spec } = this.host.store.cluster()!;
+    return this.local.post(`/swarm/update?version=${Version.Index}`, {
+      Labels: { ...Spec.Labels, [raisedLimitsLabel]: label },
+    });
   }
 
   /** Creates a user, and registers the user's connections in the same way as the TLS listener. */

@@ -107,9 +107,11 @@ function merged(base: unknown, change: unknown): unknown {
 describe('the limits of requests', () => {
   let cluster: TwoStacks;
   let user: TestApi;
+  let deployer: TestApi;
   beforeEach(async () => {
     cluster = await TwoStacks.start();
     user = await cluster.user({ Stacks: ['shop'], Grants: [...hostGrants] });
+    deployer = await cluster.user({ Name: 'deployer', Grants: [...hostGrants] });
   });
   afterEach(() => cluster.close());
 
@@ -129,7 +131,7 @@ describe('the limits of requests', () => {
   };
   let created = 0;
   const create = (path: string, base: object) => (change: unknown) =>
-    cluster.local.post(path, merged({ Name: `n${created++}`, ...base }, change));
+    deployer.post(path, merged({ Name: `n${created++}`, ...base }, change));
   const planNetwork = (change: unknown) =>
     user.post(
       '/stacks/shop/plan',
@@ -315,9 +317,13 @@ describe('the limits of requests', () => {
     const general = limitOf('.Env', 'entries')!.most;
     for (const [most, send] of [
       [general, () => local.post(`/tasks/${task.ID}/exec`, { Cmd: ['true'], Env })],
-      [general, () => local.post('/services/run', { Service: 'shop_web', Overrides: { Env } })],
-      [general, () => local.post('/services/run', { Spec: web(container({ Env })) })],
-      [general, () => local.post('/services/create', { tasktemplate: { containerspec: { env: Env } } })],
+      [general, () => user.post('/services/run', { Service: 'shop_web', Overrides: { Env } })],
+      [general, () => user.post('/services/run', { Spec: web(container({ Env })) })],
+      [
+        general,
+        () =>
+          deployer.post('/services/create', { tasktemplate: { containerspec: { image: 'a', env: Env } } }),
+      ],
       [limits.name.most, () => plan({ Labels: { [filled('a', 2_000)]: '' } })],
       [limits.body.most, () => plan(container({ Env: times(1_500_000, () => 1) }))],
       [limits.filter.most, () => list({ name: times(20_000, () => 'a') })],

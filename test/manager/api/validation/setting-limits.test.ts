@@ -59,7 +59,7 @@ const services: Row[] = [
   [
     'a wait of a million digits',
     { Labels: { 'shoal.partition': `wait:${'9'.repeat(1e6)}h` } },
-    /shoal\.partition must be within the limit of 4096 characters/,
+    /shoal\.partition must be replace, never or wait:<duration>/,
   ],
 ];
 

@@ -1,7 +1,7 @@
 /** Tests how images, free space and the headroom affect a pair. The service db uses the volume `data`, whose primary is on n1 and whose secondary is on n2. */
 
 import assert from 'node:assert/strict';
-import { acceptServiceSpec } from '../../../../manager/api/validation/spec-validation.ts';
+import { checkSpecLimits } from '../../../../manager/api/validation/spec-limits.ts';
 import { Maintenance } from '../../../../manager/maintenance/maintenance.ts';
 import { listedVolume } from '../../../../manager/model/volume-descriptions.ts';
 import { headroomOf } from '../../../../manager/model/volumes/pairs.ts';
@@ -344,10 +344,11 @@ describe('the headroom of a replicated volume', () => {
   it('has a limit, which a stored service may exceed', () => {
     const world = new PairWorld();
     const accept = (value: string) =>
-      acceptServiceSpec(
+      checkSpecLimits(
         world.store,
-        { ...world.db.Spec, Labels: { 'shoal.volume.headroom': value } },
-        world.db.ID,
+        'service',
+        [{ ...world.db.Spec, Labels: { 'shoal.volume.headroom': value } }],
+        undefined,
       );
     accept('1024g');
     assert.throws(() => accept('4000g'), /shoal.volume.headroom must be at most 1024g/);
