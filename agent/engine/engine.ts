@@ -283,6 +283,8 @@ export interface PullOccasion {
   readonly revision?: string | undefined;
   /** Whether the task replaces another task in a rolling update. */
   readonly isUpdate?: boolean | undefined;
+  /** Whether a user's command asks. The user may have removed the cause of earlier failures, so no back-off follows from them. */
+  readonly isForCommand?: boolean | undefined;
 }
 
 export interface PullResult {

@@ -7,8 +7,12 @@
  * - Tasks with the same reference, credentials and revision share a pull, and its result is reused for a minute.
  * - When the image is present, the registry has a limited time to begin its response.
  * - After HTTP 429, a registry gets no requests with the same credentials for a while.
+ * - After repeated failures of one pull, requests get its last reason for a while.
+ *
+ * A pull whose login is refused is repeated without it, because some registries refuse an expired login even for public images.
  */
 
+import { hasLogin, isAccessRefused } from '../../proto/images/logins.ts';
 import { isImageId, registryOf } from '../../proto/images/references.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -30,6 +34,13 @@ const firstAnswerMs = 3_000;
 const firstAnswerInUpdateMs = 15_000;
 const firstBackOffMs = 30_000;
 const lastBackOffMs = 300_000;
+/** The first wait for an image, which follows its second failure. Tasks restart after the same delay by default. */
+const firstImageWaitMs = 5_000;
+/** A registry counts only pulls that it has answered. Other waits are short, so that tasks start soon after an outage. */
+const longestUnansweredWaitMs = 30_000;
+/** Allows about 40 pulls in six hours, for which Docker Hub allows 100. */
+const longestAnsweredWaitMinutes = 10;
+const longestAnsweredWaitMs = longestAnsweredWaitMinutes * 60_000;
 
 /** The part of an engine that ImagePuller needs. */
 export interface ImageStore {
@@ -52,10 +63,25 @@ export function withTag(image: string): string {
 }
 
 interface Pull {
+  /** Identifies the reference, the credentials and the revision. */
+  readonly key: string;
   readonly reference: string;
   readonly registryAuth: string | undefined;
   /** How long the registry may take to begin its response. Undefined means no limit. */
   readonly patienceMs: number | undefined;
+}
+
+interface FetchFailure extends PullFailure {
+  /** Whether the registry had begun to send the image. */
+  readonly wasAnswered: boolean;
+}
+
+/** The consecutive failures of one pull. */
+interface Failures {
+  readonly last: FetchFailure;
+  readonly count: number;
+  readonly waitMs: number;
+  readonly untilMs: number;
 }
 
 /** The back-off state after a registry has responded with HTTP 429. */
@@ -63,6 +89,10 @@ interface BackOff {
   readonly reason: string;
   readonly waits: number;
   readonly untilMs: number;
+}
+
+function accountOf(reference: string, registryAuth: string | undefined): string {
+  return JSON.stringify([registryOf(reference), registryAuth]);
 }
 
 export class ImagePuller {
@@ -73,6 +103,7 @@ export class ImagePuller {
   readonly #results = new Map<string, { readonly result: PullResult; readonly untilMs: number }>();
   /** The back-offs by registry and credentials. Registries count pulls per account, or per IP address for anonymous pulls. */
   readonly #backOffs = new Map<string, BackOff>();
+  readonly #failures = new Map<string, Failures>();
 
   constructor(store: ImageStore, clock: Clock, log: Log) {
     this.#store = store;
@@ -88,7 +119,7 @@ export class ImagePuller {
     image: string,
     registryAuth: string | undefined,
     signal: AbortSignal,
-    { revision, isUpdate }: PullOccasion = {},
+    { revision, isUpdate, isForCommand }: PullOccasion = {},
   ): Promise<PullResult> {
     const reference = withTag(image);
     const isPresent = (await this.#store.find(reference)) !== undefined;
@@ -98,10 +129,11 @@ export class ImagePuller {
     const key = JSON.stringify([reference, registryAuth, revision]);
     const known = this.#results.get(key);
     if (isPresent && known) return known.result;
+    if (isForCommand) this.#failures.delete(key);
     let pull = this.#pulls.get(key);
     if (pull === undefined) {
       const limitMs = isUpdate ? firstAnswerInUpdateMs : firstAnswerMs;
-      pull = this.#pull({ reference, registryAuth, patienceMs: isPresent ? limitMs : undefined })
+      pull = this.#pull({ key, reference, registryAuth, patienceMs: isPresent ? limitMs : undefined })
         .then((result) => {
           this.#results.set(key, { result, untilMs: this.#clock.monotonicMs() + cachePullMs });
           return result;
@@ -117,38 +149,78 @@ export class ImagePuller {
     for (const [key, { untilMs }] of this.#results) if (untilMs <= now) this.#results.delete(key);
     for (const [key, { untilMs }] of this.#backOffs)
       if (untilMs + lastBackOffMs <= now) this.#backOffs.delete(key);
+    for (const [key, { untilMs }] of this.#failures)
+      if (untilMs + longestAnsweredWaitMs <= now) this.#failures.delete(key);
   }
 
   /** Cancelling one task does not cancel the pull, because other tasks may be waiting for the same image. */
   async #pull(pull: Pull): Promise<PullResult> {
-    const { reference, registryAuth } = pull;
-    const account = JSON.stringify([registryOf(reference), registryAuth]);
-    const reason =
-      this.#waitMs(account) > 0 ? this.#backOffs.get(account)?.reason : await this.#fetch(pull, account);
-    if (reason === undefined) return {};
-    const failure = { reference, reason, hasCredentials: Boolean(registryAuth) };
-    const present = await this.#store.find(reference);
+    const failure = await this.#fetchIfDue(pull);
+    if (!failure) return {};
+    const present = await this.#store.find(pull.reference);
     if (present) return this.#fallBack(present, failure);
-    const message = isRateLimit(reason)
-      ? rateLimitError(failure, this.#waitMs(account))
-      : missingImageError(failure);
-    throw new ShoalError('not-found', message);
+    if (isRateLimit(failure.reason)) {
+      const waitMs = this.#waitMs(accountOf(pull.reference, pull.registryAuth));
+      throw new ShoalError('not-found', rateLimitError(failure, waitMs));
+    }
+    const waitsLong = (this.#failures.get(pull.key)?.waitMs ?? 0) > longestUnansweredWaitMs;
+    const wait = `. This node now waits up to ${longestAnsweredWaitMinutes} minutes between pulls; \`shoal service update --force SERVICE\` pulls at once`;
+    throw new ShoalError('not-found', `${missingImageError(failure)}${waitsLong ? wait : ''}`);
   }
 
-  /** Resolves with the reason when the pull fails. */
-  async #fetch({ reference, registryAuth, patienceMs }: Pull, account: string): Promise<string | undefined> {
+  async #fetchIfDue(pull: Pull): Promise<FetchFailure | undefined> {
+    const earlier = this.#failures.get(pull.key);
+    if (earlier && earlier.untilMs > this.#clock.monotonicMs()) return earlier.last;
+    const failure = await this.#fetchWithOrWithoutLogin(pull);
+    this.#failures.delete(pull.key);
+    // A rate limit has a back-off of its own, for the whole registry.
+    if (!failure || isRateLimit(failure.reason)) return failure;
+    const longestMs = failure.wasAnswered ? longestAnsweredWaitMs : longestUnansweredWaitMs;
+    const waitMs = earlier ? backoffMs(earlier.count - 1, firstImageWaitMs, longestMs) : 0;
+    const count = (earlier?.count ?? 0) + 1;
+    this.#failures.set(pull.key, {
+      last: failure,
+      count,
+      waitMs,
+      untilMs: this.#clock.monotonicMs() + waitMs,
+    });
+    return failure;
+  }
+
+  async #fetchWithOrWithoutLogin(pull: Pull): Promise<FetchFailure | undefined> {
+    const failure = await this.#fetch(pull);
+    if (!failure?.hasCredentials || !isAccessRefused(failure.reason)) return failure;
+    const anonymous = await this.#fetch({ ...pull, registryAuth: undefined });
+    // A working login would also avoid the limit for anonymous pulls.
+    const needsLogin = anonymous && (isAccessRefused(anonymous.reason) || isRateLimit(anonymous.reason));
+    return needsLogin ? failure : anonymous;
+  }
+
+  async #fetch({ reference, registryAuth, patienceMs }: Pull): Promise<FetchFailure | undefined> {
+    const account = accountOf(reference, registryAuth);
+    let wasAnswered = false;
+    const failed = (reason: string) => ({
+      reference,
+      reason,
+      hasCredentials: hasLogin(registryAuth),
+      wasAnswered,
+    });
+    if (this.#waitMs(account) > 0) return failed(this.#backOffs.get(account)!.reason);
     const abort = new AbortController();
     const timer = patienceMs === undefined ? undefined : this.#clock.after(patienceMs, () => abort.abort());
     try {
-      await this.#store.fetch(reference, registryAuth, abort.signal, () => timer?.cancel());
+      await this.#store.fetch(reference, registryAuth, abort.signal, () => {
+        wasAnswered = true;
+        timer?.cancel();
+      });
       return undefined;
     } catch (error) {
       if (patienceMs && abort.signal.aborted)
-        return `the registry did not answer within ${patienceMs / 1000} s`;
+        return failed(`the registry did not answer within ${patienceMs / 1000} s`);
       if (isShoalError(error, 'unavailable')) throw error;
       const reason = messageOf(error);
       if (isRateLimit(reason)) this.#backOff(account, reason);
-      return reason;
+      return failed(reason);
     } finally {
       timer?.cancel();
     }

@@ -1,5 +1,6 @@
 /** Interprets the engine's reason for a failed pull, and turns it into a message for users. Pure. */
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
+import { isAccessRefused } from '../../proto/images/logins.ts';
 import { dockerHub, fullImageName, registryOf } from '../../proto/images/references.ts';
 
 /** The engine's information about a local image. */
@@ -55,13 +56,20 @@ export function missingImageError(failure: PullFailure): string {
 }
 
 function remedyOf({ reference, reason, hasCredentials }: PullFailure): string {
-  if (registryOf(reference) === dockerHub && !reference.includes('@'))
-    return `If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`;
+  const renewal =
+    'If the stored login has expired, run `docker login` and `shoal service update --with-registry-auth SERVICE`';
+  const isLoginRefused = hasCredentials && isAccessRefused(reason);
+  if (registryOf(reference) === dockerHub && !reference.includes('@')) {
+    const push = `If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`;
+    return isLoginRefused ? `${renewal}. ${push}` : push;
+  }
   if (isClusterImage(reference)) return '';
   if (reference.includes('@') && /manifest unknown|not found/.test(reason))
     return "The registry no longer has this digest: deploy the tag's current image, in a Compose project with `shoal compose up --pull always`";
-  const needsLogin = !hasCredentials && /unauthorized|denied|credentials/i.test(reason);
-  return needsLogin ? 'If the image is private, repeat the command with --with-registry-auth' : '';
+  if (isLoginRefused) return renewal;
+  return isAccessRefused(reason)
+    ? 'If the image is private, repeat the command with --with-registry-auth'
+    : '';
 }
 
 /** Returns the error for a task whose pull was rate-limited. `waitMs` is the time until the node's next request to the registry. */

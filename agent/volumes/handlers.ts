@@ -42,7 +42,7 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
     },
     paths: (request) => hostReport(context, request),
     async 'image-volumes'({ image, pull }, { signal }) {
-      if (pull) await engine.pull(image, pull.registryAuth, signal);
+      if (pull) await engine.pull(image, pull.registryAuth, signal, { isForCommand: true });
       return { paths: await engine.imageVolumes(image) };
     },
   };

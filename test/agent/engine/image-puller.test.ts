@@ -17,6 +17,8 @@ class Registry {
   answerMs = 10;
   lastsMs = 10;
   refusal: ShoalError | undefined;
+  /** Fails a pull before the registry has sent anything. */
+  earlyFailure: (auth: string | undefined) => string | undefined = () => undefined;
   readonly images = new ImagePuller(
     {
       find: async (image) =>
@@ -24,6 +26,8 @@ class Registry {
       fetch: async (image, auth, signal, onProgress) => {
         this.fetched.push(image);
         await Promise.race([delay(this.clock, this.answerMs), whenAborted(signal)]);
+        const failure = this.earlyFailure(auth);
+        if (failure) throw new ShoalError('not-found', failure);
         onProgress();
         if (this.refusal && auth !== 'good') throw this.refusal;
         await Promise.race([delay(this.clock, this.lastsMs), whenAborted(signal)]);
@@ -196,6 +200,7 @@ describe('the image puller', () => {
     await assert.rejects(registry.ensure('web:1'), refused);
     assert.equal(registry.fetched.length, 2);
     registry.refusal = new ShoalError('unavailable', 'engine gone');
+    await registry.clock.run(5_000);
     await assert.rejects(registry.ensure('web:1'), (error) => isShoalError(error, 'unavailable'));
   });
 
@@ -220,5 +225,80 @@ describe('the image puller', () => {
     await assert.rejects(registry.clock.runFor(one, 60_000), /no longer wanted/);
     await registry.clock.runFor(others, 60_000);
     assert.deepEqual(registry.fetched, ['web:1']);
+  });
+});
+
+describe('the image puller, with a login that has expired', () => {
+  const image = `r.example/web:1@${digest}`;
+
+  it('pulls a public image without the login', async () => {
+    const registry = new Registry();
+    registry.earlyFailure = (auth) => auth && 'denied: denied';
+    assert.deepEqual(await registry.ensure(image, 'expired'), {});
+    assert.ok(registry.present.has(image));
+  });
+
+  it('reports why the login was refused, and how to renew it', async () => {
+    const registry = new Registry();
+    registry.earlyFailure = (auth) => (auth ? 'denied: token has expired' : 'no basic auth credentials');
+    for (const name of [image, 'ann/web:1'])
+      await assert.rejects(
+        registry.ensure(name, 'expired'),
+        /\(denied: token has expired\).*`shoal service update --with-registry-auth SERVICE`/,
+      );
+  });
+
+  it('reports another fault of the pull without the login', async () => {
+    const registry = new Registry();
+    registry.earlyFailure = (auth) => (auth ? 'denied: denied' : 'no space left on device');
+    await assert.rejects(registry.ensure(image, 'expired'), /\(no space left on device\)$/);
+  });
+
+  it('pulls only once if the login is empty or not the cause', async () => {
+    const registry = new Registry();
+    registry.earlyFailure = () => 'denied: denied';
+    await assert.rejects(registry.ensure(image, 'e30='), /repeat the command with --with-registry-auth/);
+    registry.earlyFailure = () => 'open /var/lib/docker/tmp: permission denied';
+    await assert.rejects(registry.ensure(image, 'valid'), /permission denied\)$/);
+    assert.equal(registry.fetched.length, 2);
+  });
+});
+
+describe('the image puller, when pulls keep failing', () => {
+  async function askEveryFiveSeconds(registry: Registry, minutes: number): Promise<void> {
+    while (registry.clock.monotonicMs() < minutes * 60_000) {
+      await registry.clock.run(5_000);
+      await assert.rejects(registry.ensure('web:1'), /No such image/);
+    }
+  }
+
+  it('stays below the limit of Docker Hub on a full disk, and says that it waits', async () => {
+    const registry = new Registry();
+    registry.refusal = new ShoalError('not-found', 'no space left on device');
+    await askEveryFiveSeconds(registry, 6 * 60);
+    assert.ok(registry.fetched.length < 50, `${registry.fetched.length} pulls`);
+    await assert.rejects(registry.ensure('web:1'), /no space left.*waits up to 10 minutes/);
+  });
+
+  it('notices within 30 s that a registry is back', async () => {
+    const registry = new Registry();
+    registry.earlyFailure = () => 'connection refused';
+    await askEveryFiveSeconds(registry, 60);
+    assert.ok(registry.fetched.length < 130, `${registry.fetched.length} pulls`);
+    registry.earlyFailure = () => undefined;
+    await registry.clock.run(30_000);
+    await registry.ensure('web:1');
+  });
+
+  it('pulls at once for another image, login or revision, and for a command', async () => {
+    const registry = new Registry();
+    registry.refusal = new ShoalError('not-found', 'no space left on device');
+    await askEveryFiveSeconds(registry, 30);
+    const before = registry.fetched.length;
+    await assert.rejects(registry.ensure('web:2'));
+    await assert.rejects(registry.ensure('web:1', 'other'));
+    await assert.rejects(registry.ensure('web:1', undefined, { revision: '2' }));
+    await assert.rejects(registry.ensure('web:1', undefined, { isForCommand: true }));
+    assert.equal(registry.fetched.length, before + 4);
   });
 });
