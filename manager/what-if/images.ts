@@ -1,6 +1,7 @@
 /** Decides whether a task's node would get its image while another node is lost. */
 import type { Obstacle } from '../../proto/api/what-if.ts';
 import { clusterNameOf, isClusterImage } from '../../proto/images/cluster-images.ts';
+import { hasLogin, isAccessRefused, loginExpiry } from '../../proto/images/logins.ts';
 import { registryOf } from '../../proto/images/references.ts';
 import { withoutDigest } from '../../proto/images/resolution.ts';
 import { nodeName } from '../../proto/objects/node.ts';
@@ -37,19 +38,42 @@ export async function imageVerdict(
   const name = withoutDigest(Image);
   // The nodes of a replicated volume have already tried to pull its services' images.
   const failure = imageOn(view, task.NodeID, service)?.Error;
+  const login = PullOptions?.RegistryAuth;
   const { refusal, doubt } = failure
     ? { refusal: failure, doubt: undefined }
-    : await probes.askRegistry(Image, PullOptions?.RegistryAuth);
+    : await askAsNode(probes, Image, login);
   if (refusal && isPresent === false) {
     const push = shellLine(['shoal', 'image', 'push', name]);
     const update = shellLine(['shoal', 'service', 'update', '--image', name, service.Spec.Name]);
     const Text = 'to keep the image in the cluster, run where Docker has it';
     const Reason = `the node that would run it lacks image ${name}, and can't pull it: ${refusal}`;
-    return { obstacle: { Cause: 'image', Reason, Advice: [{ Text, Command: `${push} && ${update}` }] } };
+    const Advice = [{ Text, Command: `${push} && ${update}` }];
+    if (hasLogin(login) && isAccessRefused(refusal))
+      Advice.unshift({
+        Text: 'if the stored login has expired, log in to the registry again and run',
+        Command: shellLine(['shoal', 'service', 'update', '--with-registry-auth', service.Spec.Name]),
+      });
+    return { obstacle: { Cause: 'image', Reason, Advice } };
   }
   if (refusal) return { doubt: `image ${name} can't be pulled, and its new node can't be asked for a copy` };
   const why = isOnHost(registryOf(Image), lost) ? 'the registry may be on the lost node' : doubt;
   return why ? { doubt: `its new node must pull image ${name}, which may fail: ${why}` } : {};
+}
+
+/** Like a node, continues without a login that is refused. A login that will expire is a doubt, unless the image is known to be public. */
+async function askAsNode(
+  probes: HostProbes,
+  image: string,
+  login: string | undefined,
+): ReturnType<HostProbes['askRegistry']> {
+  const answer = await probes.askRegistry(image, login);
+  const expiry = loginExpiry(login);
+  const needsOtherWay = answer.refusal ? hasLogin(login) && isAccessRefused(answer.refusal) : expiry;
+  if (!needsOtherWay) return answer;
+  const anonymous = await probes.askRegistry(image, undefined);
+  if (!anonymous.refusal && !anonymous.doubt) return {};
+  if (answer.refusal) return answer;
+  return { doubt: `the stored login for ${registryOf(image)} expires ${expiry}` };
 }
 
 function lostLayers(image: string): Obstacle {

@@ -50,7 +50,12 @@ import {
 import { streamList } from '../http/response-stream.ts';
 import type { ApiRouter } from '../http/router.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
-import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';
+import {
+  expiringLoginWarnings,
+  inheritedCredentials,
+  registryAuthOf,
+  withCredentials,
+} from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { serviceWarnings } from '../validation/service-warnings.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
@@ -201,6 +206,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
   await commit(cluster, changes);
   const Warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  Warnings.push(...expiringLoginWarnings([spec]));
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
 }
 
@@ -230,6 +236,7 @@ async function planUpdate(host: ApiHost, request: Request) {
   );
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
   const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  if (registryAuthOf(request)) warnings.push(...expiringLoginWarnings(specs));
   return { cluster, changes, warnings };
 }
 

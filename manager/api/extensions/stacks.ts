@@ -43,7 +43,12 @@ import {
 } from '../validation/cluster-schema.ts';
 import type { ReadOptions } from '../validation/fields.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
-import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
+import {
+  expiringLoginWarnings,
+  registryAuthOf,
+  storedCredentials,
+  withCredentials,
+} from '../validation/registry-credentials.ts';
 import { checkRollbackTarget, readSafeguards } from '../validation/safeguards.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
@@ -171,6 +176,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       ...services.flatMap((spec) => stopGraceWarnings(cluster.store, spec)),
       ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
       ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
+      ...expiringLoginWarnings(services),
     ];
     return { changes, answer: stackSummaryAnswer({ ...named, warnings }) };
   };

@@ -3,6 +3,9 @@
  * its image, and never included in responses.
  */
 import type { Request } from 'express';
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
+import { loginExpiry } from '../../../proto/images/logins.ts';
+import { registryOf } from '../../../proto/images/references.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { withPullOptions } from '../../model/services/service-changes.ts';
@@ -36,4 +39,15 @@ export function storedCredentials(spec: ServiceSpec | undefined): string {
 /** Returns the spec with the given credentials, or the unchanged spec if the credentials are empty. */
 export function withCredentials(spec: ServiceSpec, RegistryAuth: string): ServiceSpec {
   return RegistryAuth === '' ? spec : withPullOptions(spec, { RegistryAuth });
+}
+
+/** Returns one warning for each registry whose login in `specs` will expire. */
+export function expiringLoginWarnings(specs: readonly ServiceSpec[]): string[] {
+  const warnings = specs.flatMap((spec) => {
+    const { Image } = spec.TaskTemplate.ContainerSpec;
+    const expiry = loginExpiry(storedCredentials(spec));
+    if (!expiry || isClusterImage(Image)) return [];
+    return `the login for ${registryOf(Image)} expires ${expiry}. After that, a task with a private image can't move to a node that lacks the image. Deploy with a lasting token that can only pull, or keep the image in the cluster with "shoal image push"`;
+  });
+  return [...new Set(warnings)];
 }

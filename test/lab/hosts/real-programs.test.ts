@@ -1,6 +1,6 @@
 /** Tests real programs from a real private registry, on a host with a resolver, a firewall and a noexec /run. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { clientOf, formCluster } from '../cluster.ts';
@@ -56,6 +56,23 @@ describe('lab: real programs and a private registry', () => {
       /no basic auth credentials/.test((await host.shoal('service', 'ps', '--no-trunc', 'anonymous')).stdout),
     );
     await host.shoal('service', 'rm', 'anonymous');
+  });
+
+  it('a task whose login has expired says how to renew it, and that command starts the task', async () => {
+    const image = await privateImage('expired');
+    const dockerConfig = join(registry.users[0]!.dockerConfig, 'expired');
+    const auths = { [image.split('/')[0]!]: { username: 'job', password: 'ghs_made-up' } };
+    mkdirSync(dockerConfig);
+    writeFileSync(join(dockerConfig, 'config.json'), JSON.stringify({ auths }));
+    const create = ['service', 'create', '-d', '--name', 'expired', '--with-registry-auth', '--init'];
+    const { stderr } = await shoalAs({ name: '', password: '', dockerConfig }, ...create, image, ...sleeping);
+    assert.match(stderr, /the login for registry:5000 expires with its CI job/);
+    await waitFor('the advice', 30_000, async () =>
+      /stored login has expired/.test((await host.shoal('service', 'ps', '--no-trunc', 'expired')).stdout),
+    );
+    await shoalAs(registry.users[0]!, 'service', 'update', '-d', '--with-registry-auth', 'expired');
+    await runs(image);
+    await host.shoal('service', 'rm', 'expired');
   });
 
   for (const index of [0, 1, 2]) {

@@ -13,6 +13,7 @@ import { TestApi, testNode, testTask } from '../host.ts';
 import { TestVolumes } from './volumes/test-volumes.ts';
 
 const digest = `@sha256:${'a'.repeat(64)}`;
+const jobLogin = Buffer.from('{"username":"ann","password":"ghs_made-up"}').toString('base64');
 
 describe('api: what-if', () => {
   it('shows a limited user only the services of their stacks', async () => {
@@ -114,13 +115,19 @@ describe('api: what-if', () => {
     let isPresent: boolean | undefined;
     let status: number;
     let lookUps: { path: string; auth: unknown }[];
+    let login: string;
+    /** Whether the registry refuses a request with this login. */
+    let refuses: (auth: unknown) => boolean;
 
     beforeEach(async () => {
       [isPresent, status, lookUps] = [false, 200, []];
+      login = 'e30=';
+      refuses = () => false;
       engine = await FakeEngine.http(({ url = '', headers }, response) => {
         if (url.includes('/distribution/'))
           lookUps.push({ path: decodeURIComponent(url), auth: headers['x-registry-auth'] });
-        response.writeHead(status).end('{"message":"the registry says no"}');
+        if (refuses(headers['x-registry-auth'])) response.writeHead(403).end('{"message":"denied"}');
+        else response.writeHead(status).end('{"message":"the registry says no"}');
       });
       api = await TestApi.start();
       const { host } = api;
@@ -149,7 +156,7 @@ describe('api: what-if', () => {
         TaskTemplate: { ...plain.TaskTemplate, Placement: { Constraints } },
       };
       await api.send('DELETE', '/services/web');
-      const { json } = await succeeds(api.post('/services/create', spec, { 'X-Registry-Auth': 'e30=' }));
+      const { json } = await succeeds(api.post('/services/create', spec, { 'X-Registry-Auth': login }));
       const NodeID = host.store.find('node', 'name', 'w1')[0]!.ID;
       host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { NodeID }) }]);
       return (await succeeds(api.get('/swarm/what-if?nodes=w1'))).json.Losses[0].Services[0];
@@ -178,6 +185,28 @@ describe('api: what-if', () => {
       assert.match(await noteOf('registry.example.com/web:1'), /may fail: the registry says no/);
       [status, isPresent] = [404, undefined];
       assert.match(await noteOf('registry.example.com/web:1'), /its new node can't be asked/);
+    });
+
+    it('notes a login that will expire, unless the image is public or the new node has it', async () => {
+      const container = { Image: 'ghcr.io/ann/web:1' };
+      login = jobLogin;
+      assert.deepEqual((await outcomeOf(container)).Notes, []);
+      refuses = (auth) => !auth;
+      assert.match((await outcomeOf(container)).Notes.join(), /login for ghcr.io expires with its CI job/);
+      assert.match((await outcomeOf({ Image: `ann/web:1${digest}` })).Notes.join(), /expires with/);
+      isPresent = true;
+      assert.deepEqual((await outcomeOf(container)).Notes, []);
+    });
+
+    it('asks again without a refused login, as the node would, and advises a new login', async () => {
+      const container = { Image: 'ghcr.io/ann/web:1' };
+      login = Buffer.from('{"username":"ann","password":"revoked"}').toString('base64');
+      refuses = (auth) => Boolean(auth);
+      assert.equal((await outcomeOf(container)).Outcome, 'moves');
+      refuses = () => true;
+      const { Outcome, Obstacles } = await outcomeOf(container);
+      assert.equal(Outcome, 'down');
+      assert.equal(Obstacles[0]!.Advice[0]!.Command, 'shoal service update --with-registry-auth web');
     });
 
     it('does not use up the pulls that Docker Hub allows', async () => {
