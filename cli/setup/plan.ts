@@ -81,6 +81,12 @@ export interface Plan {
 export const usualManagers = 3;
 const ports = `${clusterPort}/tcp and ${tunnelPorts.join(',')}/udp`;
 
+/** Ends the advice for a provider's firewall. A new cluster counts as unencrypted, because it will be if private addresses answer. */
+function dataPathAdvice({ cluster }: Facts): string {
+  if (cluster?.isEncrypted) return '';
+  return `. Between the nodes only, also open ${cluster?.dataPathPort ?? defaultDataPathPort}/udp`;
+}
+
 /** `promotable` are the cluster's workers that all other hosts reach. */
 export function planSetup(
   facts: Facts,
@@ -151,7 +157,7 @@ export function firewallsOf(facts: Facts, opensPorts: boolean, hidden: readonly 
 export function firewallAdvice({ host, commands }: Walled): string {
   const how =
     host.firewall?.kind === 'other'
-      ? 'run these commands there, and add the rules to the file that sets them at boot'
+      ? 'run these commands there, and add the rules to the file that sets them at boot (on Oracle Cloud’s Ubuntu, /etc/iptables/rules.v4, above its REJECT rules), or a reboot closes the ports'
       : 'add --open-ports, or run these commands there';
   return [`${how}:`, ...commands].join('\n    ');
 }
@@ -248,7 +254,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
       .filter(({ to }) => reach.failing(to).length > 0)
       .map(
         ({ to, address, port }) =>
-          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${hosts.some(({ name }) => name === to) ? '' : `. If you add USER@ADDRESS of ${to} to the command, --open-ports opens its ufw or firewalld`}`,
+          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${dataPathAdvice(facts)}${hosts.some(({ name }) => name === to) ? '' : `. If you add USER@ADDRESS of ${to} to the command, --open-ports opens its ufw or firewalld`}`,
       ),
     ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach)),
     ...added
@@ -277,7 +283,8 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
       ({ name }) =>
         `${name} becomes a worker, because ${shortList(reach.failing(name)) || 'some hosts'} can’t connect to it. If it is not behind a home router, open ${ports} in its provider’s firewall`,
     ),
-    isExposed && `a provider’s firewall must let ${ports} through between the hosts`,
+    isExposed &&
+      `a provider’s firewall must let ${ports} through between the hosts${encrypts ? '' : dataPathAdvice(facts)}`,
     isExposed &&
       cluster?.isEncrypted === false &&
       'traffic between the nodes leaves private networks unencrypted: "shoal swarm update --encrypt" changes that',
@@ -318,10 +325,10 @@ function hiddenFaults(
   const isPublic = ownAddresses(host).some((address) => isOuter(host, address));
   const hasNeighbour = failing.some((other) => ownAddresses(other).some((one) => isIn(host.networks, one)));
   if (!hasManager || isPublic || (hasNeighbour && !failing.some((other) => hidden.includes(other))))
-    return `${name}: the other hosts don’t all reach port ${clusterPort} at any of its addresses (${candidatesOf(host).join(', ')}): open ${ports} in its provider’s firewall, or forward them in its router`;
+    return `${name}: the other hosts don’t all reach port ${clusterPort} at any of its addresses (${candidatesOf(host).join(', ')}): open ${ports} in its provider’s firewall, or forward them in its router${dataPathAdvice(facts)}`;
   const apart = failing.find((other) => hidden.includes(other) && reach.failing(other.name).includes(name));
   if (apart)
-    return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN`;
+    return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN${dataPathAdvice(facts)}`;
   return facts.cluster?.isEncrypted === false
     ? `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: first run "shoal swarm update --encrypt", or open its ports`
     : [];

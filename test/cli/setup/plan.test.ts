@@ -154,7 +154,7 @@ describe('the plan of shoal setup', () => {
     ],
     [
       second({ firewall: { kind: 'other', chains: [], rules: ['ip saddr 10.0.0.3 tcp dport 2377 accept'] } }),
-      /^h2: its firewall blocks .*at boot:\n +iptables -I INPUT -p tcp --dport 2377 -s 10.0.0.1 /,
+      /^h2: its firewall blocks .*at boot.*\/etc\/iptables\/rules.v4.*:\n +iptables -I INPUT -p tcp --dport 2377 -s 10.0.0.1 /,
       ({ to }) => to !== 'h2',
       { opensPorts: true },
     ],
@@ -373,6 +373,16 @@ describe('the plan of shoal setup', () => {
       notes.join('\n'),
       /provider’s firewall must let 2377\/tcp and 51840,51841,51842\/udp through/,
     );
+  });
+
+  it('names the data path port for a provider’s firewall, unless the cluster is encrypted', () => {
+    const adviceOf = (facts: Facts) => planOf(facts, () => false).faults[0]!;
+    const forNodes = /provider.*Between the nodes only, also open 4789\/udp/;
+    assert.match(adviceOf(factsOf([cloud(1), cloud(2)])), forNodes);
+    const facts = withCluster([m1], bare(2));
+    assert.match(adviceOf(facts), forNodes);
+    assert.match(adviceOf({ ...facts, cluster: { ...facts.cluster!, dataPathPort: 7789 } }), /7789\/udp/);
+    assert.doesNotMatch(adviceOf({ ...facts, cluster: { ...facts.cluster!, isEncrypted: true } }), /4789/);
   });
 
   it('opens only authenticated ports to everyone for a machine behind a home router', () => {
