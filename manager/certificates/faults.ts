@@ -1,4 +1,5 @@
 /** Says why an order failed and what to do. In: the authority's problem, DNS answers and nodes. Out: sentences for users. */
+import { isPublicAddress, ownAddresses } from '../../proto/networks/nat.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
@@ -154,7 +155,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
       `can't find the TXT record of ${host}`,
       `check that the DNS hook changes the public zone, or set a longer --acme-dns-wait, ${retry}`,
     );
-  const wrong = wrongAddress(findings);
+  const wrong = wrongAddress(findings, type);
   switch (type) {
     case 'connection':
       return fault(
@@ -208,7 +209,10 @@ function rateLimit(detail: string, host: string, retry: string): [what: string, 
 }
 
 /** Finds the most likely cause in the name's DNS records. It is only a guess, because nodes may be behind NAT or a load balancer. */
-function wrongAddress({ addresses, servers, entryAddresses }: Findings): Finding | undefined {
+function wrongAddress(
+  { addresses, servers, entryAddresses }: Findings,
+  type: Problem['type'],
+): Finding | undefined {
   const failed = addresses.map((address) => failedNodeAt(address, servers)).find(Boolean);
   if (failed) return failed;
   const foreign = addresses.filter(
@@ -223,6 +227,14 @@ function wrongAddress({ addresses, servers, entryAddresses }: Findings): Finding
   }
   if (foreign.length === 0) return undefined;
   const target = entryAddresses?.find((one) => !isIpv6(one)) ?? 'a node';
+  const hasPublicIpv4 = (node: ClusterNode) =>
+    [node.Status.Addr, ...ownAddresses(node)].some((one) => isPublicAddress(one) && !isIpv6(one));
+  // A provider's NAT hides a node's public address from the node, so the name is probably right.
+  if (type === 'connection' && foreign.every(isPublicAddress) && !servers.some(hasPublicIpv4))
+    return {
+      finding: 'the nodes have only private addresses',
+      remedy: `open port 80 in the provider's firewall, or forward port 80 of ${foreign[0]} to ${target}; if that address is not yours, correct the A record`,
+    };
   return {
     finding: `${foreign[0]} is not the address of a node that serves routes`,
     remedy: `point the name to ${target}, or forward port 80 of ${foreign[0]} to ${target}`,

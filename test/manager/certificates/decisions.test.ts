@@ -195,6 +195,14 @@ describe('manager/certificates: messages', () => {
     });
   }
 
+  it('a closed port is first blamed on the provider’s firewall if no node has a public address', () => {
+    const servers = [makeNode('cloud', { Status: { Addr: '172.31.0.1' } })];
+    const findings = { ...noFindings, addresses: ['203.0.113.1'], servers };
+    const { Message, Remedy } = refusal({ type: 'connection', detail: 'timeout' }, host, findings);
+    assert.doesNotMatch(Message, /is not the address of a node/);
+    assert.match(Remedy, /^open port 80 in the provider's firewall.*forward port 80 of 203.0.113.1/);
+  });
+
   it('control characters and bidirectional overrides are removed from a message', () => {
     assert.equal(printable('a\x1b\x07\r\nb\u202e\u009bc\u2028'), 'a b c');
   });
