@@ -7,11 +7,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
+import { isPrivateAddress } from '../../../proto/networks/nat.ts';
 import { grantForms, type UserRole, userRoles } from '../../../proto/objects/access.ts';
 import { newTokenSecret } from '../../../proto/pki/credentials.ts';
 import { dockerContext } from '../../../proto/pki/docker-context.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { withoutBrackets } from '../../../proto/syntax/host-port.ts';
 import { type Context, collect, listCommand } from '../../client/command-context.ts';
 import { parseDuration } from '../../flags/value-parsers.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -117,6 +119,10 @@ async function issue(
     await replaceFile(browser, browserFile(issued, keyPem, password));
     print(`\nWrote ${browser} for a browser. Its password is ${password}`);
   }
+  if (!flags.endpoint && isPrivateAddress(withoutBrackets(issued.Endpoint.replace(/:\d+$/, ''))))
+    printNote(
+      `Note: ${issued.Endpoint} is a private address. For a user on another network, such as a hosted CI job, delete ${output} and run "shoal user renew ${name} --endpoint PUBLIC-ADDRESS:PORT", so that the managers' certificates include that address.`,
+    );
   for (const warning of issued.Warnings) printNote(`Warning: ${warning}`);
 }
 

@@ -330,4 +330,13 @@ describe('cli: users', function () {
       /has the role view/,
     );
   });
+
+  it('gets a note for a private endpoint that the command did not choose', async () => {
+    const notesOf = async (file: string, ...words: string[]) =>
+      (await m1.shoal('user', ...words, '-o', path(file))).stderr;
+    assert.equal(await notesOf('far1', 'create', 'far', '--role', 'view', '--endpoint', '10.0.0.1:2376'), '');
+    assert.match(await notesOf('far2', 'renew', 'far'), /private address.*"shoal user renew far --endpoint/);
+    await notesOf('far3', 'renew', 'far', '--endpoint', '203.0.113.1:2376');
+    assert.equal(await notesOf('far4', 'renew', 'far'), '');
+  });
 });
