@@ -5,7 +5,7 @@ import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { DnsHook } from '../../proto/routes/settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { withTimeout } from '../../proto/runtime/runtime.ts';
+import { untilAborted, withTimeout } from '../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../proto/runtime/turns.ts';
 import { dnsHookStack } from '../model/dns-hook.ts';
 import type { HookFailure } from '../model/kinds/certificates.ts';
@@ -21,22 +21,22 @@ const nodeWaitMs = 15_000;
 
 export class HookRunner {
   readonly #options: CertificateOrdersOptions;
-  /** Calls for one name take turns, because some providers' scripts read all values of a name and write them back. */
+  /** All calls take turns, because some providers' scripts read the whole zone and write it back. */
   readonly #inTurn = takingTurns();
 
   constructor(options: CertificateOrdersOptions) {
     this.#options = options;
   }
 
-  /** A job that is left by an abort or by another leader is removed by the next call for its name. The stored TXT record ensures that call. */
+  /** A job that is left by an abort or by another leader is removed by the next call. The stored TXT record ensures that call. */
   run(hook: DnsHook, call: HookCall, signal: AbortSignal): Promise<HookFailure | undefined> {
-    const [, name] = call;
-    return this.#inTurn(name, async () => {
-      await this.#removeJobs(name, signal);
+    const turn = this.#inTurn('all', async () => {
+      await this.#removeJobs(signal);
       const failure = await this.#runJob(hook, call, signal);
-      await this.#removeJobs(name, signal);
+      await this.#removeJobs(signal);
       return failure;
     });
+    return untilAborted(turn, signal);
   }
 
   async #runJob(hook: DnsHook, call: HookCall, signal: AbortSignal): Promise<HookFailure | undefined> {
@@ -76,11 +76,10 @@ export class HookRunner {
   }
 
   /** Waits for the jobs' tasks to stop, so that a slow `present` can't add its value after the `cleanup`. */
-  async #removeJobs(name: string, signal: AbortSignal): Promise<void> {
+  async #removeJobs(signal: AbortSignal): Promise<void> {
     const { store, propose, clock } = this.#options;
     signal.throwIfAborted();
-    for (const { ID, Spec } of store.find('service', 'stack', dnsHookStack)) {
-      if (Spec.TaskTemplate.ContainerSpec.Args?.[1] !== name) continue;
+    for (const { ID } of store.find('service', 'stack', dnsHookStack)) {
       await propose([{ op: 'remove', kind: 'service', id: ID }]);
       await waitFor(clock, signal, nodeWaitMs, () =>
         this.#tasksOf(ID).every(({ Status }) => isTerminal(Status.State)),

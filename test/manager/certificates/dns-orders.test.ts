@@ -20,6 +20,8 @@ const zone = [
 ];
 const host = 'nas.shoal.test';
 const hook = { [dnsHookLabels.image]: 'hook:1', [dnsHookLabels.secret]: 'dns' };
+/** How long the leader waits after the name servers have a value. */
+const settleMs = 30_000;
 const never = () => new Promise(() => {});
 
 describe('manager/certificates: ordering by DNS-01', function () {
@@ -42,6 +44,7 @@ describe('manager/certificates: ordering by DNS-01', function () {
   beforeEach(() => {
     [pebble.log, checks] = ['', 0];
     cluster = new OrderingCluster(pebble);
+    cluster.skippedWaitMs = settleMs;
     node = new HookNode(cluster, servers);
     node.setSecret('PROVIDER=test\nTOKEN=first-token\n');
   });
@@ -82,21 +85,59 @@ describe('manager/certificates: ordering by DNS-01', function () {
     await cluster.until(() => checks >= 2);
   }
 
-  it('gets a wildcard and its bare name without a serving node, and keeps both values until both are validated', async () => {
+  it('gets a wildcard and its bare name without a serving node, and gives their record one value at a time', async () => {
     cluster.nodeState = 'failed';
     const hosts = ['*.b.shoal.test', 'b.shoal.test'];
-    node.program = async (run) => {
-      if (run.action === 'cleanup') assert.ok(hosts.every((one) => cluster.record(one).Issued));
-      else await cluster.until(() => hosts.every((one) => cluster.record(one).TxtRecord));
-      await node.update(run);
-    };
     begin(hosts);
     for (const name of hosts)
       assert.equal(new X509Certificate((await cluster.issued(name)).Chain).subjectAltName, `DNS:${name}`);
     await nothingIsLeft();
-    assert.deepEqual(node.actions, ['present', 'present', 'cleanup', 'cleanup']);
+    assert.deepEqual(node.actions, ['present', 'cleanup', 'present', 'cleanup']);
     assert.deepEqual(new Set(node.runs.map(({ name }) => name)), new Set(['_acme-challenge.b.shoal.test']));
     assert.deepEqual([pebble.orders, cluster.warnings], [2, []]);
+  });
+
+  it('runs one hook at a time, because some providers rewrite the whole zone', async () => {
+    const hosts = ['c.shoal.test', 'd.shoal.test', 'e.shoal.test'];
+    let mostJobs = 0;
+    node.program = async (run) => {
+      if (node.runs.length === 1)
+        await cluster.until(() => hosts.every((one) => cluster.record(one).TxtRecord));
+      await node.update(run);
+      mostJobs = Math.max(mostJobs, node.jobs);
+    };
+    begin(hosts);
+    for (const name of hosts) await cluster.issued(name);
+    await nothingIsLeft();
+    assert.equal(mostJobs, 1);
+  });
+
+  it('does not wait for a value of the same record that can’t be removed', async () => {
+    const hosts = ['*.f.shoal.test', 'f.shoal.test'];
+    node.program = (run) =>
+      run.action === 'cleanup' ? Promise.reject(new Error('denied')) : node.update(run);
+    begin(hosts);
+    for (const name of hosts) await cluster.issued(name);
+  });
+
+  it('waits for distant name servers after the check, and longer after a refusal', async () => {
+    cluster.skippedWaitMs = undefined;
+    begin(['g.shoal.test']);
+    const waitBeforeValidation = async (count: number) => {
+      const checksBefore = checks;
+      await cluster.hurryUntil(() => cluster.count('createOrder') === count);
+      await cluster.until(() => checks > checksBefore);
+      const checkedMs = Date.now() + cluster.aheadMs;
+      // The authority's resolvers don't see the value.
+      await node.update({ ...node.runs.at(-1)!, action: 'cleanup' });
+      await cluster.hurryUntil(() => cluster.count('validate') === count);
+      return Date.now() + cluster.aheadMs - checkedMs;
+    };
+    assert.ok((await waitBeforeValidation(1)) > settleMs - 5_000);
+    assert.equal((await cluster.failure('g.shoal.test')).Refusals, 1);
+    await cluster.until(isClean);
+    cluster.aheadMs += 60_000;
+    assert.ok((await waitBeforeValidation(2)) > 2 * settleMs - 5_000);
   });
 
   it('contacts no authority for a wildcard without a hook', async () => {

@@ -31,6 +31,8 @@ export class OrderingCluster {
   nodeState: 'ready' | 'waiting' | 'failed' = 'ready';
   /** How far the leader's clocks are ahead. */
   aheadMs = 0;
+  /** Timers of this length end at once. */
+  skippedWaitMs: number | undefined;
   readonly #pebble: Pebble;
   /** The leader's pending timers, each with the time at which it is due. */
   readonly #timers = new Map<() => void, number>();
@@ -47,7 +49,7 @@ export class OrderingCluster {
         timer.cancel();
         this.#timers.delete(fire);
       };
-      const timer = realClock.after(delayMs, fire);
+      const timer = realClock.after(delayMs === this.skippedWaitMs ? 0 : delayMs, fire);
       this.#timers.set(fire, this.#clock.monotonicMs() + delayMs);
       return { cancel };
     },
