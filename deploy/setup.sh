@@ -103,7 +103,7 @@ need_test_programs() (
   deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/rsync bookworm rsync || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/drbd bookworm drbd-utils || say "The tests that need it report what they skip."
-  deploy/debian-packages.sh deploy/engine/acme.sh trixie acme.sh || say "The tests that need it report what they skip."
+  deploy/debian-packages.sh deploy/engine/acme.sh-forky forky acme.sh || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/haproxy forky $haproxy_packages || say "The tests that need it report what they skip."
   for suite in trixie forky; do
     deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."

@@ -1,7 +1,8 @@
 #!/bin/sh
 # Adds or removes a value of a TXT record with one of the provider scripts of acme.sh.
 #   hook.sh present|cleanup NAME VALUE
-# The secret has lines of NAME=value, without quotes. PROVIDER=cf chooses the script dns_cf.sh, and the other lines are its variables.
+# The secret has lines of NAME=value. Quotes around a value are removed.
+# PROVIDER=cf chooses the script dns_cf.sh, and the other lines are its variables.
 # The provider scripts don't work with "set -eu".
 scripts=/usr/share/acme.sh
 
@@ -12,14 +13,25 @@ fail() {
 
 # Exports the secret's variables without running it as a program.
 read_secret() {
-  carriage_return=$(printf '\r')
+  byte_order_mark=$(printf '\357\273\277')
+  number=0
   while read -r line || [ -n "$line" ]; do
-    line=${line%"$carriage_return"}
+    number=$((number + 1))
+    line=${line#"$byte_order_mark"}
+    line=${line#export }
+    # Removes spaces and a carriage return from the end.
+    line=${line%"${line##*[![:space:]]}"}
     case $line in '' | '#'*) continue ;; esac
     case ${line%%=*} in
-      "$line" | '' | [0-9]* | *[!A-Za-z0-9_]*) fail 'each line of the secret must be NAME=value' ;;
+      "$line" | '' | [0-9]* | *[!A-Za-z0-9_]*) fail "line $number of the secret must be NAME=value" ;;
     esac
-    export "${line?}"
+    value=${line#*=}
+    case $value in
+      \"*\"[[:space:]]*\#* | \'*\'[[:space:]]*\#* | [!\"\']*[[:space:]]\#*)
+        fail "line $number of the secret has a comment after its value: remove it, or put a value with # in quotes" ;;
+      \"*\" | \'*\') value=${value#?} && value=${value%?} ;;
+    esac
+    export "${line%%=*}=$value"
   done </run/secrets/dns-hook
 }
 

@@ -13,7 +13,7 @@ import { boundMs, curl, labFile, onEachHost, startLabPebble } from './routes-lab
 
 /** A second address of the switch. The lab's resolver doesn't know the zone, like a resolver that hides the public one. */
 const nameServer = '10.77.0.2';
-const acmeSh = join(repositoryRoot, 'deploy/engine/acme.sh');
+const acmeSh = join(repositoryRoot, 'deploy/engine/acme.sh-forky');
 const hosts = ['one.apps.example.com', 'two.apps.example.com', 'nas.example.com'];
 
 /** The example's Dockerfile needs a registry, so this image has its files on top of busybox. */
@@ -87,6 +87,8 @@ export function dnsHookTests(labOf: () => Lab): void {
   it('gets certificates for a wildcard and for a name with a private address, and leaves no record and no job', async () => {
     await h1.shoalWithInput(secretWith(updateKey), 'secret', 'update', 'dns', '-');
     await h1.shoal('service', 'update', '-d', '--route-add', 'nas.example.com=80', 'apps');
+    // Each order waits 30 s for distant name servers.
+    await waitFor('the first certificate', 2 * boundMs, () => get(h1, hosts[0]!));
     for (const name of hosts)
       await onEachHost(lab, name, async (host) => (await get(host, name)) === 'apps\n');
     await waitFor('the removal of the records and jobs', boundMs, async () => {
