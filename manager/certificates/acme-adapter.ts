@@ -64,14 +64,25 @@ function sessionOf(library: Library, client: Client & Internals, request: Reques
     ...order,
     problem: order.error && problemOf(order.error),
   });
+  const renewalInfoUrl = () => client.http.getResourceUrl('renewalInfo').catch(() => undefined);
   return {
     async register(email) {
       const contact = email ? [`mailto:${email}`] : [];
       await client.createAccount({ termsOfServiceAgreed: true, contact });
       return client.getAccountUrl();
     },
-    createOrder: async (host) =>
-      remote(await client.createOrder({ identifiers: [{ type: 'dns', value: host }] })),
+    async createOrder(host, replacedChain) {
+      const plain = { identifiers: [{ type: 'dns', value: host }] };
+      const replaces = replacedChain && (await renewalInfoUrl()) && renewalIdOf(replacedChain);
+      if (!replaces) return remote(await client.createOrder(plain));
+      const renewal = { ...plain, replaces };
+      return client.createOrder(renewal).then(remote, async (error: unknown) => {
+        // Authorities refuse to replace another account's certificate, or one that an open order already replaces.
+        const status = (error instanceof AuthorityError && error.problem.status) || 500;
+        if (status >= 429) throw error;
+        return remote(await client.createOrder(plain));
+      });
+    },
     async findOrder(host) {
       for (const url of (await orderUrls(client)).slice(-mostCandidates).reverse()) {
         const order = await client.getOrder(asOrder({ url }));
@@ -114,7 +125,7 @@ function sessionOf(library: Library, client: Client & Internals, request: Reques
     },
     download: async (order) => String(await client.getCertificate(asOrder(order))),
     async renewalWindow(chain) {
-      const base = await client.http.getResourceUrl('renewalInfo').catch(() => undefined);
+      const base = await renewalInfoUrl();
       const id = base && renewalIdOf(chain);
       if (!id) return undefined;
       const { data, headers } = await request(`${base.replace(/\/$/, '')}/${id}`, 'get');

@@ -67,7 +67,8 @@ export interface RenewalWindow {
 export interface Session {
   /** Registers the key unless the account has a URL, and sets the email address. Returns the URL. */
   register(email: string | undefined): Promise<string>;
-  createOrder(host: string): Promise<RemoteOrder>;
+  /** `replacedChain` is the certificate that the order renews. Authorities exempt such an order from their rate limits (RFC 9773). */
+  createOrder(host: string, replacedChain?: string): Promise<RemoteOrder>;
   /** Returns an unfinished order for the host, if the authority lists the account's orders. */
   findOrder(host: string): Promise<RemoteOrder | undefined>;
   /** Returns undefined when the authority knows no such order for this account. */

@@ -188,7 +188,9 @@ export class OrderAttempt {
       StartedAt: new Date(clock.now()).toISOString(),
     };
     await this.#save({ Order, Private: { ...this.#record().Private, OrderKey: acme.newKey() } });
-    const order = await session.createOrder(this.#host);
+    const { Issued } = this.#record();
+    const replacedChain = Issued?.Directory === Order.Directory ? Issued.Chain : undefined;
+    const order = await session.createOrder(this.#host, replacedChain);
     await this.#save({ Order: { ...Order, URL: order.url } });
     return order;
   }

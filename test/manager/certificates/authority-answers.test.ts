@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import https from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
+import { renewalChanges, retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
 import { OrderingCluster } from './ordering-cluster.ts';
 import { Pebble } from './pebble.ts';
 
@@ -26,6 +26,8 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
   let cluster: OrderingCluster;
   /** May replace pebble's answer to a request. */
   let replace: (path: string, body: string) => Answer | undefined;
+  /** The field `replaces` of each request for an order. */
+  let replaced: (string | undefined)[];
 
   before(async () => {
     pebble = await Pebble.start({ PEBBLE_WFE_NONCEREJECT: '0' });
@@ -33,7 +35,15 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
     front = https.createServer(pebble.identity, (request, response) => {
       const { method, headers, url = '' } = request;
       const forwarded = https.request(new URL(url, pebble.directory), { method, headers, ca: pebble.ca });
-      request.pipe(forwarded.on('error', () => response.destroy()));
+      forwarded.on('error', () => response.destroy());
+      text(request).then(
+        (body) => {
+          if (url === '/order-plz')
+            replaced.push(JSON.parse(Buffer.from(JSON.parse(body).payload, 'base64url').toString()).replaces);
+          forwarded.end(body);
+        },
+        () => forwarded.destroy(),
+      );
       forwarded.on('response', async (answer) => {
         const body = await text(answer).catch(() => '');
         const [status, other] = replace(url, body) ?? [answer.statusCode!];
@@ -52,6 +62,7 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
 
   function begin(answers: typeof replace): void {
     replace = answers;
+    replaced = [];
     cluster = new OrderingCluster(pebble);
     cluster.agree({}, { directory: `${origin}/dir`, ca: pebble.ca });
     cluster.route(host);
@@ -157,6 +168,7 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
     }
     await cluster.issued(host, first);
     const [, keyId, serial] = /^\/ari\/([\w-]+)\.([\w-]+)$/.exec(asked[0]!)!;
+    assert.deepEqual(replaced, [undefined, `${keyId}.${serial}`]);
     const leaf = new X509Certificate(first.Chain);
     assert.ok(leaf.raw.includes(Buffer.from(keyId!, 'base64url')));
     assert.equal(
@@ -169,6 +181,26 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
       [asked.length, cluster.count('createOrder'), cluster.record(host).Failure],
       [4, 2, undefined],
     );
+  });
+
+  it('renews without naming the old certificate when the authority refuses that', async () => {
+    begin((path, body) => {
+      if (path === '/dir') return [200, { ...JSON.parse(body), renewalInfo: `${origin}/ari` }];
+      const isRefused = path === '/order-plz' && replaced.at(-1);
+      return isRefused ? problem(409, 'alreadyReplaced', 'already has a replacement order') : undefined;
+    });
+    const first = await cluster.issued(host);
+    cluster.apply(...renewalChanges(cluster.store, [host]));
+    await cluster.issued(host, first);
+    assert.deepEqual([replaced.map(Boolean), cluster.warnings], [[false, true, false], []]);
+  });
+
+  it('names no old certificate to an authority without renewal information', async () => {
+    begin(() => undefined);
+    const first = await cluster.issued(host);
+    cluster.apply(...renewalChanges(cluster.store, [host]));
+    await cluster.issued(host, first);
+    assert.deepEqual(replaced, [undefined, undefined]);
   });
 
   it('keeps a certificate when the authority has no renewal information', async () => {
