@@ -23,6 +23,7 @@ function unchunked(body: Buffer): Buffer {
 class Bucket {
   readonly objects = new Map<string, Buffer>();
   readonly refused = new Set<string>();
+  exists = true;
   readonly server = createServer((request, response) =>
     this.#answer(request, response).catch(() => response.destroy()),
   );
@@ -35,6 +36,8 @@ class Bucket {
     const fail = (status: number, code: string, message: string) =>
       response.writeHead(status).end(`<Error><Code>${code}</Code><Message>${message}</Message></Error>`);
     response.setHeader('ETag', '"1"').setHeader('Last-Modified', new Date(0).toUTCString());
+    if (key === '' && method === 'PUT') this.exists = true;
+    if (!this.exists) return fail(404, 'NoSuchBucket', 'The specified bucket does not exist');
     if (key === '') {
       const listed = [...this.objects]
         .filter(([name]) => name.startsWith(searchParams.get('prefix') ?? ''))
@@ -93,6 +96,12 @@ describeReleases('a repository on S3', (current) => {
     [pack] = [...bucket.objects].find(([, { length }]) => length > fileBytes)!;
   });
   afterEach(() => void bucket.server.close());
+
+  it('creates a bucket that does not exist, as the tutorial says', async () => {
+    bucket.objects.clear();
+    bucket.exists = false;
+    assert.deepEqual([await restic.open(), bucket.exists], [[], true]);
+  });
 
   it('reports a refused download as an error of the check, with the provider’s answer', async () => {
     bucket.refused.add(pack);
