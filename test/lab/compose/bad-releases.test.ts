@@ -45,7 +45,7 @@ describe('lab: bad releases', () => {
   ];
   const history = () => clientOf(observer).get<HistoryEntry[]>('/stacks/shop/history');
   const sql = async (statement: string) =>
-    (await observer.shoal('task', 'exec', 'shop_db', 'psql', '-U', 'postgres', '-Atc', statement)).stdout;
+    (await observer.shoal('task', 'exec', 'shop_db.1', 'psql', '-U', 'postgres', '-Atc', statement)).stdout;
   const countOrders = async () => Number(await sql('select count(*) from orders'));
 
   async function failedUp(release: Release, ...flags: string[]): Promise<string> {
