@@ -24,11 +24,12 @@ import { stackPath } from '../stack/deploy.ts';
 import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, type BuildRequest, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
+import { type ImportConsent, type ImportFlags, importConsent, runImports } from './mounts/imports.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
-export interface PreparationFlags extends BuildFlags {
+export interface PreparationFlags extends BuildFlags, ImportFlags {
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
   readonly recreate: boolean;
@@ -50,8 +51,8 @@ export interface PreparedStack {
   /** The cluster names of the services whose images were looked up and found. */
   readonly resolved: readonly string[];
   readonly prune: boolean;
-  /** Whether images were pushed to the cluster, or would be pushed without `--dry-run`. */
-  readonly hasNewImages: boolean;
+  /** Whether images or directories were sent to the cluster, or would be sent without `--dry-run`. */
+  readonly hasUploads: boolean;
   /** Returns the spec of the service named `oneOff`, which the deploy leaves as it is. Call it after the deploy, because it may move a tag. */
   resolveOneOff(): Promise<ServiceSpec>;
 }
@@ -70,8 +71,13 @@ export async function prepareStack(
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
-  const translated = await compileServices(context, plugin, before, chosen, largest, named, oneOff);
-  const { project, notes, known, compiled, allServices } = translated;
+  const allowsImports = importConsent(context, flags);
+  const translated = await compileServices(context, plugin, before, chosen, largest, {
+    named,
+    oneOff,
+    allowsImports,
+  });
+  const { project, notes, known, imports, compiled, allServices } = translated;
   let { deployed } = translated;
   await checkExternalVolumes(context, project, compiled.services);
   printWarnings([...compiled.warnings, ...notes]);
@@ -105,7 +111,10 @@ export async function prepareStack(
     specs: built.filter((spec) => spec !== oneOffSpec),
     pulled: inCluster(pulledServices(project, before, flags, oneOff)),
   });
-  if (hasNewImages && !flags.dryRun) {
+  const hasUploads = hasNewImages || imports.length > 0;
+  if (hasUploads && !flags.dryRun) {
+    // The copies come after the builds, so that a failed build leaves no volume that would hide later edits.
+    await runImports(context, imports);
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
     deployed = await deployedServices(context, before);
@@ -121,12 +130,7 @@ export async function prepareStack(
   const isApplied = (name: string) =>
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
-  // As under Compose, a container that starts gets the edited files, also with --no-recreate.
-  const starting = before.services.filter(
-    (one) =>
-      selected.includes(one.name) && one.name !== oneOff && (one.service.IsStopped || needsNewRun(one)),
-  );
-  const restarted = new Set([...forced, ...inCluster(starting.map(({ name }) => name))]);
+  const restarted = new Set([...forced, ...inCluster(startingServices(before, selected, oneOff))]);
   const keepVersions = services
     .map(({ Name }) => Name)
     .filter((name) => !isApplied(name) && !restarted.has(name));
@@ -139,9 +143,23 @@ export async function prepareStack(
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
     resolved,
     prune: orphans.length > 0,
-    hasNewImages,
+    hasUploads,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
+}
+
+/** As under Compose, a container that starts gets the edited files, also with --no-recreate. */
+function startingServices(stack: StackState, selected: readonly string[], oneOff?: string): string[] {
+  return stack.services
+    .filter((one) => one.service.IsStopped || needsNewRun(one))
+    .map(({ name }) => name)
+    .filter((name) => selected.includes(name) && name !== oneOff);
+}
+
+interface CompileOptions {
+  readonly named?: readonly string[];
+  readonly oneOff?: string | undefined;
+  readonly allowsImports?: ImportConsent;
 }
 
 /** Compiles the services of `chosen`, which is the part of the project `whole` that `named` selects. */
@@ -151,14 +169,13 @@ export async function compileServices(
   stack: StackState,
   chosen: Project,
   whole: Project,
-  named: readonly string[] = Object.keys(chosen.services),
-  oneOff?: string,
+  { named = Object.keys(chosen.services), ...more }: CompileOptions = {},
 ) {
   const directory = plugin.directory();
   const deployed = await deployedServices(context, stack);
   const unresolved = plugin.withPathsAsWritten(named);
-  const options = { whole, stackName: stack.name, directory, unresolved, oneOff };
-  const { project, notes, known } = await resolveMounts(context, chosen, options);
+  const options = { whole, stackName: stack.name, directory, unresolved, ...more };
+  const { project, ...resolved } = await resolveMounts(context, chosen, options);
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const variables = data.flatMap(({ environment }) => environment ?? []);
   // The compiler is imported on demand, so that other commands start faster.
@@ -166,7 +183,7 @@ export async function compileServices(
   const allServices = { ...whole.services, ...chosen.services };
   const environment = plugin.variables(directory, variables);
   const compiled = compileProject({ project, allServices, deployed, environment, readFile });
-  return { project, notes, known, compiled, allServices, deployed };
+  return { ...resolved, project, compiled, allServices, deployed };
 }
 
 /** The stored source must describe all `services`, because a rollback restores it and the dashboard edits it. */

@@ -91,6 +91,12 @@ export function deployOptions(command: Command): Command {
     .option('--build', 'build the images with Docker on this machine, and send them to the cluster')
     .option('--no-build', 'do not build an image, even if it is missing')
     .option('--quiet-build', 'do not show the output of builds')
+    .addOption(
+      new Option(
+        '--import-mounts',
+        'copy mounted directories that have files only on this machine into volumes, without asking',
+      ).conflicts('planVersion'),
+    )
     .option('--remove-orphans', 'remove services that are no longer in the project')
     .option('--no-deps', 'do not deploy the dependencies of the named services')
     .addOption(
@@ -135,7 +141,7 @@ async function up(
     throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
   }
   const prepared = await prepareStack(context, projectFlags, services, flags);
-  const { compiled, before, selected, attached, prune, hasNewImages } = prepared;
+  const { compiled, before, selected, attached, prune, hasUploads } = prepared;
   const complete = imageVolumeStep(context, before, prepared.project.services, prepared.known, flags);
   const safeguards = chosenSafeguards(flags, safeguardsOf(prepared.project));
   const request = { ...flags, ...safeguards, prune, resolveImage: 'never', complete } as const;
@@ -155,7 +161,7 @@ async function up(
   if (flags.dryRun) {
     printExited(before, selected);
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
-    return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
+    return printPlan(context, before.name, compiled, request, hasUploads ? null : howToApply);
   }
   const { routes, guarded } = await deployStack(context, before.name, compiled, {
     ...request,

@@ -36,23 +36,33 @@ export function addImport(volume: Command, context: Context): void {
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
     .option('-q, --quiet', 'suppress progress output')
     .action(async (name: string, path: string, flags: ImportFlags) => {
-      const line = progressLine(context, flags);
-      const body = Readable.from(counted(await readArchive(path), `sending ${name}`, line), {
-        objectMode: false,
-      });
-      const query = {
-        node: flags.node,
-        force: String(flags.force === true),
-        size: String(estimatedSize(path)),
-      };
-      const { ID, Node } = await context
-        .client()
-        .post<StartedOperation>(`${volumePath(name)}/import`, body, query)
-        .finally(() => line.clear());
-      await followOperation(context, name, ID, line);
-      print(`Volume ${name} has the imported data on node ${Node}.`);
+      print(await importVolume(context, name, path, flags));
       if (!flags.detach) await waitForServices(context, [name], flags);
     });
+}
+
+/** Resolves with the message for the user once the data is in place. */
+export async function importVolume(
+  context: Context,
+  name: string,
+  path: string,
+  flags: ImportFlags,
+): Promise<string> {
+  const line = progressLine(context, flags);
+  const body = Readable.from(counted(await readArchive(path), `sending ${name}`, line), {
+    objectMode: false,
+  });
+  const query = {
+    node: flags.node,
+    force: String(flags.force === true),
+    size: String(estimatedSize(path)),
+  };
+  const { ID, Node } = await context
+    .client()
+    .post<StartedOperation>(`${volumePath(name)}/import`, body, query)
+    .finally(() => line.clear());
+  await followOperation(context, name, ID, line);
+  return `Volume ${name} has the imported data on node ${Node}.`;
 }
 
 export function addExport(volume: Command, context: Context): void {

@@ -16,6 +16,7 @@ import {
   choosePin,
   groupTies,
   isAvailable,
+  type Pin,
   requireKnownVolume,
   requireNoAnonymousData,
   volumeTie,
@@ -32,6 +33,8 @@ import {
   deployedSpec,
   hostNames,
   hostsWithVolume,
+  missingBelow,
+  type PlannedImport,
   recordOf,
   refuse,
   type Survey,
@@ -43,6 +46,7 @@ export interface ResolvedMounts {
   readonly project: Project;
   readonly notes: readonly string[];
   readonly refusals: readonly string[];
+  readonly imports: readonly PlannedImport[];
 }
 
 /** Returns the name prefixes of all relevant volumes. */
@@ -137,8 +141,35 @@ export function decideMounts(reported: Survey): ResolvedMounts {
       );
     return pin ?? [];
   });
+  const imports = decided
+    .filter(({ needsImport }) => needsImport && refusals.length === 0)
+    .flatMap(({ source }) => attempt(subjectOf(source), () => planImport(survey, source, pins)) ?? []);
+  // Decide again as if the volumes existed, so that the next deploy finds nothing to change.
+  if (imports.length > 0 && refusals.length === 0) return decideMounts(afterImports(reported, imports));
   notes.push(...proxied.notes, ...socketNotes(project, proxied.ties));
-  return { project: withPins(project, pins), notes, refusals };
+  return { project: withPins(project, pins), notes, refusals, imports: survey.imports ?? [] };
+}
+
+/** The volume goes to the node that meets its services' constraints and has their other data. */
+function planImport(survey: Survey, source: Source, pins: readonly Pin[]): PlannedImport {
+  const host = pins.find(({ services }) => services.includes(source.uses[0]!.service))?.host;
+  if (!host)
+    refuse(
+      'can’t be copied into a volume, because no node meets the placement constraints. Change the constraints',
+    );
+  return {
+    source,
+    volume: nameFor(survey.stackName, source.relative),
+    host,
+    missing: missingBelow(survey, source.path),
+  };
+}
+
+function afterImports(survey: Survey, imports: readonly PlannedImport[]): Survey {
+  const records = imports.map(({ volume, host }) => {
+    return { Name: volume, NodeID: host.id, Node: host.name, State: 'ready', Users: [] };
+  });
+  return { ...survey, mayImport: false, imports, records: [...survey.records, ...records] };
 }
 
 /** Under Compose, a program with the Docker socket sees all containers of the project. A global service still does, with one task on each node. */

@@ -24,6 +24,7 @@ import {
   isSameFile,
   isTextFile,
   mayCreate,
+  missingBelow,
   quoted,
   recordOf,
   refuse,
@@ -55,6 +56,7 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
   const { name } = volumeNames(survey, source);
   const local = survey.local.get(source.path);
   const decision =
+    importedVolume(survey, source) ??
     existingVolume(survey, source) ??
     keptInPlace(survey, source) ??
     (silentHolder(survey, source) ? undefined : asFiles(survey, source)) ??
@@ -74,6 +76,16 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
     choice: volumeChoice(survey, source, true),
     note: `is missing or empty here and on all nodes, and becomes volume ${name}`,
   };
+}
+
+function importedVolume(survey: Survey, source: Source): Decision | undefined {
+  const planned = survey.imports?.find((one) => one.source === source);
+  return (
+    planned && {
+      choice: volumeChoice(survey, source, false),
+      note: `is copied into volume ${planned.volume} on node ${planned.host.name}. Later edits on this machine don’t reach the volume`,
+    }
+  );
 }
 
 /** Reuses the volume from an import or an earlier deploy. A volume without writers has no data, and is ignored. */
@@ -281,6 +293,19 @@ function useData(survey: Survey, source: Source, found: readonly Place[]): Decis
   const former = first && formerNode(survey, source, found);
   if (first && copies.length === 1 && !isOnlyHere && !silent && !former)
     return inPlaceDecision(survey, source, first, first.state?.Kind === 'file');
+  const { name } = volumeNames(survey, source);
+  const newerData = newerDataHint(survey, source);
+  // Only the user can choose between copies of the data, or replace a volume that a node has.
+  const isOnlyCopy = !first && !silent && !newerData && hostsWithVolume(survey, name).length === 0;
+  const canImport = isOnlyCopy && local?.Kind === 'directory';
+  if (canImport && survey.mayImport) {
+    const tie = {
+      what: source.relative,
+      services: servicesOf(source.uses),
+      kind: 'unrecorded-volume',
+    } as const;
+    return { choice: volumeChoice(survey, source, false), note: '', tie, needsImport: true };
+  }
   const commands = [
     ...(isOnlyHere ? [importCommand(survey, source, { path: source.path, state: local })] : []),
     ...copies.map((place) => importCommand(survey, source, place)),
@@ -297,8 +322,9 @@ function useData(survey: Survey, source: Source, found: readonly Place[]): Decis
   const readOnly = isSmall
     ? 'If services only read it, add :ro to its mounts, so that the files are sent with each deploy. Otherwise copy'
     : 'Copy';
+  const ways = [...commands.map((one) => `\`${one}\``), ...(canImport ? ['the flag --import-mounts'] : [])];
   return refuse(
-    `holds data ${where.join(' and ')}${outdated}. ${readOnly} ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${commands.map((one) => `\`${one}\``).join(' or ')}${newerDataHint(survey, source)}`,
+    `holds data ${where.join(' and ')}${outdated}. ${readOnly} ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${ways.join(' or ')}${newerData}`,
   );
 }
 
@@ -329,12 +355,10 @@ function importCommand(
   // Read-only tasks may have left empty volumes with this name.
   const record = recordOf(survey, name);
   const [holder] = record ? [] : hostsWithVolume(survey, name);
-  const missing = survey.sources.filter(
-    (one) => !host && below(path, one.path) && survey.local.get(one.path)?.Kind === 'missing',
-  );
+  const missing = host ? [] : missingBelow(survey, path);
   const first = [
     ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
-    ...(missing.length > 0 ? [`mkdir -p ${missing.map((one) => quoted(one.path)).join(' ')}`] : []),
+    ...(missing.length > 0 ? [`mkdir -p ${missing.map(quoted).join(' ')}`] : []),
   ];
   const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
   if (!isFile && !host) return [...first, `${command} ${quoted(path)}`].join(' && ');

@@ -67,6 +67,18 @@ export interface Survey {
   readonly known?: readonly KnownVolume[];
   /** The value of `originLabel` for the project's directory. */
   readonly origin?: string | undefined;
+  /** Whether a directory that has data only on the client is copied into a volume. */
+  readonly mayImport?: boolean | undefined;
+  /** The copies that are made before the deploy. `records` has their volumes already. */
+  readonly imports?: readonly PlannedImport[];
+}
+
+export interface PlannedImport {
+  readonly source: Source;
+  readonly volume: string;
+  readonly host: Host;
+  /** Mounted directories inside the source that have to be created first. */
+  readonly missing: readonly string[];
 }
 
 /** Data that keeps services on the node where it is stored, or a proxy that keeps them together. */
@@ -102,6 +114,8 @@ export interface Decision {
   /** A note for the user, which is printed after the path. */
   readonly note: string;
   readonly tie?: Tie | undefined;
+  /** Whether the client's directory has to be copied into the volume, whose node is not chosen yet. */
+  readonly needsImport?: boolean;
 }
 
 export interface Decided extends Decision {
@@ -262,6 +276,13 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what = local.Kind === 'file' ? 'a read-only file' : counted(count, 'read-only file');
   return { choice: { kind: 'files', files: local.files }, note: `is sent with the deploy as ${what}` };
+}
+
+/** Returns the mounted paths below `path` that the client lacks. A task can mount a part of a volume only if that part exists. */
+export function missingBelow({ sources, local }: Survey, path: string): string[] {
+  return sources
+    .map((one) => one.path)
+    .filter((one) => below(path, one) && local.get(one)?.Kind === 'missing');
 }
 
 /** Whether a missing directory may be created. Compose does so for the short mount syntax, and on request for the long syntax. */

@@ -1,7 +1,8 @@
 /** Tests bind mounts of Compose projects on real engines. The hosts share all files, except that each host has one private directory. */
 
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -46,9 +47,17 @@ describe('lab: mounts of Compose projects', () => {
     return directory;
   }
 
-  const shoalIn = (directory: string, ...words: string[]) => shoalCompose(h1.shoalSocket, directory, words);
-  async function up(directory: string): Promise<string> {
-    const { status, stdout, stderr } = await shoalIn(directory, 'up', '--detach', '--no-resolve-image');
+  const env = { PATH: `${dirname(compose)}:${process.env.PATH}` };
+  const shoalIn = (directory: string, ...words: string[]) =>
+    shoalCompose(h1.shoalSocket, directory, words, env);
+  async function up(directory: string, ...flags: string[]): Promise<string> {
+    const { status, stdout, stderr } = await shoalIn(
+      directory,
+      'up',
+      '--detach',
+      '--no-resolve-image',
+      ...flags,
+    );
     assert.equal(status, 0, stderr);
     return stderr + stdout;
   }
@@ -156,6 +165,33 @@ describe('lab: mounts of Compose projects', () => {
       'echo more >> /app.db; echo new > /new/file; head -c 6 /app.db; cat /up/photo /up/new/file';
     safety.equal(await inTask('imported_app', script), 'SQLitephotonew');
     assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
+  });
+
+  it('--import-mounts copies a directory to the node that the service needs', async () => {
+    const deploy = { placement: { constraints: ['node.hostname==h2'] } };
+    const services = { app: service(['./config:/config', './config/new:/new'], { deploy }) };
+    const directory = project(`${own}/offered`, services, { 'config/app.yml': 'a: 1' });
+    assert.match(await refusal(directory), /holds data on this machine.* or the flag --import-mounts$/m);
+    assert.match(await up(directory, '--dry-run', '--import-mounts'), /is copied into .*create service/s);
+    assert.match(await up(directory, '--import-mounts'), /has the imported data on node h2/);
+    const script = 'echo b > /new/file; cat /config/app.yml /config/new/file';
+    safety.deepEqual(await inTasks('offered_app', script), ['h2 a: 1b']);
+    assert.match(await up(directory, '--import-mounts'), /is not used.*Nothing to change/s);
+  });
+
+  it('up asks in a terminal whether to copy a directory', async () => {
+    const cwd = project(`${own}/asked`, { app: service(['./config:/config']) }, { 'config/app.yml': 'a: 1' });
+    const line = `${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${h1.shoalSocket} compose up -d --no-resolve-image`;
+    const statusAfter = async (answer: string) => {
+      const terminal = spawn('script', ['-qec', line, '/dev/null'], { cwd, env, timeout: 120_000 });
+      let output = '';
+      terminal.stdout.on('data', (text) => (output += text));
+      await waitFor('the question', 60_000, async () => /\.\/config has files.*\[y\/N\]/s.test(output));
+      terminal.stdin.write(`${answer}\n`);
+      return (await once(terminal, 'close'))[0];
+    };
+    assert.deepEqual([await statusAfter('n'), await statusAfter('y')], [1, 0]);
+    safety.equal(await inTask('asked_app', 'cat /config/app.yml'), 'a: 1');
   });
 
   it('the suggested commands undo the import of a directory, and recover the data after the project directory is renamed', async () => {

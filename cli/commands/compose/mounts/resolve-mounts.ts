@@ -16,6 +16,7 @@ import type { Project } from '../../../compose/project/project.ts';
 import {
   askedVolumes,
   decideMounts,
+  type ResolvedMounts,
   wantedPaths,
   wantedVolumes,
 } from '../../../compose/project-mounts/project-mounts.ts';
@@ -28,14 +29,19 @@ import {
 import type { Host, LocalPath, Survey } from '../../../compose/project-mounts/survey.ts';
 import { fetchServices } from '../../service/service.ts';
 import { getOtherCopies, getVolumes } from '../../volume/volume-requests.ts';
+import type { ImportConsent } from './imports.ts';
 import { localPath, readOrigin } from './local-paths.ts';
 
 /** Throws a ShoalError with one line for each mount that can't be used. */
 export async function resolveMounts(
   context: Context,
   project: Project,
-  options: SourceOptions & Pick<Survey, 'stackName' | 'oneOff'> & { readonly whole: Project },
-): Promise<{ project: Project; notes: readonly string[]; known: readonly KnownVolume[] }> {
+  options: SourceOptions &
+    Pick<Survey, 'stackName' | 'oneOff'> & {
+      readonly whole: Project;
+      readonly allowsImports?: ImportConsent | undefined;
+    },
+): Promise<Omit<ResolvedMounts, 'refusals'> & { known: readonly KnownVolume[] }> {
   const { stackName, directory, whole, oneOff } = options;
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const local = new Map<string, LocalPath>();
@@ -55,13 +61,23 @@ export async function resolveMounts(
   };
   const survey = await withCluster(context, { ...own, whole, oneOff }, names);
   const networks = await context.client().get<NetworkResource[]>('/networks');
-  const { refusals, ...resolved } = decideMounts(survey);
+  const { refusals, ...resolved } = await decideWithConsent(survey, options.allowsImports);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return {
     ...resolved,
     notes: [...resolved.notes, ...ipv6Notes(project, networks)],
     known: survey.known ?? [],
   };
+}
+
+async function decideWithConsent(
+  survey: Survey,
+  allowsImports: ImportConsent | undefined,
+): Promise<ResolvedMounts> {
+  const plain = decideMounts(survey);
+  if (plain.refusals.length === 0 || !allowsImports) return plain;
+  const importing = decideMounts({ ...survey, mayImport: true });
+  return (await allowsImports(importing)) ? importing : plain;
 }
 
 async function withCluster(context: Context, own: Survey, names: ProjectNames): Promise<Survey> {

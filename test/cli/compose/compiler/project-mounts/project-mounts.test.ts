@@ -11,6 +11,7 @@ import { directoryName } from '../../../../../proto/syntax/host-directory.ts';
 import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
 
 interface Situation {
+  readonly mayImport?: boolean;
   /** The paths that exist on the client. */
   readonly local?: Record<string, LocalPath>;
   /** The paths that exist on the nodes h1, h2 and h3. */
@@ -116,6 +117,7 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
   });
   const resolved = decideMounts({
     stackName: 'shop',
+    mayImport: situation.mayImport,
     project,
     sources,
     local: new Map(sources.map(({ path }) => [path, local[path] ?? { Kind: 'missing' }])),
@@ -448,5 +450,24 @@ describe('mounts of a Compose project: a directory that has a volume record', ()
       refusal,
       new RegExp(`had its data on node h2.*volume assign ${name} h1.*volume move ${name} h1`),
     );
+  });
+});
+
+describe('imports of mounted directories', () => {
+  const local = { '/app/data': { Kind: 'directory' } } as const;
+  const nodesOf = (mounts: string, situation: Situation = {}) =>
+    decide({ app: mounts }, { local, mayImport: true, ...situation }).imports.map(({ host }) => host.name);
+
+  it('go to the node that has the service’s other data', () => {
+    for (const node of ['h1', 'h2', 'h3'])
+      assert.deepEqual(nodesOf('./data:/data db:/db', { records: { shop_db: node } }), [node]);
+  });
+
+  it('are not offered if a node has data too', () => {
+    const paths = { h2: { '/app/data': 'directory' } } as const;
+    const { imports, refusal } = decide({ app: './data:/data' }, { local, paths, mayImport: true });
+    assert.deepEqual(imports, []);
+    assert.match(refusal, /holds data on this machine and in/);
+    assert.doesNotMatch(refusal, /--import-mounts/);
   });
 });
