@@ -346,6 +346,8 @@ export interface Engine {
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
   imageVolumes(image: string): Promise<readonly string[] | undefined>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
+  /** The ids with which a container's program runs; undefined if the image lacks the user's name. Absent on engines without images. */
+  userOf?(containerId: string): Promise<FileOwner | undefined>;
   start(containerId: string): Promise<void>;
   /** Sends the stop signal, and kills the container after `graceMs`. Resolves when the container has exited. */
   stop(containerId: string, graceMs: number): Promise<void>;

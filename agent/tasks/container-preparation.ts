@@ -42,7 +42,7 @@ export interface PreparedContainer {
   readonly request: ContainerRequest;
   /** Why the node's local image is used. Set only when that image may be outdated. */
   readonly pullWarning: string | undefined;
-  /** Completes the hosts file before the container starts. This needs the container's id, which is the default host name. */
+  /** Completes the files before the container starts. This needs the container's user, and its id, which is the default host name. */
   onCreated(containerId: string): Promise<void>;
 }
 
@@ -53,7 +53,7 @@ export async function prepareContainer(
   progress: ProgressReporter,
   signal: AbortSignal,
 ): Promise<PreparedContainer> {
-  const { networks, files, payloads, dockerSocket } = options;
+  const { engine, networks, files, payloads, dockerSocket } = options;
   const task = currentTask();
   const taskId = task.id ?? '';
   const node = options.node();
@@ -83,6 +83,10 @@ export async function prepareContainer(
     const complete = allFiles(attachment, hostname);
     const hasHostsFile = complete.at(-1)?.replacesEngineFile && mounts.length === complete.length;
     if (hasHostsFile) await files.rewrite(taskId, complete);
+    const user = planned.some(({ isUserOwned }) => isUserOwned)
+      ? await engine.userOf?.(containerId)
+      : undefined;
+    if (user && user.uid !== 0) await files.giveTo(taskId, planned, user);
   };
   return { request, pullWarning: pulled.warning, onCreated };
 }

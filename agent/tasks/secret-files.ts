@@ -3,15 +3,17 @@
  * and the path of each file in the container. Secrets are never written to a disk: if the directory is not in memory and no tmpfs can be mounted there,
  * the task is rejected. The files are deleted with the task.
  *
- * Writable files (hosts and resolv.conf) are kept on disk, like the engine's own files. If they were in memory, a container could use them to fill the
- * host's /run.
+ * Writable files (hosts, resolv.conf and some configs) are kept on disk, like the engine's own files. If they were in memory, a container could use them
+ * to fill the host's /run.
  */
 import { isUtf8 } from 'node:buffer';
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, open, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { ConfigReference__Output } from '../../proto/generated/docker/swarmkit/v1/ConfigReference.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
 import {
@@ -21,7 +23,7 @@ import {
   type NodeForTasks,
   templateValues,
 } from '../engine/container-spec.ts';
-import type { Engine } from '../engine/engine.ts';
+import type { Engine, FileOwner } from '../engine/engine.ts';
 import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts';
 
 /** statfs(2)'s f_type of tmpfs and ramfs. */
@@ -55,6 +57,8 @@ export interface PlannedFile {
   readonly mode: number;
   /** Whether the container may write to the file. Such a file is kept on disk, so it must not contain a secret. */
   readonly isWritable?: boolean;
+  /** Whether the container's user replaces `uid` and `gid`, unless that user is root. */
+  readonly isUserOwned?: boolean;
   /** Whether this file replaces a file that the engine provides. The container keeps the engine's file if SELinux would deny access to our file. */
   readonly replacesEngineFile?: boolean;
 }
@@ -64,6 +68,8 @@ export interface TaskFiles {
   write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]>;
   /** Overwrites the files that `write` created in place, so that a running container sees the new contents. */
   rewrite(taskId: string, files: readonly PlannedFile[]): Promise<void>;
+  /** Gives the files with `isUserOwned` to `user`. */
+  giveTo(taskId: string, files: readonly PlannedFile[], user: FileOwner): Promise<void>;
   remove(taskId: string): Promise<void>;
   /** Ids of the tasks that have files. */
   list(): Promise<readonly string[]>;
@@ -107,16 +113,24 @@ export function filesNamedBy(task: WireTask): string {
  */
 export function planFiles(task: WireTask, node: NodeForTasks, payloads: TaskSecrets): PlannedFile[] {
   const files: PlannedFile[] = [];
+  const labels = task.service_annotations?.labels ?? {};
+  const writable = serviceOption(labels, 'files.writable');
+  const userOwned = serviceOption(labels, 'files.userOwned');
   for (const { kind, id = '', name, file, runtime } of referencesOf(task)) {
     if (runtime !== undefined && file === undefined) continue;
     const payload = payloads[kind](id);
     if (payload === undefined)
       throw new ShoalError('not-found', `${kind} ${name ?? id} is not available on this node`);
-    const target = file?.name || name || '';
+    const given = file?.name || name || '';
+    const target = isAbsolute(given) ? given : targetFolders[kind] + given;
+    // A writable file is on disk, and a template can insert secrets.
+    const isWritable = kind === 'config' && !payload.spec?.templating?.name && writable.includes(target);
     files.push({
-      target: isAbsolute(target) ? target : targetFolders[kind] + target,
+      target,
       data: contentOf(payload, task, node, payloads),
       ...ownership(file),
+      ...(isWritable && { isWritable }),
+      ...((isWritable || userOwned.includes(target)) && { isUserOwned: true }),
     });
   }
   return files;
@@ -228,9 +242,10 @@ export class TmpfsTaskFiles implements TaskFiles {
 
   async rewrite(taskId: string, files: readonly PlannedFile[]): Promise<void> {
     const isRoot = process.getuid?.() === 0;
-    for (const [index, planned] of files.entries()) {
-      const { data, mode } = planned;
-      const source = this.#sourceOf(taskId, index, planned);
+    for (const [index, { data, mode }] of files.entries()) {
+      // The service's labels may have changed since the file was written.
+      const isWritable = existsSync(this.#sourceOf(taskId, index, { isWritable: true }));
+      const source = this.#sourceOf(taskId, index, { isWritable });
       // Write in place, because the container's bind mount would keep pointing to the old file if it were replaced.
       if (!isRoot) await chmod(source, 0o600);
       const file = await open(source, 'r+');
@@ -242,6 +257,14 @@ export class TmpfsTaskFiles implements TaskFiles {
       }
       if (!isRoot) await chmod(source, mode);
     }
+  }
+
+  async giveTo(taskId: string, files: readonly PlannedFile[], user: FileOwner): Promise<void> {
+    if (process.getuid?.() !== 0) return;
+    const root = (await this.#engine?.describe())?.remappedRoot ?? { uid: 0, gid: 0 };
+    for (const [index, file] of files.entries())
+      if (file.isUserOwned)
+        await chown(this.#sourceOf(taskId, index, file), root.uid + user.uid, root.gid + user.gid);
   }
 
   async remove(taskId: string): Promise<void> {
@@ -261,7 +284,7 @@ export class TmpfsTaskFiles implements TaskFiles {
     this.#ready = undefined;
   }
 
-  #sourceOf(taskId: string, index: number, { isWritable }: PlannedFile): string {
+  #sourceOf(taskId: string, index: number, { isWritable }: Pick<PlannedFile, 'isWritable'>): string {
     return join(isWritable ? this.#diskFolder : this.#folder, taskId, String(index));
   }
 }

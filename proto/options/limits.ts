@@ -42,9 +42,9 @@ function row(
 
 const anyField = /^/;
 const listOption =
-  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|route\.certificate|routes\.trusted-proxies)$/i;
+  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|files\.(writable|user-owned)|route\.certificate|routes\.trusted-proxies)$/i;
 const listOptions =
-  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`';
+  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.files.*`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`';
 
 /** The first row that matches a field applies, for each unit. Rows with Infinity name fields that have checks of their own. */
 // biome-ignore format: a row is easier to read on one line

@@ -123,6 +123,18 @@ const table = {
     'restart',
     'action when a config or secret is updated: restart, signal:SIGHUP or none',
   ),
+  'files.writable': list(
+    '<paths>',
+    values.parseMountTargets,
+    'targets of configs of which each new container gets its own writable copy, separated by commas; `compose up` sets this label',
+    null,
+  ),
+  'files.userOwned': list(
+    '<paths>',
+    values.parseMountTargets,
+    'targets of configs and secrets that belong to the container’s user unless that is root, separated by commas; `compose up` sets this label',
+    null,
+  ),
   partition: withDefault(
     '<policy>',
     values.parsePartition,

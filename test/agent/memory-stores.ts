@@ -57,6 +57,8 @@ export class MemoryTaskFiles implements TaskFiles {
     this.files.set(taskId, files);
   }
 
+  async giveTo(): Promise<void> {}
+
   async remove(taskId: string): Promise<void> {
     this.files.delete(taskId);
   }

@@ -29,6 +29,7 @@ import { type LogConfig, withLogLimit } from '../log-limit.ts';
 import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, isUnhealthyAfterTimeout, parseContainerState } from './container-state.ts';
+import { containerUser } from './container-user.ts';
 import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
@@ -218,6 +219,10 @@ export class DockerEngine implements Engine {
     await this.#api.post('/containers/create', { Image: request.image, Entrypoint: ['true'] }, { name });
     const { HostConfig } = await this.#inspect(name).finally(() => this.remove(name));
     return HostConfig?.LogConfig ?? {};
+  }
+
+  userOf(containerId: string): Promise<FileOwner | undefined> {
+    return containerUser(this.#api, containerPath(containerId));
   }
 
   async start(containerId: string): Promise<void> {

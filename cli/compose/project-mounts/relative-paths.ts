@@ -59,7 +59,7 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
     importedVolume(survey, source) ??
     existingVolume(survey, source) ??
     keptInPlace(survey, source) ??
-    (silentHolder(survey, source) ? undefined : asFiles(survey, source)) ??
+    (silentHolder(survey, source) ? undefined : sentFiles(survey, source)) ??
     (parent && partOfParent(survey, source, parent));
   if (decision) return decision;
   if (local?.Kind === 'missing' && isDeployedAsFiles(survey, source))
@@ -75,6 +75,18 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
   return {
     choice: volumeChoice(survey, source, true),
     note: `is missing or empty here and on all nodes, and becomes volume ${name}`,
+  };
+}
+
+/** Adds the command that keeps a program's changes to a mounted file. */
+function sentFiles(survey: Survey, source: Source): Decision | undefined {
+  const decision = asFiles(survey, source);
+  const state = survey.local.get(source.path);
+  if (!decision || !isTextFile(state) || !source.uses.some(({ isWritable }) => isWritable)) return decision;
+  const command = importCommand(survey, source, { path: source.path, state });
+  return {
+    ...decision,
+    note: `${decision.note}. To keep changes, put the file into a volume with \`${command}\``,
   };
 }
 

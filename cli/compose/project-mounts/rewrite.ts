@@ -1,4 +1,5 @@
 /** Writes the decisions about mounts and nodes into the project, in Compose's output format. */
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import { hostPathLabel, originLabel } from '../../../proto/volumes/host-paths.ts';
 import {
   escaped,
@@ -73,6 +74,7 @@ class Rewrite {
     const uses = this.#uses.filter((use) => use.service === key);
     const files = [...parts.configs, ...parts.secrets].flatMap(({ target }) => target ?? []);
     const targets = [...uses.map(({ target }) => target), ...files.map(normalized)];
+    const writable: string[] = [];
     for (const use of uses) {
       const inner = targets.filter((target) => below(use.target, target));
       const chosen = this.#chosen.find(({ source }) =>
@@ -80,9 +82,11 @@ class Rewrite {
       );
       if (!chosen || use.mount.type !== 'bind') parts.volumes.push(use.mount);
       else this.#replace(parts, use, chosen, inner);
+      if (chosen?.choice.kind === 'files' && chosen.choice.isWritable && use.isWritable)
+        writable.push(use.target);
     }
     const lists = Object.entries(parts).filter(([kind, list]) => list.length > 0 || kind in service);
-    return { ...service, ...Object.fromEntries(lists) };
+    return withTargets({ ...service, ...Object.fromEntries(lists) }, optionLabel('files.writable'), writable);
   }
 
   /** `inner` lists the service's other mount targets below the target of `use`. Those mounts hide the source's files at their paths. */
@@ -164,6 +168,14 @@ class Rewrite {
   #keyOf(name: string): string {
     return name.startsWith(`${this.#stackName}_`) ? name.slice(this.#stackName.length + 1) : name;
   }
+}
+
+/** Adds `targets` to the list in a label of the service. */
+function withTargets(service: ProjectService, label: string, targets: readonly string[]): ProjectService {
+  if (targets.length === 0) return service;
+  const { deploy } = service;
+  const list = [deploy?.labels?.[label] ?? [], targets.map(escaped)].flat().join(',');
+  return { ...service, deploy: { ...deploy, labels: { ...deploy?.labels, [label]: list } } };
 }
 
 function emptyDirectory(target: string): ProjectMount {

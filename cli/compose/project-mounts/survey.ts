@@ -2,7 +2,9 @@
 
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { ClusterNode, Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
@@ -95,7 +97,8 @@ export interface Tie {
 }
 
 export type Choice =
-  | { readonly kind: 'files'; readonly files: readonly LocalFile[] }
+  /** With `isWritable`, each container that mounts the file without `:ro` gets its own copy. */
+  | { readonly kind: 'files'; readonly files: readonly LocalFile[]; readonly isWritable?: boolean }
   /** `isNew` means that nothing has written to the volume. With `copiesImage`, the engine fills the volume from the image. */
   | {
       readonly kind: 'volume';
@@ -273,9 +276,64 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
   const local = survey.local.get(source.path);
   const isWritten = writersOf(survey, source).some(({ target }) => !scriptDirectory.test(target));
   if (!local?.files || !hasData(local) || (isWritten && !local.isText)) return undefined;
+  if (local.Kind === 'file' && local.isText && source.uses.some(({ isWritable }) => isWritable))
+    return asWritableFile(survey, source, local.files);
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what = local.Kind === 'file' ? 'a read-only file' : counted(count, 'read-only file');
-  return { choice: { kind: 'files', files: local.files }, note: `is sent with the deploy as ${what}` };
+  const note = `is sent with the deploy as ${what}${restartAdvice(survey, source)}`;
+  return { choice: { kind: 'files', files: local.files }, note };
+}
+
+function asWritableFile(survey: Survey, source: Source, files: readonly LocalFile[]): Decision {
+  const writers = source.uses.filter(({ isWritable }) => isWritable);
+  const reason = whyReadOnly(survey, writers, files);
+  if (reason)
+    return {
+      choice: { kind: 'files', files },
+      note: `is sent with the deploy as a read-only file, so writing fails: ${reason}`,
+    };
+  const older = allowedHosts(survey, servicesOf(writers)).filter((host) => !knowsFileLabels(host));
+  const except = older.length > 0 ? `. It is read-only on ${hostNames(older)}, without shoald 0.6.0` : '';
+  return {
+    choice: { kind: 'files', files, isWritable: true },
+    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${except}${restartAdvice(survey, source)}`,
+  };
+}
+
+function whyReadOnly(
+  survey: Survey,
+  writers: readonly Use[],
+  files: readonly LocalFile[],
+): string | undefined {
+  if (files.some(isPrivate)) return 'not everyone may read it, which makes it a secret';
+  if (!writers.every(({ target }) => fitsIntoList(target)))
+    return 'its target has a comma or ends with a space';
+  return acceptsFileLabels(survey) ? undefined : 'writable files need 0.6.0 on all managers';
+}
+
+export function fitsIntoList(target: string): boolean {
+  return !/,|\s$/.test(target);
+}
+
+function knowsFileLabels({ node }: Host): boolean {
+  return hasCapability(node.Description.Engine.Labels ?? {}, 'writable-files');
+}
+
+/** Older managers refuse a spec with the labels `shoal.files.*`. */
+export function acceptsFileLabels({ hosts }: Survey): boolean {
+  return hosts.every((host) => host.node.Spec.Role !== 'manager' || knowsFileLabels(host));
+}
+
+/** A label makes a file writable, so that projects of earlier releases restart nothing. Running containers therefore keep their mounts. */
+function restartAdvice(survey: Survey, source: Source): string {
+  const outdated = source.uses.filter((use) => {
+    const { Labels = {} } = deployedSpec(survey, use.service) ?? {};
+    const wasWritable = serviceOption(Labels, 'files.writable').includes(use.target);
+    const isFile = survey.local.get(source.path)?.Kind === 'file';
+    return isFile && wasWritable !== use.isWritable && isDeployedAsFiles(survey, { ...source, uses: [use] });
+  });
+  if (outdated.length === 0) return '';
+  return `. This applies to new containers: \`shoal compose restart ${servicesOf(outdated).join(' ')}\` replaces the running ones`;
 }
 
 /** Returns the mounted paths below `path` that the client lacks. A task can mount a part of a volume only if that part exists. */

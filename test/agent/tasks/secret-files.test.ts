@@ -99,6 +99,16 @@ describe('files of secrets and configs', () => {
     }
   });
 
+  it('are never writable if they may contain a secret', () => {
+    const targets = planFiles(withFiles(), host, payloads).map(({ target }) => target);
+    const labels = { 'shoal.files.writable': targets.join() };
+    const planned = planFiles({ ...withFiles(), service_annotations: { labels } }, host, payloads);
+    assert.deepEqual(
+      planned.map(({ isWritable }) => isWritable),
+      [undefined, undefined],
+    );
+  });
+
   it('are kept on disk when they are writable, so that a container can’t fill the host’s /run', async () => {
     const memory = mkdtempSync('/dev/shm/shoal-files-');
     const disk = mkdtempSync(join(tmpdir(), 'shoal-files-'));

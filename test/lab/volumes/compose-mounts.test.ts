@@ -137,6 +137,49 @@ describe('lab: mounts of Compose projects', () => {
     );
   });
 
+  it('a file without :ro becomes writable for the container’s user, which restarts nothing', async () => {
+    const accounts = 'echo guest:x:405:100::/:/bin/sh > /etc/passwd; echo staff:x:50: > /etc/group';
+    await h1.engine('run', '--name=guest', '--network=none', idle[0]!, 'sh', '-c', accounts);
+    await h1.engine('commit', '--change=USER guest:staff', 'guest', 'guest:lab');
+    const guest = { image: 'guest:lab', deploy: { placement: { constraints: ['node.hostname==h1'] } } };
+    const write = (mode: string) => {
+      const volumes = [`./app.ini:/app.ini${mode}`, './app.ini:/fixed.ini:ro'];
+      return project(
+        `${own}/written`,
+        { root: service(volumes), named: service(volumes, guest) },
+        { 'app.ini': 'a=1' },
+      );
+    };
+    const taskId = async () => (await waitForRunning(h1, 'written_root', 1))[0]!.ID;
+    // With :ro, the specs are those that 0.5.0 made for both forms.
+    await up(write(':ro'));
+    const first = await taskId();
+    const directory = write('');
+    assert.doesNotMatch(await up(directory, '--dry-run'), /restarts written/);
+    assert.match(await up(directory), /loses the changes .*compose restart named root.*volume import/);
+    assert.equal(await taskId(), first);
+    assert.equal((await shoalIn(directory, 'restart')).status, 0);
+    const script =
+      'echo b >> /app.ini; stat -c " %u:%g " /app.ini; cat /app.ini; (: >> /fixed.ini) 2>/dev/null || echo " fixed"';
+    const words = async (name: string) => (await inTask(name, script)).split(/\s+/).join(' ');
+    assert.equal(await words('written_root'), '0:0 a=1b fixed');
+    assert.equal(await words('written_named'), '405:50 a=1b fixed');
+    const oneOff = await shoalIn(
+      directory,
+      'run',
+      '-T',
+      '--no-resolve-image',
+      '--user',
+      '7',
+      'root',
+      'sh',
+      '-c',
+      'echo c >> /app.ini; cat /app.ini',
+    );
+    assert.equal(oneOff.stdout, 'a=1c\n', oneOff.stderr);
+    assert.match(await up(directory), /Nothing to change/);
+  });
+
   it('a missing directory becomes one shared volume, and a deploy from another directory reuses that volume', async () => {
     const services = {
       app: service(['./data:/data'], { deploy: { replicas: 2 } }),

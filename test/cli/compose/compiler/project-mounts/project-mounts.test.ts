@@ -12,6 +12,8 @@ import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
 
 interface Situation {
   readonly mayImport?: boolean;
+  /** The node with shoald 0.5.0. */
+  readonly outdated?: string;
   /** The paths that exist on the client. */
   readonly local?: Record<string, LocalPath>;
   /** The paths that exist on the nodes h1, h2 and h3. */
@@ -68,7 +70,10 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const asked = [...sources.map(({ path }) => path), deployed?.[0].Source ?? ''];
   const hosts = ['h1', 'h2', 'h3'].map((name): Host => {
-    const Labels = name === stock ? {} : { [capabilitiesLabel]: 'volumes' };
+    const Labels =
+      name === stock
+        ? {}
+        : { [capabilitiesLabel]: name === situation.outdated ? 'volumes' : 'volumes,writable-files' };
     const node = {
       ID: name,
       Spec: { Role: name === 'h1' ? 'manager' : 'worker', Availability: 'active', Labels: {} },
@@ -469,5 +474,26 @@ describe('imports of mounted directories', () => {
     assert.deepEqual(imports, []);
     assert.match(refusal, /holds data on this machine and in/);
     assert.doesNotMatch(refusal, /--import-mounts/);
+  });
+});
+
+describe('a mounted file without :ro', () => {
+  function sent(mode: number, situation: Situation = {}) {
+    const local = { '/app/a.ini': { Kind: 'file', isText: true, files: [{ ...file, mode }] } } as const;
+    const { app, notes } = decide({ app: './a.ini:/a.ini' }, { local, ...situation });
+    return { label: app.deploy?.labels?.['shoal.files.writable'], note: notes.join() };
+  }
+
+  it('is writable, except on older nodes', () => {
+    const { label, note } = sent(0o644, { outdated: 'h2' });
+    assert.equal(label, '/a.ini');
+    assert.match(note, /loses the changes.*read-only on node h2.*volume import/);
+  });
+
+  it('stays read-only if it is private, or if a manager would refuse the label', () => {
+    for (const { label, note } of [sent(0o600), sent(0o644, { outdated: 'h1' })]) {
+      assert.equal(label, undefined);
+      assert.match(note, /writing fails.*volume import/);
+    }
   });
 });
