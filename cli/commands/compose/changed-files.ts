@@ -19,17 +19,19 @@ function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec) {
 
 export async function warnOfChangedFiles(
   context: Context,
-  plugin: ComposePlugin | undefined,
+  readFiles: () => ComposePlugin,
   stack: StackState,
   started: readonly ServiceState[],
 ): Promise<void> {
   const mounting = started.filter(({ service }) => filesOf(service.Spec).length > 0);
-  const whole = mounting.length > 0 ? plugin?.withAllProfiles() : undefined;
-  const services = Object.entries(whole?.services ?? {}).filter(([key]) =>
-    mounting.some(({ name }) => name === key),
-  );
-  if (!plugin || !whole || services.length === 0) return;
+  if (mounting.length === 0) return;
   try {
+    const plugin = readFiles();
+    const whole = plugin.withAllProfiles();
+    const services = Object.entries(whole?.services ?? {}).filter(([key]) =>
+      mounting.some(({ name }) => name === key),
+    );
+    if (!whole || services.length === 0) return;
     const chosen = { ...whole, services: Object.fromEntries(services) };
     const { compiled } = await compileServices(context, plugin, stack, chosen, whole);
     const { Created, Updated } = await context
@@ -52,7 +54,7 @@ export async function warnOfChangedFiles(
         `the mounted files of ${names.join(', ')} have changed, but the containers get them only with: shoal compose up -d ${names.join(' ')}`,
       ]);
   } catch (error) {
-    // The deployed services can be started even if the project can't be deployed now, or not by this user.
+    // The deployed services can be started even if the project can't be read or deployed now, or not by this user.
     if (!isShoalError(error)) throw error;
   }
 }

@@ -15,7 +15,7 @@ import { fetchServices } from '../service/service.ts';
 import { changeService, printWarnings } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
-import type { ComposePlugin, ProjectFlags } from './compose-plugin.ts';
+import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout } from './down.ts';
 import type { Goal } from './readiness.ts';
 import {
@@ -29,7 +29,8 @@ import {
 import { waitUntil } from './up.ts';
 
 interface Selection {
-  readonly plugin: ComposePlugin | undefined;
+  /** Also a command that names its project, and so needs no files, compares the mounted files if there are any. */
+  readonly readFiles: () => ComposePlugin;
   readonly project: Project | undefined;
   readonly stack: StackState;
   readonly named: readonly ServiceState[];
@@ -47,11 +48,12 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
       .argument('[service...]')
       .action(async (names: string[], flags: Flags) => {
         const selection = await selectServices(context, compose.opts<ProjectFlags>(), names);
-        const { project, named } = selection;
+        const { plugin, project, named } = selection;
+        const readFiles = () => plugin ?? new ComposePlugin(context, compose.opts<ProjectFlags>());
         // As with Compose, orphans and the services of inactive profiles must be named.
         const isActive = ({ name }: ServiceState) =>
           names.length > 0 || !project || Object.hasOwn(project.services, name);
-        await action({ ...selection, named: named.filter(isActive) }, flags);
+        await action({ ...selection, readFiles, named: named.filter(isActive) }, flags);
       });
 
   refuseTimeout(
@@ -123,7 +125,7 @@ interface Start {
 
 async function startServices(
   context: Context,
-  { plugin, stack }: Selection,
+  { readFiles, stack }: Selection,
   { started, renewed, goal }: Start,
 ): Promise<void> {
   await requireDependencies(context, started);
@@ -139,7 +141,7 @@ async function startServices(
   }
   const isNew = (one: ServiceState) =>
     renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');
-  await warnOfChangedFiles(context, plugin, stack, started.filter(isNew));
+  await warnOfChangedFiles(context, readFiles, stack, started.filter(isNew));
   // The command fails instead of waiting for a broken dependency. The dependencies of a working dependency don't matter.
   const unready = stack.services.filter(({ progress }) => progress.done === 0);
   const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);

@@ -40,6 +40,7 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await warns('restart'), false);
     project.write('app.conf', 'two');
     assert.deepEqual([await warns('restart'), await warns('restart other')], [true, false]);
+    assert.match((await compose('-p edited restart')).stderr, /mounted files of app have changed/);
     await out('stop');
     assert.equal(await warns('start'), true);
     await out('up -d app');
