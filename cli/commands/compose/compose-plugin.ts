@@ -1,12 +1,11 @@
 /** The only module that runs Docker Compose, which reads a project's files and builds its images. Only a build needs an engine. */
 
-import { spawnSync } from 'node:child_process';
+import { type SpawnSyncOptions, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
-import { readTextFile } from '../../client/text-files.ts';
 import {
   mapValues,
   type Project,
@@ -16,6 +15,7 @@ import {
 } from '../../compose/project/project.ts';
 import { clusterOf } from '../../compose/project-cluster.ts';
 import { printNote } from '../../output/output.ts';
+import { inputOf } from './piped-files.ts';
 
 /** The flags that precede the subcommand of `shoal compose`. */
 export interface ProjectFlags {
@@ -32,13 +32,16 @@ export class ComposePlugin {
   readonly #context: Context;
   readonly #flags: ProjectFlags;
   readonly #command = findCompose();
-  /** The text read from standard input for `-f -`. It is kept because each run of Compose needs it again. */
+  /** The text of a compose file that came from a pipe. It is kept because each run of Compose needs it again. */
   readonly #input: string;
+  readonly #env: NodeJS.ProcessEnv;
 
   constructor(context: Context, flags: ProjectFlags) {
     this.#context = context;
-    this.#flags = flags;
-    this.#input = flags.file?.includes('-') ? readTextFile('-', 'the compose file') : '';
+    const input = inputOf(flags);
+    this.#flags = { ...flags, ...input.flags };
+    this.#input = input.stdin;
+    this.#env = input.env;
   }
 
   /**
@@ -126,7 +129,7 @@ export class ComposePlugin {
     const env = {
       // Disable attestations, which the cluster never receives. Docker then reports the configuration's digest without a `docker save`.
       BUILDX_NO_DEFAULT_ATTESTATIONS: '1',
-      ...process.env,
+      ...this.#env,
       DOCKER_DEFAULT_PLATFORM: platform,
       // Compatibility mode would change the names of the images.
       COMPOSE_COMPATIBILITY: 'false',
@@ -138,7 +141,9 @@ export class ComposePlugin {
   /** Runs `docker compose config` with this process's output, and returns its exit status. */
   printConfig(words: readonly string[]): number {
     const [program, ...args] = [...this.#command, ...this.#projectFlags(), 'config', ...words];
-    return spawnSync(program!, args, { input: this.#input, stdio: ['pipe', 1, 2] }).status ?? 1;
+    return (
+      spawnSync(program!, args, { input: this.#input, env: this.#env, stdio: ['pipe', 1, 2] }).status ?? 1
+    );
   }
 
   /** Returns the absolute project directory. Compose does not print it, so this method repeats Compose's rules. */
@@ -210,8 +215,7 @@ export class ComposePlugin {
   #config(flags: readonly string[], more: readonly string[], input = this.#input, cwd?: string) {
     const { status, stdout, stderr, error } = run(
       [...this.#command, ...flags, 'config', '--format=json', ...more],
-      input,
-      cwd,
+      { input, cwd, env: this.#env },
     );
     const lines = messagesOf(stderr ?? '');
     if (status !== 0) {
@@ -239,8 +243,8 @@ function withSinglePlatform(project: Project, platform: string): Project | undef
   return { ...project, services };
 }
 
-function run([program, ...args]: readonly string[], input = '', cwd?: string) {
-  return spawnSync(program!, args, { input, cwd, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
+function run([program, ...args]: readonly string[], options: SpawnSyncOptions = {}) {
+  return spawnSync(program!, args, { input: '', ...options, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
 }
 
 /** Finds Compose as a plugin of the docker CLI or as a program on the PATH. Version 1 is unusable, because it prints no JSON. */

@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { collect } from '../../client/command-context.ts';
-import { readTextFile } from '../../client/text-files.ts';
+import { readEnvFile, readTextFile } from '../../client/text-files.ts';
 import { unreadVariables, withDotEnv } from '../../compose/project/dot-env.ts';
 import { definedOnly } from '../../flags/value-parsers.ts';
 import { printNote } from '../../output/output.ts';
@@ -46,10 +46,7 @@ export function composeInput(flags: ComposeFlags) {
     content: readTextFile(path, 'the compose file'),
   }));
   const folder = paths[0] === '-' ? process.cwd() : dirname(resolve(paths[0]!));
-  const envFiles = (flags.envFile ?? []).map((path) => ({
-    path,
-    content: readTextFile(path, 'the env file'),
-  }));
+  const envFiles = (flags.envFile ?? []).map(readEnvFile);
   const { variables: environment, warnings } = withDotEnv(definedOnly(process.env), envFiles);
   printWarnings(warnings);
   if (envFiles.length === 0)

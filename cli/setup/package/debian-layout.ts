@@ -35,17 +35,20 @@ export function installedFiles(release: Release, node: NodeBuild): Files {
     files.set(`${home}/${path}`, fileOf(release.text(path).replace(/^#!.*\n/, '')));
   }
   const licences = `${release.text('licences.txt')}\n\nThe package also contains Node.js, with this licence:\n\n${node.licence}`;
-  return files
-    .set(`${home}/${installedNode.binary}`, fileOf(node.binary, true))
-    .set(`${home}/${installedNode.licence}`, fileOf(node.licence))
-    .set(`${home}/${releaseArchive}`, fileOf(release.archive))
-    .set('usr/bin/shoal', program('exec "$SHOAL_NODE" /usr/lib/shoal/dist/cli/shoal.js "$@"'))
-    .set('usr/bin/shoald', program('exec /usr/lib/shoal/deploy/shoald "$@"'))
-    .set(`${documents}/copyright`, fileOf(copyright))
-    .set(`${documents}/third-party-licences.txt.gz`, compressed(licences))
-    .set(`${documents}/changelog.gz`, compressed(changelog(release)))
-    .set(needrestartPath, fileOf(needrestartSettings))
-    .set('usr/share/lintian/overrides/shoal', fileOf(lintianOverrides));
+  return (
+    files
+      .set(`${home}/${installedNode.binary}`, fileOf(node.binary, true))
+      .set(`${home}/${installedNode.licence}`, fileOf(node.licence))
+      .set(`${home}/${releaseArchive}`, fileOf(release.archive))
+      // Without `--`, Node.js reads the client's --env-file first, which empties a pipe.
+      .set('usr/bin/shoal', program('exec "$SHOAL_NODE" -- /usr/lib/shoal/dist/cli/shoal.js "$@"'))
+      .set('usr/bin/shoald', program('exec /usr/lib/shoal/deploy/shoald "$@"'))
+      .set(`${documents}/copyright`, fileOf(copyright))
+      .set(`${documents}/third-party-licences.txt.gz`, compressed(licences))
+      .set(`${documents}/changelog.gz`, compressed(changelog(release)))
+      .set(needrestartPath, fileOf(needrestartSettings))
+      .set('usr/share/lintian/overrides/shoal', fileOf(lintianOverrides))
+  );
 }
 
 /** The files that tell dpkg about the package that installs `installed`. */

@@ -1,7 +1,9 @@
 /** Tests the commands of `shoal compose` that act on only some services, with the real Compose and simulated containers. */
 import assert from 'node:assert/strict';
-import { TestDaemon } from '../clusters/daemon.ts';
-import { needsCompose } from './plugin.ts';
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { programs, TestDaemon } from '../clusters/daemon.ts';
+import { composeFolder, needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
 
 describe('shoal compose: some services of a project', function () {
@@ -45,6 +47,33 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await warns('start'), true);
     await out('up -d app');
     assert.equal(await warns('restart'), false);
+  });
+
+  it('reads an env file and an override file from pipes', async () => {
+    const services = { web: { image: 'web', environment: ['DB=$DB', 'TOKEN'] } };
+    const more = { services: { extra: { image: 'web' } } };
+    project = new ProjectFolder('piped', {
+      'compose.yaml': { services },
+      'more.yaml': more,
+      '.env': 'TOKEN=unused',
+      'a.env': 'A=real',
+    });
+    const bash = async (words: string, nodeFlags = '--') => {
+      const line = `${process.execPath} ${nodeFlags} ${programs}/shoal.js -H unix://${daemon.socket} compose ${words}`;
+      const options = { cwd: project.path, env: { PATH: `${composeFolder}:${process.env.PATH}` } };
+      const { stdout, stderr } = await promisify(execFile)('bash', ['-c', line], options);
+      return stdout + stderr;
+    };
+    const flags = `--env-file a.env --env-file <(echo 'DB=$A') -f compose.yaml -f <(cat more.yaml)`;
+    await bash(`${flags} up -d`);
+    const spec = await daemon.out('service', 'inspect', 'piped_web');
+    assert.match(spec, /"DB=real"/);
+    assert.doesNotMatch(spec, /unused/);
+    assert.match(await bash(`${flags} up -d --remove-orphans`), /Nothing to change/);
+    assert.match(await bash(`-p piped --env-file <(echo DB=real) config`), /DB: real/);
+    // Without `--`, a pipe is either refused or read, depending on the version of Node.js.
+    const direct = await bash('--env-file <(echo DB=real) config', '').catch(({ stderr }) => stderr);
+    assert.match(direct, /is an empty pipe.*node -- |DB: real/);
   });
 
   it('run keeps the replicas of a dependency on one node if they share its volume', async () => {
