@@ -177,6 +177,11 @@ export function print(text: string): void {
   if (text !== '') process.stdout.write(`${forPeople(text)}\n`);
 }
 
+/** Like `print`, for users' values and programs' logs. A command in such text is no advice of ours, and gets no flags. */
+export function printQuoted(text: string): void {
+  printExact(visible(text));
+}
+
 /** Prints output for programs unchanged; on a terminal, control characters are escaped. */
 export function printExact(text: string): void {
   if (text !== '') process.stdout.write(`${process.stdout.isTTY ? visible(text) : text}\n`);

@@ -5,7 +5,7 @@ import { boundText } from '../../proto/api/volumes.ts';
 import { olderRecordWithoutValues } from '../../proto/objects/older-sentences.ts';
 import { lineWithoutVariables } from '../../proto/objects/spec-diff.ts';
 import { counted } from '../../proto/syntax/wording.ts';
-import { print } from './output.ts';
+import { print, printQuoted } from './output.ts';
 
 export const showValuesOption = [
   '--show-values',
@@ -19,7 +19,7 @@ export function printServices(services: readonly PlannedService[], showValues = 
     const hidden =
       service.Changes?.map(lineWithoutVariables) ??
       service.Differences.map((line) => olderRecordWithoutValues(line, 'variables'));
-    for (const difference of showValues ? service.Differences : hidden) print(`    ${difference}`);
+    for (const difference of showValues ? service.Differences : hidden) printQuoted(`    ${difference}`);
     for (const { Task, From, Node, Reason, Volumes } of service.Replaced) {
       const where = Reason === '' ? `${From} → ${Node}` : `from ${From}, then waits: ${Reason}`;
       print(`    restarts ${Task}: ${where}${volumesNote(Volumes)}`);

@@ -88,6 +88,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
   'cli/diagnosis': ['advice', 'older-manager'],
   'cli/image': ['commands', 'push-listener'],
+  'cli/output': ['quoted-values'],
   'cli/setup': ['connection', 'remote-host'],
   'conformance/docker-api': ['operations', 'recorded'],
   'conformance/raft': ['scenarios-command'],

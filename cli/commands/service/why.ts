@@ -17,6 +17,7 @@ import {
   printExact,
   printList,
   printNote,
+  printQuoted,
 } from '../../output/output.ts';
 import { routeColumns } from '../route/route.ts';
 import { certificateNotes } from '../route/route-notes.ts';
@@ -117,7 +118,7 @@ async function printLastLines(context: Context, taskId: string): Promise<void> {
   process.stdout.write('\n');
   if (!Array.isArray(lines)) print(`The log of ${task} can’t be read: ${lines}`);
   else if (lines.length === 0) print(`The log of ${task} is empty.`);
-  else print([`The last log lines of ${task}:`, ...lines.map(oneLine)].join('\n    '));
+  else printQuoted([`The last log lines of ${task}:`, ...lines.map(oneLine)].join('\n    '));
 }
 
 type WhyFlags = Pick<ListOptions, 'format'> & { readonly tail: number };
