@@ -205,20 +205,26 @@ async function runBuilds(
   const built = deliveries.filter(({ source }) => source === 'build');
   for (const platform of new Set(built.map((one) => one.platform))) {
     const builders = built.filter((one) => one.platform === platform).map(({ build }) => build.builder);
-    if (
-      plugin.build(builders, platform, whole, [
-        ...(flags.quietBuild ? ['--quiet'] : []),
-        ...(flags.buildWords ?? []),
-      ])
-    )
+    const isForeign = normalizedPlatform(platform) !== native;
+    const words = [...(flags.quietBuild ? ['--quiet'] : []), ...(flags.buildWords ?? [])];
+    if (plugin.build(builders, platform, whole, words)) {
+      // A build that names its platform gives the same image under `docker compose`.
+      const replaced = built.filter(
+        (one) => isForeign && one.platform === platform && !whole.services[one.build.builder]?.platform,
+      );
+      for (const { build } of replaced)
+        printNote(
+          `The tag ${build.image} on this machine now names an image for ${platform}. Before you run it here, run \`docker compose build ${build.builder}\`.`,
+        );
       continue;
+    }
     const lines = [`docker compose build failed for ${builders.join(', ')}, and no service was changed`];
     if (!(await hasBuildx())) {
       lines.push(
         "Docker's plugin buildx is missing, which most builds need. Install the package docker-buildx-plugin from Docker's repository, or docker-buildx on Debian 13 and Ubuntu.",
       );
     }
-    if (normalizedPlatform(platform) !== native) {
+    if (isForeign) {
       lines.push(
         `The nodes need ${platform}, and this Docker is ${native}. For RUN steps, install emulation (the package qemu-user-static), or select an engine of the nodes' platform with DOCKER_HOST.`,
       );

@@ -166,6 +166,20 @@ describe('images without a registry', function () {
       assert.equal((await succeeded(compose('up -d --build web'))).stdout, 'Updating service built_web');
     });
 
+    it('get a note when a build for the nodes replaces the tag of another platform', async () => {
+      project = new ProjectFolder('crossed', { 'compose.yaml': { services: { web: { build: '.' } } } });
+      docker.use('classic-28');
+      const notesOn = async (ENGINE_PLATFORM: string) => {
+        const env = { PATH: docker.path, ENGINE_PLATFORM };
+        return (await succeeded(shoalCompose(daemon.socket, project.path, ['build'], env))).stderr;
+      };
+      assert.doesNotMatch(await notesOn('linux/amd64'), /on this machine/);
+      assert.match(
+        await notesOn('linux/arm64'),
+        /crossed-web on this machine .* linux\/amd64.*docker compose build web/,
+      );
+    });
+
     it('are refused before a build when no node has their platform', async () => {
       project = new ProjectFolder('foreign', {
         'compose.yaml': { services: { web: { build: '.', platform: 'linux/s390x' } } },

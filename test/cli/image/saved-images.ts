@@ -35,7 +35,7 @@ image=$(cat ${own}/image)
 case "$*" in
   "image inspect"*) [ "$image" ] || { echo "Error: No such image" >&2; exit 1; }; cat ${own}/saved/$image.json ;;
   "image save"*) echo save >>${own}/calls; gzip -dc ${own}/saved/$image.tar.gz ;;
-  version*) echo linux/amd64 ;;
+  version*) echo \${ENGINE_PLATFORM:-linux/amd64} ;;
   compose*" build "*) all=$*; echo "build \${all##* -- } for $DOCKER_DEFAULT_PLATFORM" >>${own}/calls; echo building; [ "$image" ] ;;
   compose*) shift; exec ${composeProgram} "$@" ;;
   *) exit 1 ;;
