@@ -66,19 +66,32 @@ export async function inspectImage(name: string): Promise<LocalImage> {
 export async function inspectPlatform(index: LocalImage, platform: string): Promise<LocalImage | undefined> {
   const { status, stdout } = await run(['image', 'inspect', `--platform=${platform}`, '--', index.id]);
   const image = status === 0 ? localImageOf(JSON.parse(stdout)[0]) : undefined;
-  return image?.layers.length ? { ...image, id: index.id } : undefined;
+  return image?.layers.length ? { ...image, id: index.id, isIndex: true } : undefined;
 }
 
 /** Streams the output of `docker save`, and throws when Docker fails. If the reader stops early, the `docker` process is stopped. */
-export async function* saveImage({ id }: LocalImage): AsyncGenerator<Buffer> {
-  const { child, exited } = start(['image', 'save', '--', id]);
-  try {
-    yield* child.stdout;
-    const { status, stderr } = await exited;
-    if (status !== 0) throw new ShoalError('failed-precondition', `docker save failed: ${stderr}`);
-  } finally {
-    child.kill();
+export async function* saveImage({ id, isIndex, platform, variant }: LocalImage): AsyncGenerator<Buffer> {
+  const own = [platform.OS, platform.Architecture, variant].filter(Boolean).join('/');
+  // Docker can't save an index whose image for the engine's platform was never pulled. Only Docker 28 and newer have the flag.
+  const attempts = isIndex ? [[], [`--platform=${own}`]] : [[]];
+  let firstError: string | undefined;
+  for (const flags of attempts) {
+    const { child, exited } = start(['image', 'save', ...flags, '--', id]);
+    let hasOutput = false;
+    try {
+      for await (const bytes of child.stdout) {
+        hasOutput = true;
+        yield bytes;
+      }
+      const { status, stderr } = await exited;
+      if (status === 0) return;
+      firstError ??= stderr;
+    } finally {
+      child.kill();
+    }
+    if (hasOutput) break;
   }
+  throw new ShoalError('failed-precondition', `docker save failed: ${firstError}`);
 }
 
 /** Runs `docker cp` with this process's streams against the API on `socket`. Resolves with its exit status. */

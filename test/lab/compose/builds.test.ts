@@ -10,6 +10,7 @@ import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { Workstation, workstationMissing } from '../clients/workstation.ts';
 import { clientOf, containerFingerprint, containersOn, formCluster, leaderHost } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
+import { registryAddress, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, waitFor } from '../lab.ts';
 import { runInContainer, serviceOf } from '../requests.ts';
 import { safety } from '../safety.ts';
@@ -239,6 +240,25 @@ describe('lab: builds without a registry', () => {
     const { Outcome: afterwards, Notes } = (await outcome())!;
     assert.deepEqual([afterwards, Notes], ['moves', []]);
     await h1.shoal('service', 'rm', 'single');
+  });
+
+  it('an image that was pulled only for another platform than the engine’s can be pushed', async () => {
+    const registry = await startLabRegistry(lab);
+    const other = process.arch === 'arm64' ? 'linux/amd64' : 'linux/arm64';
+    const name = `${registryAddress}/both:1`;
+    const docker = (...words: string[]) =>
+      laptop.host.engine('--config', registry.users[0]!.dockerConfig, ...words);
+    writeFiles(join(laptop.home, 'both'), {
+      Dockerfile: 'FROM scratch\nARG TARGETARCH\nCOPY Dockerfile /$TARGETARCH\n',
+    });
+    await laptop.run('both', 'docker', 'build', '--platform=linux/amd64,linux/arm64', '--tag', name, '.');
+    await docker('push', name);
+    await docker('rmi', name);
+    await laptop.run('both', 'docker', 'builder', 'prune', '--all', '--force');
+    await docker('pull', `--platform=${other}`, name);
+    await shoal('image', 'push', name);
+    const images = await clientOf(lab.host(1)).get<ListedImage[]>('/swarm/images');
+    assert.equal(`linux/${images.find(({ Name }) => Name.endsWith('both:1'))?.Platform.Architecture}`, other);
   });
 
   it('a new node gets the image although both the build host and the leader are off', async () => {
