@@ -3,8 +3,14 @@ import { opendir, stat } from 'node:fs/promises';
 import { readBootId } from '../runtime/boot-id.ts';
 import type { PathKind, PathState } from './host-paths.ts';
 
-/** Directory entries that don't count as data: Git's placeholders for empty directories, and files of a new file system. */
-export const placeholders: ReadonlySet<string> = new Set(['.gitkeep', '.gitignore', '.keep', 'lost+found']);
+/** Directory entries that don't count as data: Git's placeholders for empty directories, and files of a new file system and of macOS's Finder. */
+export const placeholders: ReadonlySet<string> = new Set([
+  '.gitkeep',
+  '.gitignore',
+  '.keep',
+  'lost+found',
+  '.DS_Store',
+]);
 
 /** Follows links, as a bind mount does. Rejects when the path can't be examined. */
 export async function pathState(path: string): Promise<PathState> {

@@ -11,14 +11,24 @@ import { createGunzip, createGzip } from 'node:zlib';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { dataBytesOf } from '../../../proto/volumes/mirror-requests.ts';
+import { ownerForm } from '../../compose/project-mounts/mac-owners.ts';
+import { UsageError } from '../../usage-error.ts';
 
 type Bytes = AsyncIterable<Buffer>;
 
 const statBlockBytes = 512;
 const gzipMagic = Buffer.from([0x1f, 0x8b]);
 
-/** Throws when `path` can't be read. The stream fails instead of ending when a part of the data is missing. */
-export async function readArchive(path: string): Promise<Bytes> {
+/** Throws when `path` can't be read. The stream fails instead of ending when a part of the data is missing. `owner` is UID[:GID] for all files. */
+export async function readArchive(path: string, owner?: string): Promise<Bytes> {
+  if (owner !== undefined) {
+    if (!ownerForm.test(owner))
+      throw new UsageError(`--owner "${owner}": write UID or UID:GID as numbers, such as 1000:1000`);
+    if (path === '-' || statSync(path, { throwIfNoEntry: false })?.isFile())
+      throw new UsageError(
+        '--owner needs a directory, because an archive has its own owners: unpack the archive first',
+      );
+  }
   if (path === '-') {
     if (process.stdin.isTTY)
       throw new ShoalError('invalid-argument', '"-" reads a tar archive from a pipe, not from a terminal');
@@ -28,7 +38,7 @@ export async function readArchive(path: string): Promise<Bytes> {
     const reason = error.code === 'ENOENT' ? 'no such file or directory' : error.message;
     throw new ShoalError('invalid-argument', `can't read ${path}: ${reason}`);
   });
-  if (found.isDirectory()) return packed(path, tarOptions());
+  if (found.isDirectory()) return packed(path, tarOptions(), owner);
   return explained(path, decompressed(createReadStream(path)));
 }
 
@@ -79,9 +89,19 @@ function through(bytes: Bytes, transform: Transform): Bytes {
   return transform;
 }
 
-async function* packed(directory: string, { isGnu, metadata }: ReturnType<typeof tarOptions>): Bytes {
+async function* packed(
+  directory: string,
+  { isGnu, metadata }: ReturnType<typeof tarOptions>,
+  owner?: string,
+): Bytes {
   const format = isGnu ? ['--format=pax', '--sparse'] : [];
-  const { child, exited } = startTar(['-c', '-f', '-', ...format, ...metadata], directory, '.');
+  const [uid, gid = uid] = owner?.split(':') ?? [];
+  const ownerFlags = isGnu ? [`--owner=:${uid}`, `--group=:${gid}`] : [`--uid=${uid}`, `--gid=${gid}`];
+  const { child, exited } = startTar(
+    ['-c', '-f', '-', ...format, ...metadata, ...(owner ? ownerFlags : [])],
+    directory,
+    '.',
+  );
   child.stdin.end();
   try {
     yield* child.stdout;

@@ -1,10 +1,12 @@
 /** shoal volume import and export. */
+import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import type { Command } from 'commander';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { operationHeader, type StartedOperation } from '../../../proto/volumes/operations.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
-import { print } from '../../output/output.ts';
+import { ownerAdvice } from '../../compose/project-mounts/mac-owners.ts';
+import { print, printNote } from '../../output/output.ts';
 import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { estimatedSize, readArchive, writeArchive } from './local-archive.ts';
 import { followOperation } from './operation-progress.ts';
@@ -14,6 +16,7 @@ import { volumePath } from './volume-requests.ts';
 interface ImportFlags extends WaitFlags {
   readonly node?: string;
   readonly force?: boolean;
+  readonly owner?: string | undefined;
 }
 
 interface ExportFlags {
@@ -34,6 +37,10 @@ export function addImport(volume: Command, context: Context): void {
     )
     .option('-d, --detach', 'exit when the data is in place instead of waiting for its services to start')
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
+    .option(
+      '--owner <uid[:gid]>',
+      'give all files of a directory this owner (default: the owners on this machine)',
+    )
     .option('-q, --quiet', 'suppress progress output')
     .action(async (name: string, path: string, flags: ImportFlags) => {
       print(await importVolume(context, name, path, flags));
@@ -49,7 +56,7 @@ export async function importVolume(
   flags: ImportFlags,
 ): Promise<string> {
   const line = progressLine(context, flags);
-  const body = Readable.from(counted(await readArchive(path), `sending ${name}`, line), {
+  const body = Readable.from(counted(await readArchive(path, flags.owner), `sending ${name}`, line), {
     objectMode: false,
   });
   const query = {
@@ -62,6 +69,8 @@ export async function importVolume(
     .post<StartedOperation>(`${volumePath(name)}/import`, body, query)
     .finally(() => line.clear());
   await followOperation(context, name, ID, line);
+  if (process.platform === 'darwin' && !flags.owner && path !== '-' && statSync(path).isDirectory())
+    printNote(`The files keep this Mac’s owners. ${ownerAdvice(name, path)}.`);
   return `Volume ${name} has the imported data on node ${Node}.`;
 }
 

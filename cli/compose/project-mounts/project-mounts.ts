@@ -10,6 +10,7 @@ import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
 import { type Project, serviceName } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
+import { macOwner } from './mac-owners.ts';
 import { implicitVolumes, ofFormerPaths, ofOtherProjects, requireOwnVolume } from './other-data.ts';
 import {
   afterMoves,
@@ -26,6 +27,7 @@ import { decideRelative, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source, usesOf } from './sources.ts';
 import {
+  acceptsFileLabels,
   asFiles,
   type Decided,
   type Decision,
@@ -111,7 +113,9 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
   attempt('the mounted files', () => requireFewFiles(decided));
   const proxied = decideProxies(survey);
-  const project = withMounts(proxied.project, stackName, decided);
+  const project = withMounts(proxied.project, stackName, decided, {
+    givesFilesToUser: survey.isMac === true && acceptsFileLabels(survey),
+  });
   const ties: Tie[] = [
     ...proxied.ties,
     ...decided.flatMap(({ tie }) => tie ?? []),
@@ -161,6 +165,7 @@ function planImport(survey: Survey, source: Source, pins: readonly Pin[]): Plann
     source,
     volume: nameFor(survey.stackName, source.relative),
     host,
+    owner: macOwner(survey, source),
     missing: missingBelow(survey, source.path),
   };
 }

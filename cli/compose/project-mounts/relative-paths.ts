@@ -2,6 +2,7 @@
 
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
 import { hashOf, runsAnywhere } from '../project/project.ts';
+import { macOwner, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
@@ -72,9 +73,14 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
   requireNoHiddenData(survey, source, places);
   if (local?.Kind === 'missing' && !mayCreate(source))
     refuse('does not exist. Create it, or set bind.create_host_path: true');
+  const isWritten = source.uses.some(({ isWritable }) => isWritable);
+  const advice =
+    survey.isMac && isWritten
+      ? `. ${ownerAdvice(name, source.path, `mkdir -p ${quoted(source.path)} && `)}`
+      : '';
   return {
     choice: volumeChoice(survey, source, true),
-    note: `is missing or empty here and on all nodes, and becomes volume ${name}`,
+    note: `is missing or empty here and on all nodes, and becomes volume ${name}${advice}`,
   };
 }
 
@@ -160,7 +166,7 @@ function unusedData(survey: Survey, source: Source, name: string): string {
 
 /**
  * A new volume belongs to root, like a directory that Compose creates. When the user has prepared the directory for
- * another owner, the volume takes its owner from the image.
+ * another owner, the volume takes its owner from the image. So it does on a Mac, where any user can write to a mounted directory.
  */
 function copiesImage(survey: Survey, source: Source): boolean {
   const { name } = volumeNames(survey, source);
@@ -168,7 +174,12 @@ function copiesImage(survey: Survey, source: Source): boolean {
   if (deployed) return !deployed.VolumeOptions?.NoCopy;
   const { Kind, files: [top] = [] } = survey.local.get(source.path) ?? {};
   const isPrepared = Kind === 'empty' && top !== undefined && (top.uid !== 0 || (top.mode & 0o022) !== 0);
-  return isPrepared && !recordOf(survey, name) && source.uses.some(({ isWritable }) => isWritable);
+  const isMissingOnMac = survey.isMac === true && Kind === 'missing';
+  return (
+    (isPrepared || isMissingOnMac) &&
+    !recordOf(survey, name) &&
+    source.uses.some(({ isWritable }) => isWritable)
+  );
 }
 
 /** Returns the places that earlier deploys have used for the source. The path is undefined when the node could not report it. */
@@ -373,9 +384,14 @@ function importCommand(
     ...(missing.length > 0 ? [`mkdir -p ${missing.map(quoted).join(' ')}`] : []),
   ];
   const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
-  if (!isFile && !host) return [...first, `${command} ${quoted(path)}`].join(' && ');
+  const owner = macOwner(survey, source);
+  if (!isFile && !host)
+    return [...first, `${command} ${owner ? `--owner ${owner} ` : ''}${quoted(path)}`].join(' && ');
   const file = splitPath(path);
-  const tar = `tar -C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
+  const [uid, gid = uid] = (!host && owner?.split(':')) || [];
+  // A Mac's tar is bsdtar.
+  const ownerFlags = uid ? `--uid ${uid} --gid ${gid} ` : '';
+  const tar = `tar ${ownerFlags}-C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
   return [...first, `${host ? `ssh ${host.name} ${quoted(tar)}` : tar} | ${command} -`].join(' && ');
 }
 

@@ -10,17 +10,36 @@ import {
   type ProjectService,
   type ProjectVolume,
   stickyLabel,
+  unescaped,
 } from '../project/project.ts';
 import type { Pin } from './placement.ts';
 import { below, nameFor, normalized, type Source, splitPath, type Use, usesOf } from './sources.ts';
-import { type Choice, type Decided, isPrivate, type LocalFile, pinConstraint } from './survey.ts';
+import {
+  type Choice,
+  type Decided,
+  fitsIntoList,
+  isPrivate,
+  type LocalFile,
+  pinConstraint,
+} from './survey.ts';
 
 /** A config can't be empty, but a template can render to an empty file. */
 const emptyFile = { content: '{{/* an empty file */}}', template_driver: 'golang' };
 
-export function withMounts(project: Project, stackName: string, chosen: readonly Decided[]): Project {
+/** With `givesFilesToUser`, the private files belong to the container's user instead of their owner on the client. */
+export function withMounts(
+  project: Project,
+  stackName: string,
+  chosen: readonly Decided[],
+  { givesFilesToUser = false } = {},
+): Project {
   const rewrite = new Rewrite(project, stackName, chosen);
-  const services = mapValues(project.services, (one, key) => rewrite.service(key, one));
+  const services = mapValues(project.services, (one, key) => {
+    const service = rewrite.service(key, one);
+    const added = givesFilesToUser ? (service.secrets ?? []).slice(one.secrets?.length) : [];
+    const targets = added.map(({ target = '' }) => unescaped(target)).filter(fitsIntoList);
+    return withTargets(service, optionLabel('files.userOwned'), targets);
+  });
   const added = (['volumes', 'configs', 'secrets'] as const)
     .filter((kind) => Object.keys(rewrite.objects[kind]).length > 0)
     .map((kind) => [kind, { ...project[kind], ...rewrite.objects[kind] }]);

@@ -69,6 +69,7 @@ export interface Survey {
   readonly known?: readonly KnownVolume[];
   /** The value of `originLabel` for the project's directory. */
   readonly origin?: string | undefined;
+  readonly isMac?: boolean | undefined;
   /** Whether a directory that has data only on the client is copied into a volume. */
   readonly mayImport?: boolean | undefined;
   /** The copies that are made before the deploy. `records` has their volumes already. */
@@ -79,6 +80,7 @@ export interface PlannedImport {
   readonly source: Source;
   readonly volume: string;
   readonly host: Host;
+  readonly owner: string | undefined;
   /** Mounted directories inside the source that have to be created first. */
   readonly missing: readonly string[];
 }

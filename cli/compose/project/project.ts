@@ -84,6 +84,7 @@ export interface ProjectService extends Section {
   readonly security_opt?: readonly string[];
   readonly tmpfs?: readonly string[];
   readonly ulimits?: Readonly<Record<string, number | Section>>;
+  readonly user?: string;
   readonly volumes?: readonly ProjectMount[];
 }
 

@@ -19,6 +19,7 @@ describe('compose: inspecting a mounted path on the client', () => {
 
   it('treats a directory with only a placeholder file as empty', async () => {
     write('data/.gitkeep', '');
+    write('data/.DS_Store', '');
     assert.deepEqual([(await at('data')).Kind, (await at('data/.gitkeep/x')).Kind], ['empty', 'missing']);
   });
 

@@ -222,6 +222,29 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(directory, '--import-mounts'), /is not used.*Nothing to change/s);
   });
 
+  it('the files of a Mac belong to the service’s user', async () => {
+    const services = { app: service(['./data:/data', './key:/key:ro'], { user: '1000:1001' }) };
+    const files = { 'data/app.db': 'rows', key: ['hush', 0o600] } as const;
+    const cwd = project(`${own}/mac`, services, files);
+    await run('chown', ['-R', '501:20', cwd]);
+    const asMac = `--import=data:text/javascript,Object.defineProperty(process,'platform',{value:'darwin'})`;
+    const shoal = (line: string) =>
+      run(
+        process.execPath,
+        [asMac, `${repositoryRoot}/dist/cli/shoal.js`, '-H', `unix://${h1.shoalSocket}`, ...line.split(' ')],
+        { cwd, env },
+      );
+    await shoal('compose up -d --no-resolve-image --import-mounts');
+    const script = 'echo >> /data/app.db && touch /data/new && stat -c %u:%g /data/app.db && cat /key';
+    assert.equal(await inTask('mac_app', script), '1000:1001\nhush');
+    assert.match(
+      (await shoal('volume import plain data')).stderr,
+      /keep this Mac’s owners.*--owner UID:GID plain data/,
+    );
+    await assert.rejects(shoal('volume import --owner node other data'), /write UID or UID:GID/);
+    await assert.rejects(shoal('volume import --owner 1 other key'), /--owner needs a directory/);
+  });
+
   it('up asks in a terminal whether to copy a directory', async () => {
     const cwd = project(`${own}/asked`, { app: service(['./config:/config']) }, { 'config/app.yml': 'a: 1' });
     const line = `${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${h1.shoalSocket} compose up -d --no-resolve-image`;

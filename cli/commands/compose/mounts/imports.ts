@@ -34,8 +34,8 @@ export function importConsent(context: Context, flags: ImportFlags): ImportConse
 }
 
 export async function runImports(context: Context, imports: readonly PlannedImport[]): Promise<void> {
-  for (const { source, volume, host, missing } of imports) {
+  for (const { source, volume, host, owner, missing } of imports) {
     for (const path of missing) await mkdir(path, { recursive: true });
-    printNote(await importVolume(context, volume, source.path, { node: host.id }));
+    printNote(await importVolume(context, volume, source.path, { node: host.id, owner }));
   }
 }

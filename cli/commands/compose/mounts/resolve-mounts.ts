@@ -59,7 +59,11 @@ export async function resolveMounts(
       ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
-  const survey = await withCluster(context, { ...own, whole, oneOff }, names);
+  const survey = await withCluster(
+    context,
+    { ...own, whole, oneOff, isMac: process.platform === 'darwin' },
+    names,
+  );
   const networks = await context.client().get<NetworkResource[]>('/networks');
   const { refusals, ...resolved } = await decideWithConsent(survey, options.allowsImports);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));

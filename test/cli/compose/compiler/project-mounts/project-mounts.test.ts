@@ -12,6 +12,7 @@ import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
 
 interface Situation {
   readonly mayImport?: boolean;
+  readonly isMac?: boolean;
   /** The node with shoald 0.5.0. */
   readonly outdated?: string;
   /** The paths that exist on the client. */
@@ -123,6 +124,7 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
   const resolved = decideMounts({
     stackName: 'shop',
     mayImport: situation.mayImport,
+    isMac: situation.isMac,
     project,
     sources,
     local: new Map(sources.map(({ path }) => [path, local[path] ?? { Kind: 'missing' }])),
@@ -495,5 +497,14 @@ describe('a mounted file without :ro', () => {
       assert.equal(label, undefined);
       assert.match(note, /writing fails.*volume import/);
     }
+  });
+});
+
+describe('a missing directory on a Mac', () => {
+  it('takes its owner from the image, and gets a remedy for other images', () => {
+    const { mount, notes } = decide({ app: './data:/data' }, { isMac: true });
+    assert.equal(mount?.volume?.nocopy, false);
+    assert.match(notes.join(), /mkdir -p \/app\/data && shoal volume import --force --owner UID:GID/);
+    assert.equal(decide({ app: './data:/data' }).mount?.volume?.nocopy, true);
   });
 });
