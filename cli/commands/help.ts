@@ -53,11 +53,11 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     Safeguards: safeguardFlags,
   },
   'compose run': {
-    'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans help',
+    'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans import-mounts help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
   },
   'compose up': {
-    'Common options': 'detach wait wait-timeout dry-run show-values format plan-version help',
+    'Common options': 'detach wait wait-timeout dry-run show-values format plan-version import-mounts help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
     Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
     Safeguards: safeguardFlags,
