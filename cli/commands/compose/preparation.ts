@@ -6,6 +6,7 @@
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -298,14 +299,16 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
   const networks = await context.client().get<{ Id: string; Name: string }[]>('/networks');
   const nameOf = (target: string) => networks.find(({ Id }) => Id === target)?.Name ?? target;
   return new Map(
-    stack.services.map(({ service: { Spec, IsStopped }, progress }) => {
+    stack.services.map(({ service: { Spec, IsStopped }, progress, tasks }) => {
       const Networks = (Spec.TaskTemplate.Networks ?? []).map((one) => ({
         ...one,
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
       const hasExited = needsNewRun({ progress }) && (progress.isJob || !IsStopped);
-      return [Spec.Name, { spec, hasExited, isUnready: IsStopped === true || progress.done === 0 }];
+      const isUnready = IsStopped === true || progress.done === 0;
+      const isRunningJob = progress.isJob && tasks.some(hasRunningContainer);
+      return [Spec.Name, { spec, hasExited, isUnready, isRunningJob }];
     }),
   );
 }

@@ -13,6 +13,7 @@ export interface DeployedService {
   readonly hasExited: boolean;
   /** Whether it is stopped, or has no replica that is healthy or has completed. */
   readonly isUnready?: boolean;
+  readonly isRunningJob?: boolean;
 }
 
 /** The rules for a redeploy. Each function receives a service's name in the cluster. */
@@ -36,7 +37,8 @@ export function specsToDeploy(
     const next = recreate === 'never' ? { ...before.spec, Mode: spec.Mode } : spec;
     // Compose restarts exited containers. A scheduled job waits for its next run instead.
     const isDue = before.hasExited && !(optionLabel('cron') in next.Labels);
-    if (recreate !== 'always' && !isDue) return next;
+    if (recreate !== 'always' && !isDue)
+      return before.isRunningJob ? withFileLabelsOf(before.spec, next) : next;
     const ForceUpdate = (before.spec.TaskTemplate.ForceUpdate ?? 0) + 1;
     return { ...next, TaskTemplate: { ...next.TaskTemplate, ForceUpdate } };
   });
@@ -46,4 +48,13 @@ export function specsToDeploy(
     // Omit the replica count, so that the service keeps its current count, even if autoscaling set it.
     .map((spec) => (spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec));
   return [...selected, ...others];
+}
+
+/** Any change of a job's spec ends its run. So the labels that `up` adds for mounted files wait for a deploy while the job doesn't run. */
+function withFileLabelsOf(deployed: ServiceSpec, spec: ServiceSpec): ServiceSpec {
+  const labels = [optionLabel('files.writable'), optionLabel('files.userOwned')];
+  const kept = Object.entries(spec.Labels).filter(
+    ([label]) => !labels.includes(label) || label in deployed.Labels,
+  );
+  return { ...spec, Labels: Object.fromEntries(kept) };
 }

@@ -49,6 +49,18 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await warns('restart'), false);
   });
 
+  it('a file that becomes writable doesn’t end a job’s run', async () => {
+    const fileWith = (mode: string) => ({
+      services: {
+        long: { image: 'web', volumes: [`./a.ini:/a.ini${mode}`], deploy: { mode: 'replicated-job' } },
+      },
+    });
+    project = new ProjectFolder('running', { 'compose.yaml': fileWith(':ro'), 'a.ini': 'a=1' });
+    await out('up -d');
+    project.write('compose.yaml', fileWith(''));
+    assert.equal(await out('up -d'), 'Nothing to change.');
+  });
+
   it('reads an env file and an override file from pipes', async () => {
     const services = { web: { image: 'web', environment: ['DB=$DB', 'TOKEN'] } };
     const more = { services: { extra: { image: 'web' } } };
