@@ -137,5 +137,5 @@ export const issueNodeCertificateRequest = message<IssueNodeCertificateRequest>(
   // Without its token, a request would count as a member's renewal.
   token: name,
   availability: knownName,
-  node_id: name,
+  node_id: word,
 });

@@ -1,8 +1,8 @@
 /** Finds what a takeover would lose or break. In: a Swarm, and what its engines report. Out: a line for each fault, with its remedy. Pure. */
-import { isDeepStrictEqual } from 'node:util';
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
+import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { splitHostPort } from '../../../proto/syntax/host-port.ts';
 import type { SourceSwarm, SourceTask } from '../../import/import-plan.ts';
@@ -45,7 +45,7 @@ const unfinishedUpdates = ['updating', 'paused', 'rollback_started', 'rollback_p
 
 /** An update stays paused after one failed task, even if its successor runs. The Swarm shows no runtime in a task. */
 function hasCurrentSpec(task: SourceTask, { Spec }: SourceService): boolean {
-  return isDeepStrictEqual({ ...task.Spec, Runtime: '' }, { ...Spec.TaskTemplate, Runtime: '' });
+  return sameValue({ ...task.Spec, Runtime: '' }, { ...Spec.TaskTemplate, Runtime: '' });
 }
 
 export function imageOf({ Spec }: SourceService): string {

@@ -1,12 +1,12 @@
 /** What rolling updates and the outcome of a deployment both need to know about new tasks. Pure. */
-import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
-import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
 
 /** Whether the service belongs to a deployment that is rolled back if it fails, and whose outcome is open. */
 export function mayBeRolledBack(view: View, service: Service): boolean {
-  const { RollsBack, Outcome } = view.find('stack', 'name', stackByLabel(service) ?? '')[0]?.Deployment ?? {};
+  const { RollsBack, Outcome } =
+    view.find('stack', 'name', service.Spec.Labels[stackLabel] ?? '')[0]?.Deployment ?? {};
   return RollsBack === true && Outcome?.State === 'pending';
 }
 

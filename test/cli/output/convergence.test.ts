@@ -197,7 +197,7 @@ describe('cli: convergence', () => {
     const paused = service(replicated(1), { status: { State: 'paused', Message: 'because' } });
     assert.equal(serviceProgress(paused, [], [], []).failure, 'service update paused: because');
     const updated = { ...paused, PreviousSpec: paused.Spec };
-    assert.match(serviceProgress(updated, [], [], []).failure ?? '', /run: shoal service rollback \w+$/);
+    assert.match(serviceProgress(updated, [], [], []).undoCommand ?? '', /^shoal service rollback \w+$/);
     const rolled = service(replicated(1), { status: { State: 'rollback_completed', Message: 'done' } });
     assert.deepEqual(serviceProgress(rolled, [], [], []).rollback, { isOver: true, message: 'done' });
     const rolling = service(replicated(1), { status: { State: 'rollback_started', Message: 'x' } });

@@ -1,9 +1,9 @@
 /** DELETE /volumes/NAME: the engine removes the volume, and the cluster then forgets it. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { EngineClient } from '../../../proto/engine/engine-client.ts';
-import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { ApiHost } from '../api-host.ts';
-import { forgetEngineVolume } from '../extensions/volumes/removal.ts';
+import type { EngineClient } from '../../../../proto/engine/engine-client.ts';
+import { messageOf } from '../../../../proto/runtime/errors.ts';
+import type { ApiHost } from '../../api-host.ts';
+import { forgetEngineVolume } from './removal.ts';
 
 export async function removeEngineVolume(
   host: ApiHost,
