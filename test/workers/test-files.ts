@@ -102,7 +102,11 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/clients/ssh-hosts': { seconds: 40, hasSpeedLimits: true },
   'lab/comparison/comparison': { seconds: 181, isCampaign: true },
   'lab/comparison/requests/requests': { seconds: 45 },
-  'lab/compose/bad-releases': { seconds: 500, isCampaign: true },
+  'lab/compose/bad-releases': {
+    seconds: 220,
+    hasSpeedLimits: true,
+    campaignTests: ['unhealthy', 'other-port'],
+  },
   'lab/compose/builds': {
     seconds: 110,
     campaignTests: [

@@ -3,13 +3,15 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
+import { outcomeText } from '../../../proto/objects/stack.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { isInstalled } from '../../conda-programs.ts';
+import { speedLimit } from '../../speed.ts';
 import { startLoad } from '../clients/http-load.ts';
 import { Workstation, workstationMissing } from '../clients/workstation.ts';
 import { clientOf, formCluster, leaderHost, runningTasks } from '../cluster.ts';
 import { realImage, serverImage } from '../images/real-images.ts';
-import { pushImage, type Registry, startLabRegistry } from '../images/registry.ts';
+import { pushImage, type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 
 /** Each release has one more migration, so the good release's migration fails after any of them. */
@@ -65,10 +67,8 @@ describe('lab: bad releases', () => {
       (await history()).find((one) => one.Number === number + 1),
     );
     await waitFor('the good release', 120_000, async () => (await history())[0]!.IsReady);
-    const seconds = (Date.now() - Date.parse(rollback.At)) / 1000;
-    console.log(`      back ${seconds.toFixed(1)} s after the verdict`);
+    speedLimit('the rollback', Date.now() - Date.parse(rollback.At), 30_000);
     assert.ok((await runs('web', 'good', 2)) && (await runs('worker', 'good', 1)));
-    assert.ok(seconds < 30, `the rollback took ${seconds} s`);
   }
 
   /** Runs `deploy` under a load of orders, and returns the requests that failed. */
@@ -142,6 +142,9 @@ describe('lab: bad releases', () => {
   });
 
   it('a release that exits after 20 s is rolled back without the client, the first leader and the registry', async () => {
+    // Otherwise the release would fail earlier, at a pull.
+    const pull = ['--config', registry.users[0]!.dockerConfig, 'pull', `${registryAddress}/shop:exits-later`];
+    await Promise.all(lab.hosts.map((host) => host.engine(...pull)));
     await underLoad(async () => {
       const leader = await leaderHost(lab, observer);
       assert.notEqual(leader, observer);
@@ -152,6 +155,6 @@ describe('lab: bad releases', () => {
       await waitFor('a new leader', 60_000, async () => (await leaderHost(lab, observer)) !== leader);
       await leader.startShoald();
     });
-    assert.match((await observer.shoal('stack', 'history', 'shop')).stdout, /rolled back/);
+    assert.match(outcomeText((await history())[1]!.Outcome), /^failed and rolled back: shop_web: .*exit/);
   });
 });
