@@ -87,8 +87,8 @@ export function withOutcome({ Backups = [], ...stack }: Stack, Outcome: Deployme
 }
 
 /**
- * Gives the current deployment its outcome, because the next one begins. It counts as good if its services run. One that has failed, or that an older
- * release has made, must have run without a fault for a minute. One that a rollback undoes doesn't become good.
+ * Gives the current deployment its outcome, because the next one begins. It is good after a minute without a fault, also if it had failed or an older
+ * release has made it. Running services are enough only if a rollback would otherwise have no target. One that a rollback undoes doesn't become good.
  */
 function withConcludedDeployment(
   view: View,
@@ -105,7 +105,8 @@ function withConcludedDeployment(
   }
   const verdict = verdictOf(view, Deployment, { now });
   if (verdict.kind === 'failed') return withOutcome(stack, { State: 'failed', ...verdict.failure });
-  const runs = verdict.kind === 'good' || (verdict.kind === 'ready' && !isUndone);
+  const runs =
+    verdict.kind === 'good' || (verdict.kind === 'ready' && !isUndone && !lastGoodDeployment(stack));
   return withOutcome(stack, { State: runs ? 'good' : 'replaced' });
 }
 

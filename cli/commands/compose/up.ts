@@ -181,7 +181,11 @@ async function up(
   await startExited(context, before, selected);
   const interrupt = new AbortController();
   const onInterrupt = () => {
-    printNote('The services keep running. To remove them, run: shoal compose down');
+    printNote(
+      guarded
+        ? `The managers keep watching the deploy. To see its outcome, run: shoal stack history ${before.name}`
+        : 'The services keep running. To remove them, run: shoal compose down',
+    );
     process.exitCode = 130;
     interrupt.abort();
   };

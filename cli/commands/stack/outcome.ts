@@ -46,8 +46,12 @@ export async function awaitOutcome(
   wait: OutcomeWait,
 ): Promise<void> {
   const say = (line: string) => wait.quiet || printNote(line);
+  const earlier = (await fetchHistory(context, stack)).filter((one) => one.Number < number);
+  const target = earlier.find(({ Outcome }) => Outcome?.State === 'good');
   say(
-    `Waiting for deployment ${number}. If it fails, the managers roll it back, also if you end this command.`,
+    target
+      ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${target.Number}, also if you end this command.`
+      : `Waiting for deployment ${number}. It can't be rolled back, because the stack has no good deployment yet.`,
   );
   const ready = await follow(context, stack, number, wait, ({ IsReady }) => IsReady === true);
   if (ready?.IsReady) say('All services run, and are watched for a minute.');

@@ -24,10 +24,11 @@ export function addStackHistory(stack: Command, context: Context): void {
   });
 }
 
-/** Prints them if the newest deployment is a rollback. */
+/** Prints them for the newest rollback. The history lists snapshots only until a later deploy is good. */
 function printRestoreCommands(history: readonly HistoryEntry[]): void {
-  const to = history[0]?.ReturnsTo;
-  const lines = to === undefined ? [] : restoreLines(history, to);
+  const at = history.findIndex(({ ReturnsTo }) => ReturnsTo !== undefined);
+  const to = history[at]?.ReturnsTo;
+  const lines = to === undefined ? [] : restoreLines(history.slice(at), to);
   if (lines.length > 0) printNote(lines.join('\n'));
 }
 

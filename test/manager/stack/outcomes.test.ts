@@ -86,6 +86,11 @@ describe('manager/stack: the outcome of a deployment', () => {
     assert.equal(shop.runFor(15_000, 5_000).outcomes, 'good good');
   });
 
+  it('is not good if the next deploy cuts its minute short, unless the stack has no good one', () => {
+    assert.equal(shop.deploy(2).runFor(30_000, 5_000).deploy(3).outcomes, 'good replaced pending');
+    assert.equal(new Shop().deploy(1).runFor(30_000, 5_000).deploy(2).outcomes, 'good pending');
+  });
+
   const faults: [string, (shop: Shop) => unknown, string, string[]][] = [
     ['an exit at once', (one) => one.run().report(one.newest('web').ID, 'failed'), 'app_web', ['web:1']],
     [

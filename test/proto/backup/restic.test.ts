@@ -153,18 +153,6 @@ for (const [release, folder] of [
       );
     });
 
-    it('keeps the snapshot of a deploy, whatever the retention says', async () => {
-      const own = { ...facts, series: 'deploys' };
-      const save = (run: string) => resticWith().backup(nodeDirectory(run), '_data', { ...own, run }, true);
-      const [kept, _expired, last] = [await save('d1'), await save('d2'), await save('d3')];
-      await checkAndPrune(resticWith(), last, own, { retention: { last: 1 }, kept: [kept.slice(0, 8)] });
-      const left = (await resticWith().snapshots())!.filter(({ series }) => series === own.series);
-      assert.deepEqual(
-        left.map(({ run }) => run),
-        ['d1', 'd3'],
-      );
-    });
-
     it('fails and leaves no snapshot when a file can not be read', async function () {
       // A live backup creates a mount, which needs root.
       if (process.getuid?.() !== 0) return this.skip();
@@ -183,6 +171,18 @@ for (const [release, folder] of [
       } finally {
         execFileSync('rm', ['-rf', directory]);
       }
+    });
+
+    it('keeps the snapshot of a deploy, whatever the retention says', async () => {
+      const own = { ...facts, series: 'deploys' };
+      const save = (run: string) => resticWith().backup(nodeDirectory(run), '_data', { ...own, run }, true);
+      const [kept, _expired, last] = [await save('d1'), await save('d2'), await save('d3')];
+      await checkAndPrune(resticWith(), last, own, { retention: { last: 1 }, kept: [kept.slice(0, 8)] });
+      const left = (await resticWith().snapshots())!.filter(({ series }) => series === own.series);
+      assert.deepEqual(
+        left.map(({ run }) => run),
+        ['d1', 'd3'],
+      );
     });
   });
 }
