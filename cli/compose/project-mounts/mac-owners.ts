@@ -8,10 +8,14 @@ import { quoted, type Survey, serviceOf } from './survey.ts';
 export const ownerForm = /^\d{1,9}(:\d{1,9})?$/;
 
 /** Returns the services' `user`, if they agree on ids. Root can use any file, and so doesn't count. */
-export function macOwner(survey: Survey, { uses }: Source): string | undefined {
+export function numericUser(survey: Survey, { uses }: Source): string | undefined {
   const users = uses.flatMap(({ service }) => serviceOf(survey, service).user ?? []);
   const [user = '', other] = new Set(users.filter((one) => !/^(root|0)(:|$)/.test(one)));
-  return survey.isMac && other === undefined && ownerForm.test(user) ? user : undefined;
+  return other === undefined && ownerForm.test(user) ? user : undefined;
+}
+
+export function macOwner(survey: Survey, source: Source): string | undefined {
+  return survey.isMac ? numericUser(survey, source) : undefined;
 }
 
 export function ownerAdvice(volume: string, path: string, first = ''): string {

@@ -2,7 +2,7 @@
 
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
 import { hashOf, runsAnywhere } from '../project/project.ts';
-import { macOwner, ownerAdvice } from './mac-owners.ts';
+import { macOwner, numericUser, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
@@ -92,7 +92,7 @@ function sentFiles(survey: Survey, source: Source): Decision | undefined {
   const command = importCommand(survey, source, { path: source.path, state });
   return {
     ...decision,
-    note: `${decision.note}. To keep changes, put the file into a volume with \`${command}\``,
+    note: `${decision.note}. To keep later changes, put this machine’s file into a volume, where it gets the owner in the archive: \`${command}\``,
   };
 }
 
@@ -384,13 +384,15 @@ function importCommand(
     ...(missing.length > 0 ? [`mkdir -p ${missing.map(quoted).join(' ')}`] : []),
   ];
   const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
-  const owner = macOwner(survey, source);
+  // Until its import, a writable file belongs to the container's user.
+  const owner = (isFile ? numericUser : macOwner)(survey, source);
   if (!isFile && !host)
     return [...first, `${command} ${owner ? `--owner ${owner} ` : ''}${quoted(path)}`].join(' && ');
   const file = splitPath(path);
   const [uid, gid = uid] = (!host && owner?.split(':')) || [];
   // A Mac's tar is bsdtar.
-  const ownerFlags = uid ? `--uid ${uid} --gid ${gid} ` : '';
+  const [userFlag, groupFlag] = survey.isMac ? ['--uid', '--gid'] : ['--owner', '--group'];
+  const ownerFlags = uid ? `${userFlag} ${uid} ${groupFlag} ${gid} ` : '';
   const tar = `tar ${ownerFlags}-C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
   return [...first, `${host ? `ssh ${host.name} ${quoted(tar)}` : tar} | ${command} -`].join(' && ');
 }

@@ -29,6 +29,8 @@ interface Situation {
   /** The node with a GPU. */
   readonly gpu?: string;
   readonly records?: Record<string, string>;
+  /** The `user` of the service `app`. */
+  readonly user?: string;
   /** The volumes that a user has removed. */
   readonly removed?: string[];
   /** The stack's volume records that no mount refers to. */
@@ -67,6 +69,7 @@ function projectOf(
 function decide(services: Parameters<typeof projectOf>[0], situation: Situation = {}) {
   const { local = {}, paths = {}, copies = {}, down, stock, old, records = {}, deployed } = situation;
   const project = projectOf(services, true);
+  if (situation.user) Object.assign(project.services.app!, { user: situation.user });
   const options = { directory: '/app', unresolved: projectOf(services, false) };
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const asked = [...sources.map(({ path }) => path), deployed?.[0].Source ?? ''];
@@ -490,6 +493,11 @@ describe('a mounted file without :ro', () => {
     const { label, note } = sent(0o644, { outdated: 'h2' });
     assert.equal(label, '/a.ini');
     assert.match(note, /loses the changes.*read-only on node h2.*volume import/);
+  });
+
+  it('stays writable for the service’s user after the advised import', () => {
+    assert.match(sent(0o644, { user: '1000:100' }).note, /tar --owner 1000 --group 100 -C/);
+    assert.match(sent(0o644, { user: '1000', isMac: true }).note, /tar --uid 1000 --gid 1000 -C/);
   });
 
   it('stays read-only if it is private, or if a manager would refuse the label', () => {
