@@ -5,15 +5,19 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-type Collect = (options: { type: 'minor' }) => void;
+type Collect = (options?: { type: 'minor' }) => void;
 
 let collect: Collect | undefined;
 let uncollectedBytes = 0;
 let collectEveryBytes = 8 * 2 ** 20;
+let collections = 0;
+let fullEvery = Number.POSITIVE_INFINITY;
 
-/** For a program in which memory matters more than throughput. */
+/** For a program with a small heap, in which memory matters more than throughput. */
 export function limitDeadBytes(bytes: number): void {
   collectEveryBytes = bytes;
+  // A buffer that waits for a slow reader during two collections moves to the old generation.
+  fullEvery = 32;
 }
 
 /** Counts bytes that were read only to be forwarded, and are therefore garbage. */
@@ -22,7 +26,9 @@ export function countDeadBytes(bytes: number): void {
   if (uncollectedBytes < collectEveryBytes) return;
   uncollectedBytes = 0;
   collect ??= collectorOfV8();
-  collect({ type: 'minor' });
+  collections += 1;
+  if (collections % fullEvery === 0) collect();
+  else collect({ type: 'minor' });
 }
 
 /** Only contexts that are created while V8's flag is set have `gc`. If `gc` is unavailable, V8 just frees the buffers later. */
