@@ -7,7 +7,7 @@ services:
   db:
     image: registry:5000/postgres:lab
     restart: unless-stopped
-    volumes: ['data:/var/lib/postgresql/data']
+    volumes: ["data:/var/lib/postgresql/data"]
     healthcheck: { test: pg_isready -h 127.0.0.1, interval: 2s, start_period: 60s }
     deploy: { placement: { constraints: [node.hostname==h1] } }
   migrate:
@@ -16,7 +16,7 @@ services:
     depends_on: { db: { condition: service_healthy } }
   web:
     <<: *release
-    healthcheck: { test: 'wget -qO- 127.0.0.1:$$PORT/health', interval: 2s, retries: 5 }
+    healthcheck: { test: "wget -qO- 127.0.0.1:$$PORT/health", interval: 2s, retries: 5 }
     deploy:
       replicas: 2
       labels: { shoal.route: shop.test=8000 }
