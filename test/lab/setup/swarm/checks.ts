@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { movedEngineSocket } from '../../../../proto/engine/socket-paths.ts';
 import { waitFor } from '../../lab.ts';
 import { safety } from '../../safety.ts';
 import { publishedPage } from '../checks.ts';
@@ -102,7 +103,10 @@ export async function assertTraefikAnswers(lab: SwarmLab): Promise<void> {
 
 /** The application works under `system` with all its data, and the cluster is as it was `before`. */
 export async function assertApplicationWorks(lab: SwarmLab, system: System, before: Snapshot): Promise<void> {
-  const states = await lab.onHosts("docker info -f '{{.Swarm.LocalNodeState}}'");
+  // After a takeover, the usual socket shows Shoal's state.
+  const states =
+    await lab.onHosts(`! test -S ${movedEngineSocket} || export DOCKER_HOST=unix://${movedEngineSocket}
+    docker info -f '{{.Swarm.LocalNodeState}}'`);
   assert.deepEqual(new Set(states), new Set([system === 'swarm' ? 'active' : 'inactive']));
   await lab.waitForTasks(system);
   await assertNoRowIsMissing(lab);
