@@ -149,7 +149,7 @@ export function serviceExtraTests(labOf: () => Lab): void {
       await host.shoal('stack', 'deploy', '--detach', '--prune', '-c', stackOf('a', 'c'), 'app');
       assert.match(
         (await host.shoal('stack', 'history', 'app')).stdout,
-        /2 .*created app_c; removed app_b\n1 .*created app_default, app_a, app_b/,
+        /2 .*created app_c; removed app_b +pending\n1 .*created app_default, app_a, app_b/,
       );
       await host.shoal('stack', 'rollback', '--to', '1', 'app');
       const names = (await host.docker('stack', 'services', '--format', '{{.Name}}', 'app')).stdout;
