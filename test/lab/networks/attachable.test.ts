@@ -188,7 +188,9 @@ describe('lab: standalone containers on the cluster’s networks', () => {
         (await host.docker('exec', 'proxy', 'nslookup', '-type=a', 'files.lab.test.')).stdout,
         /192\.0\.2\.7/,
       );
-    await host.docker('run', '-d', '--name', 'proxy', ...idle);
+    // Without --dns, Docker 28 sends the queries from the host's namespace, where no rule of the container applies.
+    const resolver = (await host.exec('sed', '-n', 's/^nameserver //p', '/etc/resolv.conf')).stdout.trim();
+    await host.docker('run', '-d', '--name', 'proxy', '--dns', resolver, ...idle);
     await host.docker('network', 'connect', 'open', 'proxy');
     await waitFor('the service', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
     await host.docker('restart', '-t', '0', 'proxy');
