@@ -65,11 +65,13 @@ export function serviceExtraTests(labOf: () => Lab): void {
       ];
       for (const [service, reason] of reasons) {
         await waitForReason(host, service, reason);
-        const ours = await host.shoal('service', 'ps', '--no-trunc', service);
-        assert.match(ours.stdout, reason);
-        const theirs = await host.docker('service', 'ps', '--no-trunc', service);
-        assert.match(theirs.stdout, reason);
-        assert.match((await host.shoal('service', 'why', service)).stdout, reason);
+        // A task that has just been assigned has another reason until its node has accepted it.
+        await waitFor(`all commands to show why ${service} waits`, 30_000, async () => {
+          assert.match((await host.shoal('service', 'ps', '--no-trunc', service)).stdout, reason);
+          assert.match((await host.docker('service', 'ps', '--no-trunc', service)).stdout, reason);
+          assert.match((await host.shoal('service', 'why', service)).stdout, reason);
+          return true;
+        });
       }
       const [failed] = (await tasksOf(host, 'fails')).filter((task) => task.Status.State === 'failed');
       const { stdout } = await host.shoal('task', 'why', failed!.ID);
