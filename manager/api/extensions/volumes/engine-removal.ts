@@ -5,6 +5,9 @@ import { messageOf } from '../../../../proto/runtime/errors.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { forgetEngineVolume } from './removal.ts';
 
+/** The engine answers when it has deleted all files, which can take much longer than its other changes. */
+const removalTimeoutMs = 24 * 60 * 60_000;
+
 export async function removeEngineVolume(
   host: ApiHost,
   engine: EngineClient,
@@ -12,7 +15,7 @@ export async function removeEngineVolume(
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
-  const { status, json } = await engine.request({ method: 'DELETE', path: request.url! });
+  const { status, json } = await engine.request({ method: 'DELETE', path: request.url! }, removalTimeoutMs);
   if (status !== 204) {
     response.writeHead(status, { 'Content-Type': 'application/json' }).end(JSON.stringify(json));
     return;
