@@ -53,9 +53,10 @@ export async function awaitOutcome(
       ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${target.Number}, also if you end this command.`
       : `Waiting for deployment ${number}. It can't be rolled back, because the stack has no good deployment yet.`,
   );
-  const ready = await follow(context, stack, number, wait, ({ IsReady }) => IsReady === true);
+  const timed = { ...wait, startMs: context.clock.monotonicMs() };
+  const ready = await follow(context, stack, number, timed, ({ IsReady }) => IsReady === true);
   if (ready?.IsReady) say('All services run, and are watched for a minute.');
-  const { Outcome } = (await follow(context, stack, number, wait, () => false)) ?? {};
+  const { Outcome } = (await follow(context, stack, number, timed, () => false)) ?? {};
   if (Outcome === undefined) return;
   if (Outcome.State === 'good') return void say(`Deployment ${number} is good.`);
   if (Outcome.State !== 'failed')
@@ -88,12 +89,11 @@ async function follow(
   context: Context,
   stack: string,
   number: number,
-  { signal, timeoutMs }: OutcomeWait,
+  { signal, timeoutMs, startMs = 0 }: OutcomeWait & { readonly startMs?: number },
   isEnough: (deployment: HistoryEntry) => boolean,
 ): Promise<HistoryEntry | undefined> {
   const { clock } = context;
-  const startMs = clock.monotonicMs();
-  for (let answeredMs = startMs; !signal?.aborted; await delay(clock, pollMs)) {
+  for (let answeredMs = clock.monotonicMs(); !signal?.aborted; await delay(clock, pollMs)) {
     const history = await fetchHistory(context, stack).catch((error) => {
       if (isShoalError(error, 'not-found') || clock.monotonicMs() - answeredMs > silenceMs) throw error;
     });
