@@ -107,7 +107,6 @@ export const networkIdLabel = 'shoal.network.id';
 /** Label with the name of the stack that a service, network, secret or config belongs to. */
 export const stackLabel = 'com.docker.stack.namespace';
 
-/** A deployment of a stack. Deployments stored by version 0.1.0 have only a time and a source. */
 export interface Stack extends Meta<StackId> {
   Spec: { Name: string; Labels: Labels };
   /** The compose files as deployed, after interpolation, in the order given. */

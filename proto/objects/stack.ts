@@ -3,6 +3,7 @@ import type { RevisionId, TaskId } from './ids.ts';
 
 export const firstReleaseWithOutcomes = '0.6.0';
 
+/** Deployments stored by version 0.1.0 have only a time and a source. */
 export interface StackDeployment {
   DeployedAt: string;
   Source: string;
