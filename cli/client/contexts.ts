@@ -4,9 +4,9 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { defaultSocket } from '../../proto/engine/socket-paths.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { defaultSocket } from './hosts.ts';
 import { savedHost, savedHostFile, saveHost } from './saved-connection.ts';
 
 export interface ClusterContext {

@@ -1,11 +1,9 @@
 /** The addresses of daemons, and what to tell the user when a daemon can't be reached there. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { defaultSocket } from '../../proto/engine/socket-paths.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { parseSshHost, SshError, type SshHost } from './ssh-connection.ts';
-
-export const defaultSocket = '/run/shoal/shoal.sock';
-export const defaultHost = `unix://${defaultSocket}`;
 
 /**
  * A daemon's address: a local socket, a socket reached over ssh, or a TCP address. TCP uses TLS only with a directory of client

@@ -109,14 +109,11 @@ export async function copyFiles(socket: string, words: readonly string[]): Promi
   return status ?? 1;
 }
 
-/** Returns the sizes of the image's layers if the engine can push to this machine's 127.0.0.1, and otherwise undefined. Never rejects. */
-export async function pushableSizes(image: LocalImage): Promise<readonly number[] | undefined> {
-  const [isLocal, sizes] = await Promise.all([isEngineLocal(), layerSizes(image)]).catch(() => []);
-  return isLocal ? sizes : undefined;
-}
-
-/** Whether the engine runs as root on this machine. The sockets of a rootless engine and of Docker Desktop belong to the user. */
-async function isEngineLocal(): Promise<boolean> {
+/**
+ * Whether the engine runs as root on this machine, and can therefore push to its 127.0.0.1. The sockets of a rootless engine and of Docker Desktop
+ * belong to the user.
+ */
+export async function isEngineLocal(): Promise<boolean> {
   if (process.platform !== 'linux') return false;
   const { stdout } = await run(['context', 'inspect', '--format={{.Endpoints.docker.Host}}']);
   // Older docker CLIs don't reflect DOCKER_HOST in `context inspect`.
@@ -130,7 +127,7 @@ const settingStep =
   /(^|#\(nop\) +)(ARG|CMD|ENTRYPOINT|ENV|EXPOSE|HEALTHCHECK|LABEL|MAINTAINER|ONBUILD|SHELL|STOPSIGNAL|USER|VOLUME)\b/;
 
 /** Estimates the size of each layer in bytes. The image's history does not say which build steps have a layer. */
-async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
+export async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
   const flags = ['--human=false', '--no-trunc', '--format={{.Size}} {{json .CreatedBy}}'];
   const { status, stdout, stderr } = await run(['image', 'history', ...flags, '--', id]);
   if (status !== 0) throw noEngine(stderr);

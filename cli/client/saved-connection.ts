@@ -3,9 +3,9 @@ import { readFileSync, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { defaultHost, defaultSocket } from '../../proto/engine/socket-paths.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { defaultHost, defaultSocket } from './hosts.ts';
 
 /** The file has one line, with a value as for -H. */
 export function savedHostFile(): string {

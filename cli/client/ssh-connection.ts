@@ -2,15 +2,13 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { Agent } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { movedEngineSocket, usualSocket } from '../../proto/engine/socket-paths.ts';
-import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
 import { within } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
 
-/** The hidden `shoal` subcommand that ssh runs on the remote machine. */
+/** The argument with which ssh runs `shoal` on the remote machine. cli/shoal.ts then starts connect-program.ts. */
 export const relayCommand = '__connect';
 export const engineRelay = `docker -H unix://$(test -S ${movedEngineSocket} && echo ${movedEngineSocket} || echo ${usualSocket}) system dial-stdio`;
 
@@ -220,23 +218,4 @@ function streamOf(child: ChildProcessWithoutNullStreams, host: SshHost) {
     child.unref();
   });
   return stream;
-}
-
-/** Relays standard input and output to the daemon's socket at `path`, until the daemon closes the connection. */
-export function relayStandardStreams(path: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const socket = connect(path);
-    socket.once('error', (error) =>
-      reject(
-        new ShoalError('unavailable', `cannot connect to the Shoal daemon at ${path}: ${error.message}`),
-      ),
-    );
-    socket.once('close', () => {
-      // The client learns that the connection is closed only when this process exits.
-      process.stdin.destroy();
-      resolve();
-    });
-    process.stdin.on('data', ({ length }: Buffer) => countDeadBytes(length)).pipe(socket);
-    socket.pipe(process.stdout);
-  });
 }

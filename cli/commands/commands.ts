@@ -1,10 +1,9 @@
 /** Assembles the `shoal` program from all its commands. */
 import { Command, CommanderError } from 'commander';
+import { defaultHost } from '../../proto/engine/socket-paths.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { ClusterClient, chooseTarget, type Purpose } from '../client/cluster-client.ts';
 import type { Context } from '../client/command-context.ts';
-import { defaultHost } from '../client/hosts.ts';
-import { relayCommand, relayStandardStreams } from '../client/ssh-connection.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
@@ -99,11 +98,6 @@ export function makeProgram(): Command {
   addNotifyCommands(program, context);
   addDashboardCommand(program, context);
   addCompletionCommands(program, context);
-  program
-    .command(relayCommand, { hidden: true })
-    .description("forward standard input and output to this machine's daemon, for ssh:// hosts")
-    // The relay never uses the saved connection, which would forward the client to yet another machine.
-    .action(() => relayStandardStreams((process.env.SHOAL_HOST || defaultHost).replace('unix://', '')));
   addDockerHints(program);
   for (const command of allCommands(program)) finish(command);
   return program;

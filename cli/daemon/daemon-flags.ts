@@ -5,12 +5,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { Command, CommanderError, Option } from 'commander';
 import type { TlsMaterial } from '../../manager/api/access/api-tls.ts';
+import { defaultHost } from '../../proto/engine/socket-paths.ts';
 import type { GenericResource } from '../../proto/objects/objects.ts';
 import { usualHostPorts } from '../../proto/options/ports.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { collect } from '../client/command-context.ts';
-import { defaultHost } from '../client/hosts.ts';
 import { parseGenericResource } from '../flags/value-parsers.ts';
 import { proxyAdvice, proxyFlags, proxyKeys } from '../proxy-settings.ts';
 import { UsageError } from '../usage-error.ts';

@@ -4,7 +4,11 @@ import { basename, join, relative } from 'node:path';
 import { build, type Metafile, type Plugin } from 'esbuild';
 
 /** The programs that users start, and the folder in which cli/bundled-program.ts looks for their bundles. */
-export const mainPrograms = ['dist/cli/shoal-program.js', 'dist/cli/shoald-program.js'];
+export const mainPrograms = [
+  'dist/cli/shoal-program.js',
+  'dist/cli/connect-program.js',
+  'dist/cli/shoald-program.js',
+];
 export const bundleFolder = 'dist/cli/bundle';
 /** The shell and Perl programs that modules read from their own folder in `dist`. */
 export const shellPrograms = [

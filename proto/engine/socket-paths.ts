@@ -1,6 +1,9 @@
-/** The paths of the Docker socket on a host. deploy/host-socket/ and the programs of `shoal setup` name them too. */
+/** The paths of the sockets of Docker and shoald on a host. deploy/host-socket/ and the programs of `shoal setup` name them too. */
 import { posix } from 'node:path';
 
+/** Where shoald listens by default. */
+export const defaultSocket = '/run/shoal/shoal.sock';
+export const defaultHost = `unix://${defaultSocket}`;
 export const usualSocket = '/var/run/docker.sock';
 /** Where the engine listens while shoal-relay serves the usual path. */
 export const movedEngineSocket = '/run/docker-engine.sock';

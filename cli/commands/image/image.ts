@@ -7,12 +7,13 @@ import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { platformName, platformsOfNodes, runsOn } from '../../../proto/options/platforms.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
 import { type Context, forEach, listCommand, removeCommand } from '../../client/command-context.ts';
-import { inspectImage, inspectPlatform, type LocalImage, pushableSizes } from '../../client/local-docker.ts';
+import { inspectImage, inspectPlatform, type LocalImage } from '../../client/local-docker.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { addHints } from '../docker-command-hints.ts';
 import { pushImage } from './push.ts';
+import { PushedBlobs } from './pushed-blobs.ts';
 
 const dockerVerbs: Readonly<Record<string, string>> = {
   build: '"shoal compose up --build" builds and deploys, and "shoal image push" sends an existing image',
@@ -53,13 +54,24 @@ async function push(context: Context, Name: string, flags: PushFlags): Promise<v
     );
   if (Name.includes('@') || clusterNameOf(Name) === undefined) throw needsName();
   const inspected = inspectImage(Name);
-  // Query Docker in parallel with the ssh login.
-  const sizes = inspected.then(pushableSizes, () => undefined);
-  const [local, nodes] = await Promise.all([inspected, context.client().get<ClusterNode[]>('/nodes')]);
-  if (/^(sha256:|[0-9a-f]{4})/.test(Name) && local.id.includes(Name)) throw needsName();
-  const image = await forNodes(local, Name, platformsOfNodes(nodes));
-  const request = { Name, IsTagged: true, ...(flags.stack !== undefined && { Stack: flags.stack }) };
-  print((await pushImage(context, image, request, { ...flags, sizes })).Reference);
+  // Docker works in parallel with the ssh login.
+  const pushing = inspected.then((local) => new PushedBlobs(context.clock, local));
+  try {
+    const [local, begun, nodes] = await Promise.all([
+      inspected,
+      pushing,
+      context.client().get<ClusterNode[]>('/nodes'),
+    ]);
+    if (/^(sha256:|[0-9a-f]{4})/.test(Name) && local.id.includes(Name)) throw needsName();
+    const image = await forNodes(local, Name, platformsOfNodes(nodes));
+    const request = { Name, IsTagged: true, ...(flags.stack !== undefined && { Stack: flags.stack }) };
+    print((await pushImage(context, image, request, { ...flags, begun })).Reference);
+  } finally {
+    await pushing.then(
+      (begun) => begun.close(),
+      () => {},
+    );
+  }
 }
 
 /** Selects the variant of a multi-platform image that the nodes can run. By default, Docker selects the local platform. */

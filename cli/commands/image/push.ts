@@ -9,18 +9,20 @@ import type { Context } from '../../client/command-context.ts';
 import { type LocalImage, saveImage } from '../../client/local-docker.ts';
 import { printNote } from '../../output/output.ts';
 import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
+import type { Config } from './archive-index.ts';
 import { gzipped, type Layer } from './compression.ts';
-import { receiveBlobs, type Wanted } from './pushed-blobs.ts';
+import { PushedBlobs, type Wanted } from './pushed-blobs.ts';
 import type { Bytes } from './spool.ts';
 
+/** `begun` is a `docker push` of this image that the caller has started, and will close. */
 export async function pushImage(
   context: Context,
   image: LocalImage,
   request: Omit<ImagePush, 'Config'>,
-  flags: { readonly quiet?: boolean; readonly sizes?: Wanted['sizes'] } = {},
+  flags: { readonly quiet?: boolean; readonly begun?: PushedBlobs } = {},
 ): Promise<ListedImage> {
   const line = progressLine(context, flags);
-  const upload = new Upload(context, image, request.Name, line, flags.sizes);
+  const upload = new Upload(context, image, request.Name, line, flags.begun);
   const stored = await upload.store(request).finally(() => line.clear());
   if (!flags.quiet) printNote(upload.summary);
   return stored;
@@ -32,19 +34,19 @@ class Upload {
   readonly #image: LocalImage;
   readonly #name: string;
   readonly #line: ProgressLine;
-  readonly #sizes: Wanted['sizes'];
   readonly #layers: ReadonlySet<string>;
   readonly #sentLayers = new Set<string>();
+  #begun: PushedBlobs | undefined;
   #config: string | undefined;
   #sentBytes = 0;
 
-  constructor(context: Context, image: LocalImage, name: string, line: ProgressLine, sizes: Wanted['sizes']) {
+  constructor(context: Context, image: LocalImage, name: string, line: ProgressLine, begun?: PushedBlobs) {
     this.#client = context.client();
     this.#clock = context.clock;
     this.#image = image;
     this.#name = name;
     this.#line = line;
-    this.#sizes = sizes;
+    this.#begun = begun;
     this.#layers = new Set(image.layers);
     this.#config = image.config;
   }
@@ -89,7 +91,7 @@ class Upload {
       const number = layers.size - left.size;
       return this.#sendLayer(layer, `${this.#name}: sending layer ${number} of ${layers.size}`);
     };
-    let config = await receiveBlobs(this.#clock, { image, layers, sizes: this.#sizes, onLayer });
+    let config = await this.#sendPushed({ image, layers, onLayer });
     if (left.size > 0 || (needsConfig && !config)) {
       const { extractBlobs } = await import('./saved-blobs.ts');
       const save = () => saveImage(image);
@@ -100,6 +102,14 @@ class Upload {
     const isMissing = this.#config !== undefined || (await this.#missing([config.digest])).length > 0;
     this.#config = config.digest;
     if (isMissing) await this.#put(config.digest, config.bytes.length, config.bytes, false);
+  }
+
+  /** Sends the layers that `docker push` delivers, and returns the configuration if that came too. */
+  async #sendPushed(wanted: Wanted): Promise<Config | undefined> {
+    const isWhole = wanted.layers.size === this.#layers.size;
+    const pushed = this.#begun ?? (isWhole ? undefined : new PushedBlobs(this.#clock, this.#image));
+    this.#begun = undefined;
+    return pushed?.receive(wanted).finally(() => pushed.close());
   }
 
   async #sendLayer({ digest, size, bytes, gzipSize }: Layer, Text: string): Promise<void> {

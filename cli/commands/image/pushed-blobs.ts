@@ -7,17 +7,22 @@
  */
 import { buffer } from 'node:stream/consumers';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type LocalImage, pushableSizes, pushTag, temporaryTag } from '../../client/local-docker.ts';
+import {
+  isEngineLocal,
+  type LocalImage,
+  layerSizes,
+  pushTag,
+  temporaryTag,
+} from '../../client/local-docker.ts';
 import { realRandom } from '../../runtime.ts';
 import { ArchiveIndex, type Config } from './archive-index.ts';
 import { type Layer, spooledLayer } from './compression.ts';
 import { PushListener } from './push-listener.ts';
 
 export interface Wanted {
+  /** The pushed image, or one of its platforms. */
   readonly image: LocalImage;
   readonly layers: ReadonlySet<string>;
-  /** The result of `pushableSizes`, if the caller has already requested it. */
-  readonly sizes?: ReturnType<typeof pushableSizes> | undefined;
   readonly onLayer: (layer: Layer) => Promise<void>;
 }
 
@@ -26,64 +31,91 @@ const largestWantedShare = 0.25;
 /** A push that makes no progress for this long is aborted. */
 const silenceMs = 3000;
 
-/** Returns the configuration if the engine sent it. Throws only what `onLayer` throws. */
-export async function receiveBlobs(clock: Clock, wanted: Wanted): Promise<Config | undefined> {
-  if (!(await isWorthwhile(wanted))) return undefined;
-  const listener = new PushListener();
-  let tag: ReturnType<typeof temporaryTag> | undefined;
-  try {
-    const receive = async () => {
-      const name = `${await listener.listen()}:${Buffer.from(realRandom.bytes(8)).toString('hex')}`;
-      tag = temporaryTag(wanted.image, name);
-      if (await tag.isSet) await pushWanted(listener, wanted, () => pushOnce(clock, listener, name));
-      void tag.remove();
-      return deliveredBy(listener, wanted);
-    };
-    const delivered = await receive().catch(() => undefined);
+/** The first push begins at once, so that it can run during an ssh login. It is aborted if too much of the image turns out to be wanted. */
+export class PushedBlobs {
+  readonly #clock: Clock;
+  readonly #listener = new PushListener();
+  readonly #closing = new AbortController();
+  readonly #sizes: Promise<readonly number[] | undefined>;
+  /** Resolves with the temporary tag after the first push, or with undefined if there was no push. */
+  readonly #pushedName: Promise<string | undefined>;
+  #tag: ReturnType<typeof temporaryTag> | undefined;
+
+  constructor(clock: Clock, image: LocalImage) {
+    this.#clock = clock;
+    this.#sizes = layerSizes(image).catch(() => undefined);
+    this.#pushedName = this.#pushFirst(image).catch(() => undefined);
+  }
+
+  /** Returns the configuration if the engine sent it. Throws only what `onLayer` throws. */
+  async receive(wanted: Wanted): Promise<Config | undefined> {
+    const delivered = await this.#delivered(wanted).catch(() => undefined);
     for (const layer of delivered?.layers ?? []) await wanted.onLayer(layer);
     return delivered?.config;
-  } finally {
-    await Promise.all([tag?.remove(), listener.close()]);
+  }
+
+  /** Aborts a running push, and removes the tag and the received blobs. It may be called again. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#pushedName;
+    await Promise.all([this.#tag?.remove(), this.#listener.close()]);
+  }
+
+  async #pushFirst(image: LocalImage): Promise<string | undefined> {
+    if (!(await isEngineLocal()) || this.#closing.signal.aborted) return undefined;
+    const name = `${await this.#listener.listen()}:${Buffer.from(realRandom.bytes(8)).toString('hex')}`;
+    this.#tag = temporaryTag(image, name);
+    if (!(await this.#tag.isSet)) return undefined;
+    await this.#push(name, (digest) => digest !== image.config);
+    return name;
+  }
+
+  async #delivered(wanted: Wanted) {
+    const sizes = await this.#sizes;
+    const name = sizes && isWorthwhile(wanted, sizes) ? await this.#pushedName : undefined;
+    if (name === undefined) return undefined;
+    const lacking = lackingBlobs(this.#listener, wanted);
+    // The classic store may know a layer under several digests, and tries the other digests when the registry lacks the first.
+    const listed = [...this.#listener.manifests.values()].join();
+    if (lacking.length > 0)
+      await this.#push(name, (digest) => !lacking.includes(digest) && listed.includes(digest));
+    void this.#tag?.remove();
+    return deliveredBy(this.#listener, wanted);
+  }
+
+  async #push(name: string, claims: PushListener['claims']): Promise<void> {
+    const closing = this.#closing.signal;
+    if (closing.aborted) return;
+    const stop = new AbortController();
+    const abort = () => stop.abort();
+    let timer = this.#clock.after(silenceMs, abort);
+    closing.addEventListener('abort', abort);
+    this.#listener.claims = claims;
+    this.#listener.onFailure = abort;
+    this.#listener.onProgress = () => {
+      timer.cancel();
+      if (!stop.signal.aborted) timer = this.#clock.after(silenceMs, abort);
+    };
+    try {
+      await pushTag(name, stop.signal);
+    } finally {
+      abort();
+      timer.cancel();
+    }
   }
 }
 
-async function isWorthwhile({ image, layers, sizes: asked }: Wanted): Promise<boolean> {
-  if (image.layers.every((digest) => layers.has(digest))) return false;
-  const sizes = await (asked ?? pushableSizes(image));
-  if (!sizes) return false;
+function isWorthwhile({ image, layers }: Wanted, sizes: readonly number[]): boolean {
   const sum = (numbers: readonly number[]) => numbers.reduce((a, b) => a + b, 0);
   const wantedSizes = sizes.filter((_, at) => layers.has(image.layers[at]!));
   return sum(wantedSizes) <= sum(sizes) * largestWantedShare;
 }
 
-async function pushWanted(listener: PushListener, wanted: Wanted, push: () => Promise<void>): Promise<void> {
-  const { image, layers } = wanted;
-  listener.claims = (digest) => digest !== image.config;
-  await push();
-  const lacking = manifestsOf(listener, image)
+/** Returns the compressed digests of the wanted blobs that the listener has not received. */
+function lackingBlobs(listener: PushListener, { image, layers }: Wanted): string[] {
+  return manifestsOf(listener, image)
     .flatMap((one) => [one.config, ...one.layers.filter((_, at) => layers.has(image.layers[at]!))])
     .filter((digest) => !listener.blobs.has(digest));
-  if (lacking.length === 0) return;
-  // The classic store may know a layer under several digests, and tries the other digests when the registry lacks the first.
-  const listed = [...listener.manifests.values()].join();
-  listener.claims = (digest) => !lacking.includes(digest) && listed.includes(digest);
-  await push();
-}
-
-async function pushOnce(clock: Clock, listener: PushListener, name: string): Promise<void> {
-  const stop = new AbortController();
-  listener.onFailure = () => stop.abort();
-  let timer = clock.after(silenceMs, listener.onFailure);
-  listener.onProgress = () => {
-    timer.cancel();
-    if (!stop.signal.aborted) timer = clock.after(silenceMs, listener.onFailure);
-  };
-  try {
-    await pushTag(name, stop.signal);
-  } finally {
-    stop.abort();
-    timer.cancel();
-  }
 }
 
 /** The fields of a manifest and of an index. */

@@ -1,10 +1,9 @@
 /** Finds what else a takeover changes, without losing it. In: the inspection of a Swarm. Out: steps and notes for the plan. Pure. */
 import type { NetworkResource } from '../../../proto/api/docker.ts';
-import { isUsualSocket, usualSocket } from '../../../proto/engine/socket-paths.ts';
+import { defaultSocket, isUsualSocket, usualSocket } from '../../../proto/engine/socket-paths.ts';
 import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
-import { defaultSocket } from '../../client/hosts.ts';
 import { about } from '../host-faults.ts';
 import { slotsOf } from './layout.ts';
 import { agreedHolders, type Inspection, imageOf, isFromRegistry } from './losses.ts';

@@ -4,10 +4,10 @@
  */
 
 import type { ListedNode } from '../../../proto/api/docker.ts';
+import { defaultSocket } from '../../../proto/engine/socket-paths.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { confirm } from '../../client/confirmation.ts';
-import { defaultSocket } from '../../client/hosts.ts';
 import { print } from '../../output/output.ts';
 import type { HostFacts } from '../facts.ts';
 import { printPlan } from '../fleet.ts';

@@ -60,9 +60,14 @@ export const images: Bench = {
   run: measure,
 };
 
-/** On a slow machine, Shoal's push over ssh takes about 1.4 s longer than `docker push`, so the limits are above the target. */
-function timeBounds(atMost: number): Required<Pick<Metric, 'limit' | 'target'>> {
-  return { limit: { kind: 'ratio', atMost }, target: { kind: 'ratio', atMost: 1.2 } };
+function timeBounds({
+  limit,
+  target,
+}: {
+  limit: number;
+  target: number;
+}): Required<Pick<Metric, 'limit' | 'target'>> {
+  return { limit: { kind: 'ratio', atMost: limit }, target: { kind: 'ratio', atMost: target } };
 }
 
 async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
@@ -99,13 +104,16 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     });
     const first = (side: Side) => samples[side].slice(0, 1).map(({ seconds }) => seconds);
     return [
-      { ...changes('change-time', 's', ({ seconds }) => seconds), ...timeBounds(2) },
+      {
+        ...changes('change-time', 's', ({ seconds }) => seconds),
+        ...timeBounds({ limit: 1.7, target: 1.1 }),
+      },
       changes('change-push-time', 's', ({ pushSeconds }) => pushSeconds),
       {
         ...changes('change-received', 'MB', ({ received }) => received),
         limit: { kind: 'worst', atMost: 2 },
       },
-      { name: 'project-time', unit: 's', ...projectSeconds, ...timeBounds(1.5) },
+      { name: 'project-time', unit: 's', ...projectSeconds, ...timeBounds({ limit: 1.3, target: 1 }) },
       { name: 'first-time', unit: 's', ours: first('ours'), peer: first('peer') },
       ownMetric('large-time', 's', [large.seconds]),
       ownMetric('large-daemon-growth', 'MB', large.daemons, 100),

@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { defaultSocket } from '../../../cli/client/hosts.ts';
+import { defaultSocket } from '../../../proto/engine/socket-paths.ts';
 import { Terminal } from '../../lab/clients/terminal.ts';
 import { runWarm } from '../../warm-client/warm-client.ts';
 import { freePort, programs, TestDaemon, waitFor } from '../clusters/daemon.ts';

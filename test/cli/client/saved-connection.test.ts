@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { defaultHost } from '../../../cli/client/hosts.ts';
 import { chooseHost, saveHost } from '../../../cli/client/saved-connection.ts';
+import { defaultHost } from '../../../proto/engine/socket-paths.ts';
 import { runProgram, runShoal } from '../clusters/daemon.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
