@@ -317,8 +317,8 @@ export class Agent {
     }
     if (event.kind === 'container' && event.action === 'rename')
       void this.#network.attachments?.refreshNames();
-    if (event.kind === 'container' && event.action === 'start')
-      void this.#network.connected?.onStart(event.containerId);
+    if (event.kind === 'container' && ['start', 'connect'].includes(event.action))
+      void this.#network.connected?.update(event.containerId);
     this.#describer.onEngineEvent(event, event.kind === 'engine-lost' && this.#worker.haveAllExited);
     for (const listener of this.#engineListeners) listener(event);
   }

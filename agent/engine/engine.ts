@@ -63,6 +63,8 @@ export interface ContainerState {
     readonly hostname: string;
     /** The number of networks that the container is connected to. */
     readonly count: number;
+    /** Set if one of them is the engine's default network, on which containers have no names. */
+    readonly hasDefaultBridge?: true;
     /** Whether the container may change its own routes and firewall. */
     readonly isAdmin: boolean;
   };

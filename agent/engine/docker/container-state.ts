@@ -141,6 +141,7 @@ function networkOf({
   return {
     hostname: Config.Hostname ?? '',
     count: Object.keys(NetworkSettings?.Networks ?? {}).length,
+    ...('bridge' in (NetworkSettings?.Networks ?? {}) && { hasDefaultBridge: true }),
     isAdmin: HostConfig?.Privileged === true || hasCapability === true,
   };
 }

@@ -1,13 +1,16 @@
 /**
  * Lets containers resolve the cluster's names although they were created without its DNS server, as before `docker network connect`. In: this
- * node's standalone containers. Out: rules in their network namespaces. The engine's resolver still answers first. The queries that it forwards
- * then reach the node's DNS server, which passes other names on to the same upstream servers.
+ * node's standalone containers. Out: rules in their network namespaces, which work in one of two ways:
+ *
+ * - Queries go straight to the node's DNS server, if the container doesn't need the engine's resolver.
+ * - Otherwise the engine's resolver answers first, and the queries that it forwards reach the node's DNS server. Docker 28 and newer forward
+ *   from the container's namespace only if it has a `--dns`.
  */
 import { isIPv4 } from 'node:net';
 import type { Engine } from '../../engine/engine.ts';
 import { type DesiredNetwork, nameserversOf } from '../desired-state.ts';
 import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
-import { redirectUpstreamQueries } from './direct-queries.ts';
+import { disableDirectQueries, enableDirectQueries, redirectUpstreamQueries } from './direct-queries.ts';
 import type { LocalContainer } from './dns-zone.ts';
 import type { HostResolver } from './host-resolver.ts';
 
@@ -29,11 +32,11 @@ export class ConnectedResolvers {
   /** `containers` are listed by their IDs. */
   async follow(containers: ReadonlyMap<string, LocalContainer>): Promise<void> {
     this.#containers = containers;
-    for (const id of containers.keys()) await this.onStart(id);
+    for (const id of containers.keys()) await this.update(id);
   }
 
-  /** Each start gives a container a new namespace. Never rejects. */
-  async onStart(id: string): Promise<void> {
+  /** To be called after each start, which gives a container a new namespace, and after each connection to a network. Never rejects. */
+  async update(id: string): Promise<void> {
     const { engine, host, namespaces, networks } = this.#options;
     const { addresses = {}, nameservers = [] } = this.#containers.get(id) ?? {};
     // On an internal network, the DNS server would refuse the public names that the container could resolve before.
@@ -42,13 +45,19 @@ export class ConnectedResolvers {
       .flatMap(nameserversOf)
       .some((server) => nameservers.includes(server));
     if (!network || hasServer) return;
-    const upstream = nameservers[0] ?? (await host.firstUpstream()) ?? '';
     const source = addresses[network.id]!.find((address) => isIPv4(address));
     const [server] = nameserversOf(network);
-    if (!source || !server || !isIPv4(upstream) || upstream.startsWith('127.')) return;
+    if (!source || !server) return;
     const state = await engine.inspect(id).catch(() => undefined);
     // A container that manages its own network may send all queries through a VPN.
-    if (state?.phase === 'running' && !state.network?.isAdmin)
+    if (state?.phase !== 'running' || !state.network || state.network.isAdmin) return;
+    const networksWithoutEngineNames =
+      Object.keys(addresses).length + (state.network.hasDefaultBridge ? 1 : 0);
+    const needsEngine = nameservers.length > 0 || state.network.count > networksWithoutEngineNames;
+    if (!needsEngine) return namespaces.run(state.pid, enableDirectQueries(source, server, 'main'));
+    await namespaces.run(state.pid, disableDirectQueries(source, 'main'));
+    const upstream = nameservers[0] ?? (await host.firstUpstream()) ?? '';
+    if (isIPv4(upstream) && !upstream.startsWith('127.'))
       await namespaces.run(state.pid, redirectUpstreamQueries(source, upstream, server));
   }
 }

@@ -8,14 +8,20 @@ import { engineResolver } from './resolver-settings.ts';
 /** The engine uses no routing table of its own in a container. */
 const routingTable = 53;
 
+/**
+ * The table that holds the route. The kernel removes a route from `main` together with its source address, which suits a container that can be
+ * disconnected. But a route in `main` has no effect once the container has routing rules.
+ */
+type Table = 'local' | 'main';
+
 /** `source` is the container's IPv4 address, and `server` is the address of the node's DNS server on the same network. */
-export function enableDirectQueries(source: string, server: string): string[] {
-  return [`ip route add ${routeOf(source)}`, redirection(source, engineResolver, server)];
+export function enableDirectQueries(source: string, server: string, table: Table = 'local'): string[] {
+  return [`ip route add ${routeOf(source, table)}`, redirection(source, engineResolver, server)];
 }
 
 /** Removes only the route. Queries then come from 127.0.0.1 again, so the redirect rule no longer matches them. */
-export function disableDirectQueries(source: string): string[] {
-  return [`ip route delete ${routeOf(source)}`];
+export function disableDirectQueries(source: string, table: Table = 'local'): string[] {
+  return [`ip route delete ${routeOf(source, table)}`];
 }
 
 /**
@@ -40,6 +46,6 @@ function redirection(source: string, destination: string, server: string): strin
 }
 
 /** Returns a route that sends queries from the container's own address, because packets from 127.0.0.1 can't leave the container. */
-function routeOf(source: string): string {
-  return `local ${engineResolver} dev lo src ${source} table local`;
+function routeOf(source: string, table: Table): string {
+  return `local ${engineResolver} dev lo src ${source} table ${table}`;
 }

@@ -180,25 +180,48 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     });
   });
 
-  it('resolve services after `docker network connect`, also after a restart, and public names until and after a disconnection', async () => {
-    const host = lab.host(2);
-    await lab.setName('files.lab.test', '192.0.2.7');
-    const resolvesPublicName = async () =>
-      assert.match(
-        (await host.docker('exec', 'proxy', 'nslookup', '-type=a', 'files.lab.test.')).stdout,
-        /192\.0\.2\.7/,
+  const resolves = async (container: string, name: string, address: string) =>
+    (await lab.host(2).docker('exec', container, 'nslookup', '-type=a', `${name}.`)).stdout.includes(address);
+
+  for (const hasOwnServer of [false, true])
+    it(`resolve services after \`docker network connect\`, also after a restart, and public names until and after a disconnection, ${hasOwnServer ? 'with' : 'without'} --dns`, async () => {
+      const host = lab.host(2);
+      await lab.setName('files.lab.test', '192.0.2.7');
+      const resolver = (await host.exec('sed', '-n', 's/^nameserver //p', '/etc/resolv.conf')).stdout.trim();
+      await host.docker(
+        'run',
+        '-d',
+        '--name',
+        'proxy',
+        ...(hasOwnServer ? ['--dns', resolver] : []),
+        ...idle,
       );
-    // Without --dns, Docker 28 sends the queries from the host's namespace, where no rule of the container applies.
-    const resolver = (await host.exec('sed', '-n', 's/^nameserver //p', '/etc/resolv.conf')).stdout.trim();
-    await host.docker('run', '-d', '--name', 'proxy', '--dns', resolver, ...idle);
+      await host.docker('network', 'connect', 'open', 'proxy');
+      await waitFor('the service', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
+      await host.docker('restart', '-t', '0', 'proxy');
+      await waitFor(
+        'the service again',
+        boundMs,
+        async () => (await ask(host, 'proxy', 'web')) === 'service',
+      );
+      assert.ok(await resolves('proxy', 'files.lab.test', '192.0.2.7'));
+      await host.killShoald();
+      await host.engine('network', 'disconnect', 'open', 'proxy');
+      assert.ok(await resolves('proxy', 'files.lab.test', '192.0.2.7'));
+      await host.startShoald();
+      await host.docker('rm', '-f', 'proxy');
+    });
+
+  it('resolve the names on a local network that they join after a network of the cluster', async () => {
+    const host = lab.host(2);
+    await host.docker('network', 'create', '--subnet', '10.31.0.0/24', 'local');
+    await host.docker('run', '-d', '--name', 'neighbour', '--network', 'local', '--ip', '10.31.0.9', ...idle);
+    await host.docker('run', '-d', '--name', 'proxy', ...idle);
     await host.docker('network', 'connect', 'open', 'proxy');
     await waitFor('the service', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
-    await host.docker('restart', '-t', '0', 'proxy');
-    await waitFor('the service again', boundMs, async () => (await ask(host, 'proxy', 'web')) === 'service');
-    await resolvesPublicName();
-    await host.docker('network', 'disconnect', 'open', 'proxy');
-    await resolvesPublicName();
-    await host.docker('rm', '-f', 'proxy');
+    await host.docker('network', 'connect', 'local', 'proxy');
+    await waitFor('the neighbour', boundMs, () => resolves('proxy', 'neighbour', '10.31.0.9'));
+    await host.docker('rm', '-f', 'proxy', 'neighbour');
   });
 
   it('get a chosen address, also on a worker without the network, and pass it on as Portainer’s Recreate does', async () => {
