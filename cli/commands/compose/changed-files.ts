@@ -2,6 +2,7 @@
 import { type DeployAnswer, deployBody } from '../../../proto/api/stacks.ts';
 import type { Config, Secret, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { originLabel } from '../../../proto/volumes/host-paths.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
@@ -17,13 +18,21 @@ function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec) {
   ];
 }
 
+/** Whether the service has a volume in place of a relative path. */
+function mountsProjectPath({ TaskTemplate }: ServiceSpec): boolean {
+  const { Mounts = [] } = TaskTemplate.ContainerSpec;
+  return Mounts.some(({ VolumeOptions }) => VolumeOptions?.Labels?.[originLabel] !== undefined);
+}
+
 export async function warnOfChangedFiles(
   context: Context,
   readFiles: () => ComposePlugin,
   stack: StackState,
   started: readonly ServiceState[],
 ): Promise<void> {
-  const mounting = started.filter(({ service }) => filesOf(service.Spec).length > 0);
+  const mounting = started.filter(
+    ({ service }) => filesOf(service.Spec).length > 0 || mountsProjectPath(service.Spec),
+  );
   if (mounting.length === 0) return;
   try {
     const plugin = readFiles();
@@ -33,7 +42,8 @@ export async function warnOfChangedFiles(
     );
     if (!whole || services.length === 0) return;
     const chosen = { ...whole, services: Object.fromEntries(services) };
-    const { compiled } = await compileServices(context, plugin, stack, chosen, whole);
+    const { compiled, hiddenFileNotes } = await compileServices(context, plugin, stack, chosen, whole);
+    printWarnings(hiddenFileNotes);
     const { Created, Updated } = await context
       .client()
       .post<DeployAnswer>(`${stackPath(stack.name)}/plan`, deployBody(compiled, false));

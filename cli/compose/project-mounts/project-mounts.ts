@@ -47,6 +47,8 @@ import {
 export interface ResolvedMounts {
   readonly project: Project;
   readonly notes: readonly string[];
+  /** Those of the notes that say that files on this machine don't reach their volume. */
+  readonly hiddenFileNotes: readonly string[];
   readonly refusals: readonly string[];
   readonly imports: readonly PlannedImport[];
 }
@@ -100,7 +102,9 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   };
   const { stackName } = survey;
   const decided = decideSources(survey, attempt);
-  const notes = decided.map(({ source, note }) => `${subjectOf(source)} ${note}`);
+  const noteOf = ({ source, note }: Decided) => `${subjectOf(source)} ${note}`;
+  const notes = decided.map(noteOf);
+  const hiddenFileNotes = decided.filter(({ hidesFiles }) => hidesFiles).map(noteOf);
   for (const [name, uses] of localVolumesOf(survey.project, stackName)) {
     attempt(`volume ${name}`, () => requireKnownVolume(survey, name, uses));
     const found = recordOf(survey, name) ? [] : hostsWithVolume(survey, name);
@@ -151,7 +155,13 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   // Decide again as if the volumes existed, so that the next deploy finds nothing to change.
   if (imports.length > 0 && refusals.length === 0) return decideMounts(afterImports(reported, imports));
   notes.push(...proxied.notes, ...socketNotes(project, proxied.ties));
-  return { project: withPins(project, pins), notes, refusals, imports: survey.imports ?? [] };
+  return {
+    project: withPins(project, pins),
+    notes,
+    hiddenFileNotes,
+    refusals,
+    imports: survey.imports ?? [],
+  };
 }
 
 /** The volume goes to the node that meets its services' constraints and has their other data. */

@@ -109,16 +109,18 @@ function importedVolume(survey: Survey, source: Source): Decision | undefined {
 /** Reuses the volume from an import or an earlier deploy. A volume without writers has no data, and is ignored. */
 function existingVolume(survey: Survey, source: Source): Decision | undefined {
   const { name, fileName } = volumeNames(survey, source);
+  const local = survey.local.get(source.path);
+  const hidesFiles = hasData(local) && local?.files !== undefined;
   const file = recordOf(survey, fileName);
   if (file) {
     requireSubpaths(survey, file.NodeID);
     const choice = { kind: 'volume', name: fileName, subpath: splitPath(source.path).name } as const;
-    return { choice, note: `is in volume ${fileName}${unusedData(survey, source, fileName)}` };
+    return { choice, note: `is in volume ${fileName}${unusedData(survey, source, fileName)}`, hidesFiles };
   }
   const copies = hostsWithVolume(survey, name);
   const isMounted = deployedMounts(survey, source.uses).some(({ Source }) => Source === name);
   // If the earlier deploy's tasks never started, its volume is empty and must not hide the client's data.
-  const isUsed = copies.length > 0 || (isMounted && !hasData(survey.local.get(source.path)));
+  const isUsed = copies.length > 0 || (isMounted && !hasData(local));
   const record = recordOf(survey, name);
   // Include the deployed services, because this deploy may be limited to services that only read the volume.
   const isWritten =
@@ -128,6 +130,7 @@ function existingVolume(survey: Survey, source: Source): Decision | undefined {
   return {
     choice: volumeChoice(survey, source, isNew),
     note: `is volume ${name}${unusedData(survey, source, name)}`,
+    hidesFiles,
   };
 }
 

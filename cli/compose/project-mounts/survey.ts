@@ -121,6 +121,8 @@ export interface Decision {
   readonly tie?: Tie | undefined;
   /** Whether the client's directory has to be copied into the volume, whose node is not chosen yet. */
   readonly needsImport?: boolean;
+  /** Whether a volume is used although this machine has a few files at the path, which the user may be editing. */
+  readonly hidesFiles?: boolean;
 }
 
 export interface Decided extends Decision {

@@ -220,6 +220,7 @@ describe('lab: mounts of Compose projects', () => {
     const script = 'echo b > /new/file; cat /config/app.yml /config/new/file';
     safety.deepEqual(await inTasks('offered_app', script), ['h2 a: 1b']);
     assert.match(await up(directory, '--import-mounts'), /is not used.*Nothing to change/s);
+    assert.match((await shoalIn(directory, 'restart')).stderr, /config is volume .* is not used/);
   });
 
   it('the files of a Mac belong to the service’s user', async () => {
