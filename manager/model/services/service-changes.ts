@@ -264,7 +264,10 @@ function checkSameService(service: Service, spec: ServiceSpec): void {
     throw new ShoalError('not-supported', 'renaming services is not supported');
   }
   if (modeName(spec.Mode) !== modeName(service.Spec.Mode)) {
-    throw new ShoalError('not-supported', 'service mode change is not allowed');
+    throw new ShoalError(
+      'not-supported',
+      `service mode change is not allowed: use another name, or first run "shoal service rm ${service.Spec.Name}"`,
+    );
   }
 }
 

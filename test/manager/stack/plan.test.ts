@@ -369,7 +369,9 @@ describe('stack: a deploy with conflicts', () => {
     ]);
     assert.deepEqual(
       refusals(compile(web('deploy: {mode: global}')), (cluster) => void cluster.deploy(compile(web()))),
-      ['compose.yml:2: services.web: service mode change is not allowed'],
+      [
+        'compose.yml:2: services.web: service mode change is not allowed: use another name, or first run "shoal service rm app_web"',
+      ],
     );
     const check = {
       service(): void {
