@@ -11,7 +11,13 @@ import { isDnsHookJob } from '../model/dns-hook.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
-import { endedByItself, failuresWith, lostSince, stableRunMs } from '../model/services/failures.ts';
+import {
+  endedByItself,
+  failuresWith,
+  lostSince,
+  runsPeriodically,
+  stableRunMs,
+} from '../model/services/failures.ts';
 import { worksUnobserved } from '../model/services/kept-tasks.ts';
 import {
   isStartingAsAsked,
@@ -36,8 +42,6 @@ const lackingMs = 20_000;
 export const rollbackShownMs = 60 * 60_000;
 const clockToleranceMs = 2_000;
 const failuresOfLoop = 3;
-/** A program that exits with 0 and has at least this restart delay is assumed to run periodically on purpose. */
-const periodicDelayMs = 30_000;
 /** The label with which users ask swarm-cronjob to start a service on a schedule. */
 const cronjobLabel = 'swarm.cronjob.enable';
 
@@ -131,8 +135,7 @@ function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotSta
 }
 
 function isPeriodic({ service }: Scene, { failures }: SlotState): boolean {
-  const delayMs = (service.Spec.TaskTemplate.RestartPolicy?.Delay ?? 0) / 1e6;
-  return failures?.Last.State === 'complete' && delayMs >= periodicDelayMs;
+  return failures?.Last.State === 'complete' && runsPeriodically(service);
 }
 
 function crashLoop(scene: Scene): Found | undefined {

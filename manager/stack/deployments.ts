@@ -101,7 +101,11 @@ function withConcludedDeployment(
   if (!Deployment?.Revisions || state === 'good') return stack;
   if (state !== 'pending') {
     const isSteady = !isUndone && verdictSince(view, Deployment.Revisions, now) === 'good';
-    return isSteady ? withOutcome(stack, { State: 'good' }) : stack;
+    const { Outcome } = Deployment;
+    const recovery = Outcome?.State === 'failed' && {
+      Failure: { Service: Outcome.Service, Reason: Outcome.Reason },
+    };
+    return isSteady ? withOutcome(stack, { State: 'good', ...recovery }) : stack;
   }
   const verdict = verdictOf(view, Deployment, { now });
   if (verdict.kind === 'failed') return withOutcome(stack, { State: 'failed', ...verdict.failure });

@@ -9,7 +9,7 @@ import { cronOptions } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
-import { endedByItself, failuresWith } from '../model/services/failures.ts';
+import { endedByItself, failuresWith, runsPeriodically } from '../model/services/failures.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { slotStates } from '../model/services/slot-states.ts';
@@ -23,8 +23,6 @@ import type { View } from '../model/view.ts';
 export const probationMs = 60_000;
 /** How long a deployment may go on without any task starting. This is Nomad's default too. */
 const progressDeadlineMs = 10 * 60_000;
-/** A program that exits with 0 and has at least this restart delay runs periodically on purpose. */
-const periodicDelayNs = 30e9;
 
 export type Verdict =
   /** `ready`: everything runs, but not yet for long enough. */
@@ -144,11 +142,11 @@ function faultOf(
   return isFirstTry && hasSuccessor ? undefined : failuresWith(task).Last.Text;
 }
 
-function isIntendedExit({ JobStatus, Spec }: Service, { Status }: Task): boolean {
-  const { Condition = 'any', Delay = 0 } = Spec.TaskTemplate.RestartPolicy ?? {};
+function isIntendedExit(service: Service, { Status }: Task): boolean {
+  const { Condition = 'any' } = service.Spec.TaskTemplate.RestartPolicy ?? {};
   return (
     Status.State === 'complete' &&
-    (JobStatus !== undefined || Condition !== 'any' || Delay >= periodicDelayNs)
+    (service.JobStatus !== undefined || Condition !== 'any' || runsPeriodically(service))
   );
 }
 

@@ -24,7 +24,9 @@ export interface StackDeployment {
 }
 
 export type DeploymentOutcome =
-  | { readonly State: 'pending' | 'good' }
+  | { readonly State: 'pending' }
+  /** `Failure` is set if the deployment had failed, and its services have recovered. */
+  | { readonly State: 'good'; readonly Failure?: Pick<DeploymentFailure, 'Service' | 'Reason'> }
   /** A later deploy, or a change of one of its services, came before the outcome. */
   | { readonly State: 'replaced' }
   | ({ readonly State: 'failed' } & DeploymentFailure);
@@ -52,6 +54,8 @@ export interface DeployBackup {
 
 /** Empty for a deployment of an older release. */
 export function outcomeText(outcome: DeploymentOutcome | undefined): string {
+  if (outcome?.State === 'good' && outcome.Failure)
+    return `good, after a failure: ${outcome.Failure.Service}: ${outcome.Failure.Reason}`;
   if (outcome?.State !== 'failed') return outcome?.State ?? '';
   return `${outcome.IsRolledBack ? 'failed and rolled back' : 'failed'}: ${outcome.Service}: ${outcome.Reason}`;
 }

@@ -1,11 +1,12 @@
 /** Tracks the failures in a slot. Each task stores the failures of earlier tasks, because only a few old tasks are kept. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { Failures, Task } from '../../../proto/objects/objects.ts';
+import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
 
 /** A task that runs this long resets its slot's series of failures. */
 export const stableRunMs = 10 * 60_000;
+const periodicDelayNs = 30e9;
 const longestText = 1_000;
 
 /** Whether a task ended by itself: it was not stopped, and its node was not lost. */
@@ -13,6 +14,11 @@ export function endedByItself(task: Task): boolean {
   if (task.Private.IsKilled) return false;
   const { State } = task.Status;
   return State === 'complete' || State === 'failed' || State === 'rejected';
+}
+
+/** Whether a program that exits with 0 is meant to run periodically, which a long restart delay shows. */
+export function runsPeriodically({ Spec }: Service): boolean {
+  return (Spec.TaskTemplate.RestartPolicy?.Delay ?? 0) >= periodicDelayNs;
 }
 
 /** Returns the slot's failures, with the exit of `task` as the last failure. `task` must have ended by itself. */

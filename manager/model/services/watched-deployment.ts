@@ -10,11 +10,18 @@ export function mayBeRolledBack(view: View, service: Service): boolean {
   return RollsBack === true && Outcome?.State === 'pending';
 }
 
-/** Whether a node that serves routes reports that the task refuses connections on a route's port. */
+/**
+ * Whether the task refuses connections on a route's port, as the nodes that serve routes report. One other node's report is not enough, because
+ * that node's own firewall may be the cause.
+ */
 export function hasClosedPort(view: View, task: Task): boolean {
   const addresses = (task.NetworksAttachments ?? []).flatMap(({ Addresses }) => Addresses ?? []).map(hostOf);
-  return view
+  const servers = view
     .find('node', 'hasRouteStatus', 'true')
-    .filter(({ Status }) => Status.State === 'ready')
-    .some(({ RouteServer }) => RouteServer?.ClosedAddresses?.some((one) => addresses.includes(one)));
+    .filter(({ Status, RouteServer }) => Status.State === 'ready' && RouteServer?.IsServing);
+  const witnesses = servers.filter(({ RouteServer }) =>
+    RouteServer?.ClosedAddresses?.some((one) => addresses.includes(one)),
+  );
+  const isOnlyServer = servers.length === 1;
+  return witnesses.length > 1 || witnesses.some(({ ID }) => ID === task.NodeID || isOnlyServer);
 }

@@ -7,6 +7,7 @@ import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { rollBackStack } from '../../../manager/stack/rollback.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
+import { outcomeText } from '../../../proto/objects/stack.ts';
 import { compile } from '../../cli/compose/compiler/files.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -60,13 +61,21 @@ class Shop extends World {
       .sort();
   }
 
-  /** Gives a task an address, and lets a node report it as closed. */
-  closePort({ ID }: Task): this {
+  /** Gives a task an address, and lets some of the nodes report it as closed. */
+  closePort({ ID, NodeID }: Task, reports = (node: string) => node === NodeID): this {
     const NetworksAttachments = [{ Network: { ID: 'ingress' }, Addresses: ['10.0.0.9/24'] }] as never;
-    const RouteServer = { IsServing: true, Problems: [], ClosedAddresses: ['10.0.0.9'] };
+    const statusOf = (node: NodeId) => ({
+      IsServing: true,
+      Problems: [],
+      ClosedAddresses: reports(node) ? ['10.0.0.9'] : [],
+    });
     this.apply([
       { op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } },
-      { op: 'merge', kind: 'node', id: 'n1' as NodeId, fields: { RouteServer } },
+      ...this.store
+        .list('node')
+        .map(
+          ({ ID: id }) => ({ op: 'merge', kind: 'node', id, fields: { RouteServer: statusOf(id) } }) as const,
+        ),
     ]);
     return this;
   }
@@ -127,6 +136,23 @@ describe('manager/stack: the outcome of a deployment', () => {
       );
     });
   }
+
+  for (const [witnesses, outcomes] of [
+    [1, 'good good'],
+    [2, 'good failed'],
+  ] as const)
+    it(`is "${outcomes}" if ${witnesses} of the other nodes report a closed port`, () => {
+      const task = shop.deploy(2).run().newest('web');
+      const others = shop.store.list('node').flatMap(({ ID }) => (ID === task.NodeID ? [] : [ID as string]));
+      shop.closePort(task, (node) => others.slice(0, witnesses).includes(node));
+      assert.equal(shop.runFor(80_000, 5_000).outcomes, outcomes);
+    });
+
+  it('keeps the reason of a failure after which the services have recovered', () => {
+    shop.deploy(2).runFor(30_000).report(shop.newest('web').ID, 'failed');
+    shop.runFor(3 * minuteMs, 5_000).deploy(3);
+    assert.match(outcomeText(shop.stack.History[0]!.Outcome), /^good, after a failure: app_web: /);
+  });
 
   it('only records a failure without the option, and a rollback then takes the last good deployment', () => {
     shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
