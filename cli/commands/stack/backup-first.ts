@@ -8,7 +8,16 @@ import { printNote } from '../../output/output.ts';
 import { backUpVolume } from '../volume/volume-backup.ts';
 
 /** Returns the names of the saved volumes. Throws if any backup fails. */
-export async function backUpStack(context: Context, stack: string, { quiet }: WaitFlags): Promise<string[]> {
+export async function backUpStack(context: Context, stack: string, flags: WaitFlags): Promise<string[]> {
+  const leave = (): void => {
+    printNote('\nNothing was deployed. A backup that has begun continues in the background.');
+    process.kill(process.pid, 'SIGINT');
+  };
+  process.once('SIGINT', leave);
+  return backUpVolumes(context, stack, flags).finally(() => process.off('SIGINT', leave));
+}
+
+async function backUpVolumes(context: Context, stack: string, { quiet }: WaitFlags): Promise<string[]> {
   const client = context.client();
   const services = await client.get<Service[]>('/services', { filters: servicesFilter(stack) });
   const isOfStack = (id: string) => services.some(({ ID }) => ID === id);

@@ -1,6 +1,8 @@
 /** Follows a deployment to its outcome, and says how to undo one that has failed. */
 import type { Command } from 'commander';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
+import { servicesFilter } from '../../../proto/api/stacks.ts';
+import type { Service } from '../../../proto/objects/objects.ts';
 import type { DeployBackup, DeploymentFailure } from '../../../proto/objects/stack.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
@@ -32,6 +34,23 @@ export function fetchHistory(context: Context, stack: string): Promise<HistoryEn
   return context.client().get(`/stacks/${encodeURIComponent(stack)}/history`);
 }
 
+/** Repeats a request that fails. Returns no deployments after an interruption. */
+async function historyAfterElection(
+  context: Context,
+  stack: string,
+  signal?: AbortSignal,
+): Promise<HistoryEntry[]> {
+  const { clock } = context;
+  for (const startMs = clock.monotonicMs(); !signal?.aborted; await delay(clock, pollMs)) {
+    try {
+      return await fetchHistory(context, stack);
+    } catch (error) {
+      if (isShoalError(error, 'not-found') || clock.monotonicMs() - startMs > silenceMs) throw error;
+    }
+  }
+  return [];
+}
+
 export interface OutcomeWait {
   readonly quiet?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -46,7 +65,9 @@ export async function awaitOutcome(
   wait: OutcomeWait,
 ): Promise<void> {
   const say = (line: string) => wait.quiet || printNote(line);
-  const earlier = (await fetchHistory(context, stack)).filter((one) => one.Number < number);
+  const earlier = (await historyAfterElection(context, stack, wait.signal)).filter(
+    (one) => one.Number < number,
+  );
   const target = earlier.find(({ Outcome }) => Outcome?.State === 'good');
   say(
     target
@@ -80,7 +101,8 @@ export async function awaitOutcome(
     ({ IsReady }) => IsReady === true,
   );
   const lines = [failure, ...(rollback ? [rollbackText(stack, rollback)] : [])];
-  if (rollback) lines.push(...restoreLines(await fetchHistory(context, stack), rollback.ReturnsTo!));
+  if (rollback)
+    lines.push(...restoreLines(await historyAfterElection(context, stack, wait.signal), rollback.ReturnsTo!));
   throw new ShoalError('failed-precondition', lines.join('\n'));
 }
 
@@ -93,16 +115,13 @@ async function follow(
   isEnough: (deployment: HistoryEntry) => boolean,
 ): Promise<HistoryEntry | undefined> {
   const { clock } = context;
-  for (let answeredMs = clock.monotonicMs(); !signal?.aborted; await delay(clock, pollMs)) {
-    const history = await fetchHistory(context, stack).catch((error) => {
-      if (isShoalError(error, 'not-found') || clock.monotonicMs() - answeredMs > silenceMs) throw error;
-    });
-    if (!history) continue;
-    answeredMs = clock.monotonicMs();
+  for (; !signal?.aborted; await delay(clock, pollMs)) {
+    const history = await historyAfterElection(context, stack, signal);
+    if (signal?.aborted) break;
     const deployment = history.find((one) => one.Number === number);
     if (!deployment) throw new ShoalError('not-found', `stack ${stack} no longer has deployment ${number}`);
     if (deployment.Outcome?.State !== 'pending' || isEnough(deployment)) return deployment;
-    if (timeoutMs && answeredMs - startMs >= timeoutMs)
+    if (timeoutMs && clock.monotonicMs() - startMs >= timeoutMs)
       throw new ShoalError(
         'unavailable',
         `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "shoal stack history ${stack}"`,
@@ -150,12 +169,21 @@ export function restoreLines(history: readonly HistoryEntry[], to: number): stri
 export function withUndoAdvice(context: Context, stack: string): (error: unknown) => Promise<never> {
   return async (cause) => {
     if (!isShoalError(cause, 'failed-precondition')) throw cause;
-    const [newest, ...earlier] = await fetchHistory(context, stack).catch(() => []);
-    const target =
-      newest?.Outcome?.State !== 'good' &&
-      earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
-    if (!target) throw cause;
-    const advice = `To undo the deploy, run: shoal stack rollback --skip-jobs --to ${target.Number} ${stack}`;
+    const commands = await undoCommands(context, stack).catch(() => []);
+    if (commands.length === 0) throw cause;
+    const advice = `To undo the deploy, run: ${commands.join(' && ')}`;
     throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
   };
+}
+
+/** Without a good deployment, as after `docker stack deploy`, each updated service has to go back by itself. */
+async function undoCommands(context: Context, stack: string): Promise<string[]> {
+  const [newest, ...earlier] = await fetchHistory(context, stack);
+  if (!newest || newest.Outcome?.State === 'good') return [];
+  const target = earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
+  if (target) return [`shoal stack rollback --skip-jobs --to ${target.Number} ${stack}`];
+  const services = await context.client().get<Service[]>('/services', { filters: servicesFilter(stack) });
+  const wasUpdated = ({ PreviousSpec, UpdateStatus }: Service) =>
+    PreviousSpec && Date.parse(UpdateStatus?.StartedAt ?? '') >= Date.parse(newest.At);
+  return services.filter(wasUpdated).map(({ Spec }) => `shoal service rollback ${Spec.Name}`);
 }

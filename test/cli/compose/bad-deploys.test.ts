@@ -66,6 +66,22 @@ describe('a deploy that fails', function () {
     );
   });
 
+  it('names a rollback of each updated service if the stack has no deployment to return to', async () => {
+    const app = { image: '${API}', restart: 'always' };
+    project = new ProjectFolder('older', { 'compose.yaml': { services: { app } } });
+    const label = ['--label', 'com.docker.stack.namespace=older'];
+    await daemon.out('service', 'create', '--no-resolve-image', '--name', 'older_app', ...label, 'api:1');
+    const { stderr } = await up('1', 'fail:exit-1', '--wait');
+    await daemon.out(.../run: shoal (service rollback .*)/.exec(stderr)![1]!.split(' '));
+    assert.deepEqual(await images('older'), ['api:1 1/1']);
+  });
+
+  it('stops waiting for the outcome after --wait-timeout', async () => {
+    project = new ProjectFolder('slow', { 'compose.yaml': { services } });
+    const { stderr } = await up('1', 'api:1', '-d', '--rollback-on-failure', '--wait-timeout=2');
+    assert.match(stderr, /deployment 1 has no outcome after 2 s/);
+  });
+
   it('removes nothing if it is the first', async () => {
     project = new ProjectFolder('first', { 'compose.yaml': { services } });
     const { status, stderr } = await up('1', 'fail:exit-1', '-d', '--rollback-on-failure');
