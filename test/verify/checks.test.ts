@@ -84,6 +84,10 @@ describe('the table of checks', () => {
     ]);
   });
 
+  it('treats a README beside the code like the manual', () => {
+    assert.deepEqual(dueAfterEditOf('manager/volumes/README.md'), dueAfterEditOf('docs/routes.md'));
+  });
+
   for (const [path, shorter, longer, unaffected] of [
     ['agent/routes/new.ts', 'agent/routes', 'lab/routes/routes', 'lab/volumes/moves'],
     ['manager/volumes/new.ts', 'manager/volumes', 'campaign/replicated', 'agent/routes'],

@@ -35,6 +35,11 @@ export function isWithin(path: string, folder: string): boolean {
   return folder === '.' || path === folder || path.startsWith(`${folder}/`);
 }
 
+/** A README beside the code changes no behaviour, so only the checks of the whole repository cover it. */
+function isCoveredBy(path: string, folder: string): boolean {
+  return isWithin(path, folder) && (folder === '.' || !path.endsWith('/README.md'));
+}
+
 function rowOf(name: string): Row {
   const row = table.find(({ checks }) => checks.some((folder) => isWithin(name, folder)));
   if (!row) throw new Error(`${name} is in no row of test/verify/table.ts`);
@@ -123,7 +128,7 @@ export function checksOf(files: Files, benches: readonly string[]): Check[] {
     digestOf(some.flatMap((path) => lines.get(path) ?? []).join('\n'));
   const folders = [...new Set(table.flatMap(({ covers }) => covers))];
   const folderDigests = new Map(
-    folders.map((folder) => [folder, digestOfAll(paths.filter((path) => isWithin(path, folder)))]),
+    folders.map((folder) => [folder, digestOfAll(paths.filter((path) => isCoveredBy(path, folder)))]),
   );
   const needed = neededFiles(files);
   return definitions(paths, benches).map(({ entries, ...check }) => {
