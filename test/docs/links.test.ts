@@ -43,6 +43,29 @@ function linksOfSource(path: string): string[] {
   ];
 }
 
+describe('the pages for contributors', () => {
+  const paths = filesBelow('.');
+  const features = paths.filter((path) => /^(agent|cli|manager|proto)\/.*README\.md$/.test(path));
+
+  it('are all listed in ARCHITECTURE.md', () => {
+    const listed = linksOfPage('ARCHITECTURE.md').filter((link) => link.endsWith('/README.md'));
+    assert.deepEqual([...new Set(listed)].sort(), features.toSorted());
+  });
+
+  it('name only source files and folders that exist', () => {
+    const isKnown = (name: string) =>
+      paths.some((path) =>
+        name.endsWith('/') ? `/${path}`.includes(`/${name}`) : `/${path}`.endsWith(`/${name}`),
+      );
+    const unknown = ['ARCHITECTURE.md', ...features].flatMap((page) =>
+      (read(page).match(/(?<=`)\w[\w./-]*(\.(ts|sh|pl)|\/)(?=`)/g) ?? [])
+        .filter((name) => !isKnown(name))
+        .map((name) => `${page}: ${name}`),
+    );
+    assert.deepEqual(unknown, []);
+  });
+});
+
 describe('links to the manual', () => {
   function brokenLinks(files: RegExp, linksOf: (path: string) => string[]): string[] {
     const links = filesBelow('.')
