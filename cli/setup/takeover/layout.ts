@@ -74,7 +74,8 @@ export function usesSlotNumber({ Spec }: SourceService): boolean {
 export function importedTasks(workload: Workload): ImportedTask[] {
   return workload.services.flatMap((service) =>
     slotsOf(workload, service).flatMap(({ number, task, hostname: Hostname }, index) => {
-      const [Slot, State] = [service.Spec.Mode.Replicated ? index + 1 : number, stateOf(task)];
+      const Slot = service.Spec.Mode.Replicated ? index + 1 : number;
+      const State = stateOf(task);
       return Hostname && State
         ? { Service: service.Spec.Name, Hostname, State, ...(Slot !== undefined && { Slot }) }
         : [];
@@ -113,21 +114,26 @@ export function lackingServices(workload: Workload, before: Layout): string[] {
   });
 }
 
-/** Returns the number of slots whose task is assigned to a node, or that have a running container if `isStarted`. */
-function placedReplicas(workload: Workload, service: SourceService, isStarted = false): number {
+function assignedReplicas(workload: Workload, service: SourceService): number {
   return slotsOf(workload, service).filter(
-    ({ task }) =>
-      isLive(task) &&
-      (isStarted ? hasRunningContainer(task) : compareTaskStates(task.Status.State, 'assigned') >= 0),
+    ({ task }) => isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0,
   ).length;
 }
 
+function startedReplicas(workload: Workload, service: SourceService): number {
+  return slotsOf(workload, service).filter(({ task }) => isLive(task) && hasRunningContainer(task)).length;
+}
+
 /** Returns the services that an undo has to start. If an earlier undo `hasScaled` them, one with other replicas was scaled by the user. */
-export function stoppedServices(workload: Workload, layout: Layout, hasScaled: boolean): SourceService[] {
+export function stoppedServices(
+  workload: Workload,
+  layout: Layout,
+  { hasScaled }: { readonly hasScaled: boolean },
+): SourceService[] {
   return workload.services.filter((service) => {
     const replicas = layout[service.Spec.Name]?.hosts?.length ?? 0;
     if (hasScaled && service.Spec.Mode.Replicated?.Replicas !== replicas) return false;
-    return placedReplicas(workload, service) < replicas;
+    return assignedReplicas(workload, service) < replicas;
   });
 }
 
@@ -169,18 +175,21 @@ function isNodeIdConstraint(constraint: string): boolean {
  * hosts are `required`: their containers must run before another node accepts tasks.
  */
 export function awaitedServices(workload: Workload, layout: Layout, { replicas }: Round) {
-  const namesOf = (isStarted: boolean, counts: (service: SourceService, before: ServiceLayout) => boolean) =>
-    workload.services
-      .filter((one) => placedReplicas(workload, one, isStarted) < (replicas.get(one.Spec.Name) ?? 0))
-      .filter((one) => counts(one, layout[one.Spec.Name]!))
-      .map(({ Spec }) => Spec.Name);
-  return {
-    required: namesOf(
-      true,
-      (one, { running, hosts }) => running === hosts!.length && hostsWithData(one, layout).size > 1,
-    ),
-    wanted: namesOf(false, (_, { hosts }) => hosts!.some(Boolean)),
-  };
+  const required: string[] = [];
+  const wanted: string[] = [];
+  for (const service of workload.services) {
+    const { Name } = service.Spec;
+    const replicasInRound = replicas.get(Name);
+    if (!replicasInRound) continue;
+    const { running, hosts = [] } = layout[Name]!;
+    const wasHealthy = running === hosts.length;
+    const hasDataOnSeveralHosts = hostsWithData(service, layout).size > 1;
+    if (wasHealthy && hasDataOnSeveralHosts && startedReplicas(workload, service) < replicasInRound)
+      required.push(Name);
+    const hasRun = hosts.some(Boolean);
+    if (hasRun && assignedReplicas(workload, service) < replicasInRound) wanted.push(Name);
+  }
+  return { required, wanted };
 }
 
 export interface Round {

@@ -9,7 +9,7 @@ import type { Layout } from './layout.ts';
 
 export interface TakeoverRecord {
   readonly format: 1;
-  /** Rises with each change, because a killed run may have written to only some hosts. */
+  /** Rises with each change, because a killed run may have written to only some hosts. It says nothing about the phase. */
   readonly serial: number;
   /** The SHA-256 digest of the unlock key, so that a wrong key is noticed before anything stops. */
   readonly keyDigest: string | undefined;
@@ -26,9 +26,39 @@ export interface TakeoverRecord {
   readonly gatewayBridges?: Readonly<Record<string, NetworkResource>>;
   /** The images of which the cluster keeps a copy. */
   readonly images?: readonly { readonly image: string; readonly keptName: string }[];
+  /** The stored form of the phases. Use `withPhase` and `hasEntered`. */
   readonly isImported?: true;
   readonly areContainersStarted?: true;
   readonly isUndoing?: true;
+}
+
+/**
+ * A record begins without a phase when the Swarm's nodes are paused, and keeps each phase that it enters:
+ * - `imported`: the Shoal cluster has the Swarm's objects, so the takeover only has to be finished.
+ * - `containers-started`: the services and the standalone containers have been started under Shoal.
+ * - `undoing`: the Swarm is being brought back. This phase can begin at any point, and ends when the record is removed.
+ */
+export type Phase = 'imported' | 'containers-started' | 'undoing';
+
+const fieldOfPhase = {
+  imported: 'isImported',
+  'containers-started': 'areContainersStarted',
+  undoing: 'isUndoing',
+} as const satisfies Record<Phase, keyof TakeoverRecord>;
+
+export function firstRecord(
+  keyDigest: TakeoverRecord['keyDigest'],
+  availability: TakeoverRecord['availability'],
+): TakeoverRecord {
+  return { format: 1, serial: 0, keyDigest, availability, layout: {}, volumes: [] };
+}
+
+export function withPhase(record: TakeoverRecord, phase: Phase): TakeoverRecord {
+  return { ...record, [fieldOfPhase[phase]]: true };
+}
+
+export function hasEntered(record: TakeoverRecord, phase: Phase): boolean {
+  return record[fieldOfPhase[phase]] === true;
 }
 
 /** A container that is no task. */
@@ -182,7 +212,7 @@ export function undoFaults(
     added.size > 0 &&
       `the Swarm did not have ${shortList([...added])}: name only its hosts, and remove newer nodes with "shoal node drain" and "shoal node rm"`,
     !cluster &&
-      !record.isUndoing &&
+      !hasEntered(record, 'undoing') &&
       hosts.some(isMember) &&
       'the Shoal cluster does not answer, so its volumes can’t be checked: start and unlock its managers. If that is impossible and no volume was restored, run "shoal swarm leave --force" on each host first',
     ...hostFaults,

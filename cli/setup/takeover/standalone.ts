@@ -2,7 +2,7 @@
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
-import type { EngineHost, MovedContainer, TakeoverRecord } from './record.ts';
+import { type EngineHost, hasEntered, type MovedContainer, type TakeoverRecord } from './record.ts';
 
 export type MovedContainers = NonNullable<TakeoverRecord['containers']>;
 
@@ -81,10 +81,11 @@ export function returningContainers(host: EngineHost, record: TakeoverRecord): M
       network,
       { ...settings, IPAMConfig: earlier?.endpoints[network]?.IPAMConfig },
     ]);
+    // A takeover that was interrupted may not have started the container yet.
+    const awaitsStart = earlier?.isRunning === true && !hasEntered(record, 'containers-started');
     return {
       ...container,
-      // A takeover that was interrupted may not have started it yet.
-      isRunning: container.isRunning || (!record.areContainersStarted && earlier?.isRunning === true),
+      isRunning: container.isRunning || awaitsStart,
       nameservers: container.nameservers.filter((server) => !servers.includes(server)),
       endpoints: Object.fromEntries(endpoints),
     };

@@ -18,50 +18,102 @@ import { inspect, readSecrets, removeReader } from './inspection.ts';
 import { collectImages, keepImages } from './local-images.ts';
 import { engineFault, type Inspection, swarmNodeOf } from './losses.ts';
 import { stopSwarm, switchOver } from './outage.ts';
-import { type Choices, planTakeover, readableSecrets } from './plan.ts';
-import { newestRecord, type Survey, savedState, type TakeoverRecord } from './record.ts';
+import { type Choices, planTakeover, readableSecrets, type TakeoverPlan } from './plan.ts';
+import {
+  firstRecord,
+  hasEntered,
+  newestRecord,
+  type Survey,
+  savedState,
+  type TakeoverRecord,
+  withPhase,
+} from './record.ts';
 import { bringBack, checkUndo } from './undo.ts';
 
+/** The running Swarm, and what the user has been shown. */
+interface Planned {
+  readonly facts: Survey;
+  /** The host through which the Swarm is read and changed. */
+  readonly manager: string;
+  readonly inspection: Inspection;
+  readonly plan: TakeoverPlan;
+}
+
+/** Everything that the outage needs. */
+interface Prepared extends Planned {
+  readonly unlockKey: string | undefined;
+  /** The content of the Swarm's secrets by ID. */
+  readonly secrets: ReadonlyMap<string, string>;
+}
+
 export async function takeOver(run: Run, choices: Choices): Promise<void> {
-  const { fleet } = run;
-  let found = await survey(fleet);
-  const earlier = newestRecord(found.hosts);
-  if (earlier && (earlier.isImported || (await hasImported(run, found)))) {
-    if (earlier.isUndoing) fleet.refuse(['an undo was interrupted: finish it with --undo']);
-    if (!found.cluster)
-      fleet.refuse([
-        'the Swarm has been taken over, but no manager of the new cluster answers: name, start and unlock its managers',
-      ]);
-    print('The Swarm has already been taken over.');
-    if (run.isDryRun) return;
-    await awaitStart(run, found.hosts, earlier);
-    return conclude(run, found.hosts, earlier);
-  }
-  let key: string | undefined;
+  let facts = await survey(run.fleet);
+  let enteredKey: string | undefined;
+  const earlier = newestRecord(facts.hosts);
   if (earlier) {
-    await checkUndo(run, found, earlier);
+    if (await hasImported(run, facts, earlier)) return finishEarlierRun(run, facts, earlier);
+    await checkUndo(run, facts, earlier);
     print(
       'An earlier run ended before it had stored the secrets, so the Swarm is brought back first. Docker restarts on the hosts that have left it.',
     );
     if (run.isDryRun) return;
-    key = earlier.keyDigest && (await askUnlockKey(run, earlier.keyDigest));
-    await bringBack(run, found, earlier, key);
-    found = await survey(fleet);
+    enteredKey = earlier.keyDigest && (await askUnlockKey(run, earlier.keyDigest));
+    await bringBack(run, facts, earlier, enteredKey);
+    facts = await survey(run.fleet);
   }
 
-  const { hosts } = found;
+  const planned = await showPlan(run, facts, choices);
+  if (run.isDryRun) return;
+  const prepared = await prepare(run, planned, choices, enteredKey);
+  if (!run.isConfirmed)
+    await confirm(
+      'Everything is ready. Stop all tasks now, and start them under Shoal?',
+      'begin the outage',
+      'Shoal is installed, and the Swarm runs as before',
+    );
+  const imported = await moveToShoal(run, prepared, choices);
+  await keepSpareImages(run, planned);
+  await conclude(run, facts.hosts, imported);
+}
+
+async function hasImported({ fleet }: Run, { cluster }: Survey, record: TakeoverRecord): Promise<boolean> {
+  if (hasEntered(record, 'imported')) return true;
+  if (!cluster) return false;
+  // The run may have been killed before it could record its import. A takeover needs a service, and the import creates all objects at once.
+  const services = await fleet.host(cluster.manager).api.get<unknown[]>('/services');
+  return services.length > 0;
+}
+
+async function finishEarlierRun(run: Run, { hosts, cluster }: Survey, record: TakeoverRecord): Promise<void> {
+  const { fleet } = run;
+  if (hasEntered(record, 'undoing')) fleet.refuse(['an undo was interrupted: finish it with --undo']);
+  if (!cluster)
+    fleet.refuse([
+      'the Swarm has been taken over, but no manager of the new cluster answers: name, start and unlock its managers',
+    ]);
+  print('The Swarm has already been taken over.');
+  if (run.isDryRun) return;
+  await awaitStart(run, hosts, record);
+  await conclude(run, hosts, record);
+}
+
+/** Reads the Swarm, prints the plan, and refuses a plan with faults. It changes nothing. */
+async function showPlan(run: Run, facts: Survey, choices: Choices): Promise<Planned> {
+  const { fleet } = run;
+  const { hosts } = facts;
   const managers = hosts.filter(({ engineSwarm }) => engineSwarm.ControlAvailable);
-  const manager = managers.find((host) => !engineFault(host))?.name;
-  if (!manager) {
-    const faults = hosts.flatMap((host) => engineFault(host) ?? []);
-    return fleet.refuse(
-      faults.length > 0 ? faults : ['no host is a manager of the Swarm: name all its hosts'],
+  const usableManagers = managers.filter((host) => !engineFault(host));
+  if (usableManagers.length === 0) {
+    const engineFaults = hosts.flatMap((host) => engineFault(host) ?? []);
+    fleet.refuse(
+      engineFaults.length > 0 ? engineFaults : ['no host is a manager of the Swarm: name all its hosts'],
     );
   }
+  const manager = usableManagers[0]!.name;
   const { engine } = fleet.host(manager);
   const inspection = await fleet.step(manager, 'reading the Swarm', () => inspect(fleet, hosts, engine));
   const plan = planTakeover(inspection, choices);
-  const context = contextOf(run, found);
+  const context = contextOf(run, facts);
   const faults = [...plan.faults, ...context.faults];
   if (run.isDryRun || faults.length === 0)
     printPlan(
@@ -70,49 +122,55 @@ export async function takeOver(run: Run, choices: Choices): Promise<void> {
       `Plan for the new cluster ${context.name}:`,
     );
   fleet.refuse(faults);
-  if (run.isDryRun) return;
-
-  const { UnlockKey } = await engine.get<{ UnlockKey: string }>('/swarm/unlockkey');
-  if (key !== UnlockKey) key = UnlockKey ? await askUnlockKey(run, digestOf(UnlockKey)) : undefined;
-  await openPorts(run, plan.setup);
-  await install(run, found, plan.setup);
-  const values = await secretsOf(run, inspection, manager, choices);
-  await collectImages(fleet, manager, plan.images);
-  if (!run.isConfirmed)
-    await confirm(
-      'Everything is ready. Stop all tasks now, and start them under Shoal?',
-      'begin the outage',
-      'Shoal is installed, and the Swarm runs as before',
-    );
-
-  const { record, frozen } = await offeringUndo(freeze(run, manager, inspection, key));
-  // Only the images of the first plan have been collected.
-  const final = { ...planTakeover(frozen, choices, values), images: plan.images };
-  if (final.faults.length > 0) {
-    await bringBack(run, found, record, key);
-    fleet.refuse(final.faults, 'the Swarm has changed since the plan was made, and keeps running');
-  }
-  const startMs = run.clock.monotonicMs();
-  const stopped = await offeringUndo(
-    stopSwarm(run, manager, frozen, {
-      ...record,
-      layout: final.layout,
-      volumes: final.volumes,
-      images: final.images,
-    }),
-  );
-  await offeringUndo(switchOver(run, manager, frozen, final, stopped, key));
-  const imported = await saveNext(fleet, hosts, { ...stopped, isImported: true });
-  await awaitStart(run, hosts, imported);
-  print(`The outage lasted ${Math.ceil((run.clock.monotonicMs() - startMs) / 1000)} s.`);
-  const copies = plan.images.filter(({ replaces }) => !replaces);
-  await keepImages(fleet, manager, copies).catch((error) => print(`Note: ${messageOf(error.cause)}`));
-  await conclude(run, hosts, imported);
+  return { facts, manager, inspection, plan };
 }
 
-/** For a run that was killed before it could record its import. A takeover needs a service, and the import creates all objects at once. */
-async function hasImported({ fleet }: Run, { cluster }: Survey): Promise<boolean> {
-  return !!cluster && (await fleet.host(cluster.manager).api.get<unknown[]>('/services')).length > 0;
+/** Does all that is possible while the Swarm's tasks run. The user is not asked again for `enteredKey`. */
+async function prepare(
+  run: Run,
+  planned: Planned,
+  choices: Choices,
+  enteredKey: string | undefined,
+): Promise<Prepared> {
+  const { fleet } = run;
+  const { facts, manager, inspection, plan } = planned;
+  const { UnlockKey } = await fleet.host(manager).engine.get<{ UnlockKey: string }>('/swarm/unlockkey');
+  let unlockKey = enteredKey;
+  if (enteredKey !== UnlockKey)
+    unlockKey = UnlockKey ? await askUnlockKey(run, digestOf(UnlockKey)) : undefined;
+  await openPorts(run, plan.setup);
+  await install(run, facts, plan.setup);
+  const secrets = await secretsOf(run, inspection, manager, choices);
+  await collectImages(fleet, manager, plan.images);
+  return { ...planned, unlockKey, secrets };
+}
+
+/** Stops the Swarm's tasks, and waits until they run under Shoal. */
+async function moveToShoal(run: Run, prepared: Prepared, choices: Choices): Promise<TakeoverRecord> {
+  const { fleet, clock } = run;
+  const { facts, manager, inspection, plan, unlockKey, secrets } = prepared;
+  const { record, frozen } = await offeringUndo(freeze(run, manager, inspection, unlockKey));
+  // Only the images of the first plan have been collected.
+  const finalPlan = { ...planTakeover(frozen, choices, secrets), images: plan.images };
+  if (finalPlan.faults.length > 0) {
+    await bringBack(run, facts, record, unlockKey);
+    fleet.refuse(finalPlan.faults, 'the Swarm has changed since the plan was made, and keeps running');
+  }
+
+  const outageStartMs = clock.monotonicMs();
+  const { layout, volumes, images } = finalPlan;
+  const stopped = await offeringUndo(stopSwarm(run, manager, frozen, { ...record, layout, volumes, images }));
+  await offeringUndo(switchOver(run, manager, frozen, finalPlan, stopped, unlockKey));
+  const imported = await saveNext(fleet, facts.hosts, withPhase(stopped, 'imported'));
+  await awaitStart(run, facts.hosts, imported);
+  print(`The outage lasted ${Math.ceil((clock.monotonicMs() - outageStartMs) / 1000)} s.`);
+  return imported;
+}
+
+/** No service names these copies, so they can wait until the outage is over, and a failure is only a note. */
+async function keepSpareImages({ fleet }: Run, { manager, plan }: Planned): Promise<void> {
+  const copies = plan.images.filter(({ replaces }) => !replaces);
+  await keepImages(fleet, manager, copies).catch((error) => print(`Note: ${messageOf(error.cause)}`));
 }
 
 async function secretsOf({ fleet }: Run, { swarm, hosts }: Inspection, manager: string, choices: Choices) {
@@ -135,17 +193,10 @@ function freeze({ fleet }: Run, manager: string, { hosts, images }: Inspection, 
   return fleet.step(manager, 'pausing the Swarm’s nodes', async ({ engine }) => {
     const nodes = await engine.get<ListedNode[]>('/nodes');
     const availability = Object.fromEntries(nodes.map((node) => [nodeName(node), node.Spec.Availability]));
-    const record = await saveNext(fleet, hosts, {
-      format: 1,
-      serial: 0,
-      keyDigest: key && digestOf(key),
-      availability,
-      layout: {},
-      volumes: [],
-    });
+    const record = await saveNext(fleet, hosts, firstRecord(key && digestOf(key), availability));
     await setAvailability(engine, (name) => (availability[name] === 'drain' ? 'drain' : 'pause'));
-    const now = await inspect(fleet, (await survey(fleet)).hosts, engine, images);
-    return { record, frozen: { ...now, swarm: { ...now.swarm, nodes } } };
+    const paused = await inspect(fleet, (await survey(fleet)).hosts, engine, images);
+    return { record, frozen: { ...paused, swarm: { ...paused.swarm, nodes } } };
   });
 }
 
@@ -161,7 +212,8 @@ function offeringUndo<T>(work: Promise<T>): Promise<T> {
 async function awaitStart({ fleet }: Run, hosts: Survey['hosts'], record: TakeoverRecord): Promise<void> {
   const manager = hosts.find((host) => isManager(host) || host.engineSwarm.ControlAvailable)!.name;
   const hint = '"shoal service why NAME" on a manager says why';
-  const moves = new ContainerMoves(fleet, hosts, record.areContainersStarted ? {} : record.containers);
+  const unstarted = hasEntered(record, 'containers-started') ? {} : record.containers;
+  const moves = new ContainerMoves(fleet, hosts, unstarted);
   await moves.start('stopped');
   await offeringUndo(
     fleet.step(manager, 'waiting for the services', ({ api }) =>
@@ -169,7 +221,7 @@ async function awaitStart({ fleet }: Run, hosts: Survey['hosts'], record: Takeov
     ),
   );
   await moves.start('failed');
-  await saveNext(fleet, hosts, { ...record, areContainersStarted: true });
+  await saveNext(fleet, hosts, withPhase(record, 'containers-started'));
 }
 
 function isManager({ swarm }: HostFacts): boolean {

@@ -37,15 +37,17 @@ import {
   undoConstraints,
   withUndoConstraints,
 } from './layout.ts';
-import { canBeTagged, prunedImages, tagPrunedImages } from './local-images.ts';
+import { canBeTagged, type PrunedImage, prunedImages, tagPrunedImages } from './local-images.ts';
 import { engineFault } from './losses.ts';
 import {
   type EngineHost,
+  hasEntered,
   hasLeft,
   newestRecord,
   type Survey,
   type TakeoverRecord,
   undoFaults,
+  withPhase,
 } from './record.ts';
 import { byHost, returningContainers } from './standalone.ts';
 
@@ -58,85 +60,109 @@ const startHint =
 
 export async function undo(run: Run): Promise<void> {
   const { fleet } = run;
-  const found = await survey(fleet);
-  const record = newestRecord(found.hosts);
-  if (!record) {
-    const gone = found.hosts.filter(hasLeft);
-    fleet.refuse(gone.map(({ name }) => `${name}: it has no saved state of a Swarm`));
-    const manager = found.hosts.find((host) => host.engineSwarm.ControlAvailable && !engineFault(host));
-    if (manager && !run.isDryRun) await removeReader(fleet, found.hosts, fleet.host(manager.name).engine);
-    return print('There is nothing to undo: these hosts are in their Swarm.');
-  }
-  await checkUndo(run, found, record);
-  const pruned = await prunedImages(fleet, found, record);
-  const restored = found.hosts.filter(hasLeft).map(({ name }) => name);
-  printPlan(
-    [
-      ...(found.hosts.some(isMember) ? ['stop all tasks, and dissolve the Shoal cluster'] : []),
-      ...planSocket(found.hosts, run.release, 'engine').steps,
-      ...(restored.length > 0
-        ? [
-            `${shortList(restored)}: restart Docker with the Swarm’s state, which also restarts standalone containers`,
-          ]
-        : []),
-      'start each task of the Swarm on the node that has its data, and reconnect the standalone containers',
-    ],
-    [
-      'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
-      ...(found.hosts.some((host) => returningContainers(host, record).length > 0)
-        ? [
-            'standalone containers get new addresses, unless they had chosen one with --ip before the takeover',
-          ]
-        : []),
-      ...pruned
-        .filter((one) => !canBeTagged(one))
-        .map(
-          ({ host, service, image, copy }) =>
-            `${host} no longer has ${image}. If the Swarm can’t pull it, run "docker service update --no-resolve-image --image ${copy} ${service}" while this command waits`,
-        ),
-    ],
-  );
+  const facts = await survey(fleet);
+  const record = newestRecord(facts.hosts);
+  if (!record) return undoPreparation(run, facts.hosts);
+  await checkUndo(run, facts, record);
+  const pruned = await prunedImages(fleet, facts, record);
+  printPlan(undoSteps(run, facts.hosts), undoNotes(facts.hosts, record, pruned));
   if (run.isDryRun) return;
   const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
   if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
   await tagPrunedImages(fleet, pruned);
-  await bringBack(run, found, record, key);
+  await bringBack(run, facts, record, key);
   print(
     'The Swarm runs again. Shoal and its firewall rules stay; "apt-get purge shoal" removes the package.',
   );
 }
 
-export async function checkUndo({ fleet, clock }: Run, found: Survey, record: TakeoverRecord): Promise<void> {
+/** A takeover that ended before its first record can only have left the reader of the secrets behind. */
+async function undoPreparation({ fleet, isDryRun }: Run, hosts: readonly EngineHost[]): Promise<void> {
+  fleet.refuse(hosts.filter(hasLeft).map(({ name }) => `${name}: it has no saved state of a Swarm`));
+  const manager = hosts.find((host) => host.engineSwarm.ControlAvailable && !engineFault(host));
+  if (manager && !isDryRun) await removeReader(fleet, hosts, fleet.host(manager.name).engine);
+  print('There is nothing to undo: these hosts are in their Swarm.');
+}
+
+function undoSteps({ release }: Run, hosts: readonly EngineHost[]): string[] {
+  const steps: string[] = [];
+  if (hosts.some(isMember)) steps.push('stop all tasks, and dissolve the Shoal cluster');
+  steps.push(...planSocket(hosts, release, 'engine').steps);
+  const restored = hosts.filter(hasLeft).map(({ name }) => name);
+  if (restored.length > 0)
+    steps.push(
+      `${shortList(restored)}: restart Docker with the Swarm’s state, which also restarts standalone containers`,
+    );
+  steps.push(
+    'start each task of the Swarm on the node that has its data, and reconnect the standalone containers',
+  );
+  return steps;
+}
+
+function undoNotes(
+  hosts: readonly EngineHost[],
+  record: TakeoverRecord,
+  pruned: readonly PrunedImage[],
+): string[] {
+  const notes = [
+    'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
+  ];
+  if (hosts.some((host) => returningContainers(host, record).length > 0))
+    notes.push(
+      'standalone containers get new addresses, unless they had chosen one with --ip before the takeover',
+    );
+  const missing = pruned.filter((image) => !canBeTagged(image));
+  for (const { host, service, image, copy } of missing)
+    notes.push(
+      `${host} no longer has ${image}. If the Swarm can’t pull it, run "docker service update --no-resolve-image --image ${copy} ${service}" while this command waits`,
+    );
+  return notes;
+}
+
+export async function checkUndo({ fleet, clock }: Run, facts: Survey, record: TakeoverRecord): Promise<void> {
   const list = async <T>(path: string) =>
-    found.cluster ? fleet.host(found.cluster.manager).api.get<T[]>(path) : [];
+    facts.cluster ? fleet.host(facts.cluster.manager).api.get<T[]>(path) : [];
   const objects = {
     volumes: await list<ListedVolume>('/swarm/volumes'),
     networks: await list<NetworkResource>('/networks'),
   };
   fleet.refuse(
-    undoFaults(record, found, objects, clock.now()),
+    undoFaults(record, facts, objects, clock.now()),
     'the Swarm can’t be brought back, and nothing was changed',
   );
 }
 
 export async function bringBack(
-  { fleet, release }: Run,
-  found: Survey,
+  run: Run,
+  facts: Survey,
   before: TakeoverRecord,
   UnlockKey: string | undefined,
 ): Promise<void> {
-  const { hosts } = found;
-  const record = before.isUndoing ? before : await recordUndo(fleet, found, before);
-  const moves = new ContainerMoves(fleet, hosts, record.containers);
-  if (found.cluster) await stopTasks(fleet, hosts, found.cluster);
+  const { fleet } = run;
+  const record = hasEntered(before, 'undoing') ? before : await recordUndo(fleet, facts, before);
+  await leaveShoal(run, facts, record);
+  // A worker's Docker starts slowly while the managers are locked, so no host waits for another.
+  await together(facts.hosts.map((host) => restore(fleet, host, record, UnlockKey)));
+  await startSwarm(fleet, facts.hosts, record);
+}
+
+async function leaveShoal(
+  { fleet, release }: Run,
+  { hosts, cluster }: Survey,
+  record: TakeoverRecord,
+): Promise<void> {
+  if (cluster) await stopTasks(fleet, hosts, cluster);
   // A container is left alone if its host is back in the Swarm, or has never left it.
   const stranded = new ContainerMoves(fleet, hosts.filter(hasLeft), record.containers);
   await stranded.stop();
   await stranded.disconnect();
   await dissolve(fleet, hosts);
   await switchSockets(fleet, planSocket(hosts, release, 'engine'));
-  // A worker's Docker starts slowly while the managers are locked, so no host waits for another.
-  await together(hosts.map((host) => restore(fleet, host, record, UnlockKey)));
+}
+
+/** Starts the tasks and the standalone containers, and then removes the record. */
+async function startSwarm(fleet: Fleet, hosts: readonly EngineHost[], record: TakeoverRecord): Promise<void> {
+  const moves = new ContainerMoves(fleet, hosts, record.containers);
   const manager = await managerOf(fleet, hosts);
   await fleet.step(manager, 'starting the Swarm’s tasks', async (remote) => {
     const { engine } = remote;
@@ -150,16 +176,20 @@ export async function bringBack(
     await untilStarted(fleet, manager, engine, record.layout, startHint);
     await moves.start('failed');
     // Docker Swarm stops scheduling a waiting task when its service changes, so this comes after the wait.
-    for (const { Spec } of (await readWorkload(engine)).services) {
-      if (!record.layout[Spec.Name]?.hosts) continue;
-      await change(engine, Spec.Name, record.layout, { constraints: [] });
-      // Otherwise `docker service rollback` would return to the constraints.
-      await change(engine, Spec.Name, record.layout, {});
-    }
+    await removeUndoConstraints(engine, record.layout);
     await together(
       hosts.map(({ name, engineRoot }) => fleet.host(name).run(takeoverCommand('forget', engineRoot))),
     );
   });
+}
+
+async function removeUndoConstraints(engine: ApiClient, layout: Layout): Promise<void> {
+  for (const { Spec } of (await readWorkload(engine)).services) {
+    if (!layout[Spec.Name]?.hosts) continue;
+    await change(engine, Spec.Name, layout, { constraints: [] });
+    // Otherwise `docker service rollback` would return to the constraints.
+    await change(engine, Spec.Name, layout, {});
+  }
 }
 
 /** Records the hosts on which the tasks ran last, because that is where their newest data is, and the containers that use the networks now. */
@@ -168,18 +198,16 @@ async function recordUndo(
   { hosts, cluster }: Survey,
   before: TakeoverRecord,
 ): Promise<TakeoverRecord> {
-  const now: Layout = cluster ? layoutOf(await readWorkload(fleet.host(cluster.manager).api)) : {};
+  const underShoal: Layout = cluster ? layoutOf(await readWorkload(fleet.host(cluster.manager).api)) : {};
   const layouts = Object.entries(before.layout).map(([name, old]) => [
     name,
-    { ...old, hosts: old.hosts?.map((host, index) => now[name]?.hosts?.[index] ?? host) },
+    { ...old, hosts: old.hosts?.map((host, index) => underShoal[name]?.hosts?.[index] ?? host) },
   ]);
-  return saveNext(fleet, hosts, {
-    ...before,
-    layout: Object.fromEntries(layouts),
-    // Before the import, a container may be between two networks.
-    ...(before.isImported && { containers: byHost(hosts, (host) => returningContainers(host, before)) }),
-    isUndoing: true,
-  });
+  let record: TakeoverRecord = { ...before, layout: Object.fromEntries(layouts) };
+  // Before the import, a container may be between two networks.
+  if (hasEntered(before, 'imported'))
+    record = { ...record, containers: byHost(hosts, (host) => returningContainers(host, before)) };
+  return saveNext(fleet, hosts, withPhase(record, 'undoing'));
 }
 
 async function stopTasks(fleet: Fleet, hosts: readonly EngineHost[], cluster: ClusterFacts): Promise<void> {
@@ -192,17 +220,16 @@ async function stopTasks(fleet: Fleet, hosts: readonly EngineHost[], cluster: Cl
 }
 
 async function dissolve(fleet: Fleet, hosts: readonly EngineHost[]): Promise<void> {
-  // Workers go first, because they report to the managers.
-  for (const isManager of [false, true]) {
-    const members = hosts.filter((host) => isMember(host) && !!host.swarm?.ControlAvailable === isManager);
-    await together(
-      members.map(({ name }) =>
-        fleet.step(name, 'leaving the Shoal cluster', ({ api }) =>
-          api.post('/swarm/leave', undefined, { force: 'true' }),
-        ),
-      ),
+  const members = hosts.filter(isMember);
+  const workers = members.filter(({ swarm }) => !swarm?.ControlAvailable);
+  const managers = members.filter(({ swarm }) => swarm?.ControlAvailable);
+  const leave = ({ name }: EngineHost) =>
+    fleet.step(name, 'leaving the Shoal cluster', ({ api }) =>
+      api.post('/swarm/leave', undefined, { force: 'true' }),
     );
-  }
+  // Workers go first, because they report to the managers.
+  await together(workers.map(leave));
+  await together(managers.map(leave));
 }
 
 async function restore(
@@ -251,7 +278,7 @@ async function startTasks(
   const { engine } = remote;
   const { nodes } = await readWorkload(engine);
   // The nodes get their availability back last, so the Swarm is then either untouched or has had all rounds.
-  const isComplete = nodes.every(
+  const hasScaled = nodes.every(
     ({ Description, Spec }) => Spec.Availability === availability[Description.Hostname],
   );
   const allow = (hostname?: string) =>
@@ -259,18 +286,18 @@ async function startTasks(
       availability[name] === 'drain' ? 'drain' : name === hostname ? 'active' : 'pause',
     );
   await allow();
-  const services = stoppedServices(await readWorkload(engine), layout, isComplete);
+  const services = stoppedServices(await readWorkload(engine), layout, { hasScaled });
   const stopped = services.map(({ Spec }) => Spec.Name);
-  for (const one of services)
-    await change(engine, one.Spec.Name, layout, {
+  for (const service of services)
+    await change(engine, service.Spec.Name, layout, {
       replicas: 0,
-      constraints: undoConstraints(one, layout, nodes),
+      constraints: undoConstraints(service, layout, nodes),
     });
   // Two tasks must never write to one volume.
   await fleet.until(remote, assignTimeoutMs, async () => {
-    const now = await readWorkload(engine);
-    const ids = now.services.filter(({ Spec }) => stopped.includes(Spec.Name)).map(({ ID }) => ID);
-    return now.tasks.some((task) => ids.includes(task.ServiceID) && isLive(task))
+    const workload = await readWorkload(engine);
+    const ids = workload.services.filter(({ Spec }) => stopped.includes(Spec.Name)).map(({ ID }) => ID);
+    return workload.tasks.some((task) => ids.includes(task.ServiceID) && isLive(task))
       ? 'services are scaling down'
       : undefined;
   });

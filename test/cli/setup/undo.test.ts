@@ -9,13 +9,33 @@ import {
   undoConstraints,
   withUndoConstraints,
 } from '../../../cli/setup/takeover/layout.ts';
-import { type TakeoverRecord, undoFaults } from '../../../cli/setup/takeover/record.ts';
+import {
+  firstRecord,
+  hasEntered,
+  type TakeoverRecord,
+  undoFaults,
+  withPhase,
+} from '../../../cli/setup/takeover/record.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { clusterOf, member } from './hosts.ts';
 import { host, inspection, mounting, overlay, service, task, tool, volume } from './swarms.ts';
 
 describe('setup: the way back to a Swarm', () => {
+  it('stores the phases in the fields of format 1', () => {
+    let stored = firstRecord('digest', { h1: 'active' });
+    for (const phase of ['imported', 'containers-started', 'undoing'] as const) {
+      assert.equal(hasEntered(stored, phase), false);
+      stored = withPhase(stored, phase);
+      assert.equal(hasEntered(stored, phase), true);
+    }
+    assert.equal(
+      JSON.stringify(stored),
+      '{"format":1,"serial":0,"keyDigest":"digest","availability":{"h1":"active"},"layout":{},"volumes":[],' +
+        '"isImported":true,"areContainersStarted":true,"isUndoing":true}',
+    );
+  });
+
   it('records the host of each replica, and none for a service that has ended', () => {
     const services = [service('db', mounting('v{{.Task.Slot}}'), { Replicas: 3 }), service('once')];
     const tasks = [task('db', 1, 2), task('db', 2, 1), task('once', 1, 1, 'complete')];
@@ -51,7 +71,7 @@ describe('setup: the way back to a Swarm', () => {
     const tasks = [{ ...task('waits', 1, 1), Status: { State: 'pending' } }, task('runs', 1, 1)];
     const layout = Object.fromEntries(services.map(({ ID }) => [ID, { running: 1, hosts: ['h1'] }]));
     const stopped = (hasScaled: boolean) =>
-      stoppedServices(inspection({ services, tasks }).swarm, layout, hasScaled).map(({ ID }) => ID);
+      stoppedServices(inspection({ services, tasks }).swarm, layout, { hasScaled }).map(({ ID }) => ID);
     assert.deepEqual([stopped(false), stopped(true)], [['waits', 'scaled'], ['waits']]);
   });
 
