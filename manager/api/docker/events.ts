@@ -2,7 +2,7 @@
  * GET /events: past and future events of the cluster and of this node's engine. Cluster events have the format of Docker's swarm events. The store keeps
  * the most recent cluster events (see EventLog).
  */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClusterEvent, Commit } from '../../model/store-event.ts';
@@ -17,7 +17,6 @@ import {
 import { type Filters, filterValues, hasLabels, matchesExactly, readFilters } from '../http/filters.ts';
 import { apiVersion, query, requestedVersion } from '../http/request.ts';
 import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { lastKnownCluster } from './last-known-cluster.ts';
 import { readTime } from './logs.ts';
 
@@ -36,7 +35,7 @@ const nameFilters = [
   ...['container', 'image', 'volume', 'plugin', 'daemon'],
 ];
 
-export function addEventHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
+export function addEventHandlers(router: Router, host: ApiHost, engine: EngineClient): void {
   router.get('/events', (request, response) =>
     streamResponse(response, (stream) => sendEvents(host, engine, request, stream)),
   );

@@ -1,5 +1,5 @@
 /** /services/{id}/logs and /tasks/{id}/logs: log lines from all nodes that run the tasks, as one stream. */
-import type { Request, Response } from 'express';
+import type { Request, Response, Router } from 'express';
 import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { nodeIdLabel, serviceIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
@@ -11,12 +11,11 @@ import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { apiVersion, looseFlag, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 
 /** From this API version on, the content type says whether stdout and stderr are sent in separate frames. */
 const typedStreamMinor = 42;
 
-export function addLogHandlers(router: ApiRouter, host: ApiHost): void {
+export function addLogHandlers(router: Router, host: ApiHost): void {
   router.get('/services/:id/logs', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const service = lookup(cluster.store, 'service', pathParameter(request, 'id'));

@@ -1,5 +1,5 @@
 /** /networks: the networks of the cluster and of this node's engine in one list. */
-import type { Request, Response } from 'express';
+import type { Request, Response, Router } from 'express';
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -47,7 +47,6 @@ import {
   strictFlag,
   uncheckedBody,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { type NetworkCreateRequest, readNetworkCreate } from '../validation/cluster-schema.ts';
 import type { Warn } from '../validation/fields.ts';
 import { checkNetwork } from '../validation/network-validation.ts';
@@ -65,7 +64,7 @@ interface Call {
   readonly response: Response;
 }
 
-export function addNetworkHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
+export function addNetworkHandlers(router: Router, host: ApiHost, engine: EngineClient): void {
   const handler = (handle: (call: Call) => Promise<void>) => (request: Request, response: Response) =>
     handle({ host, engine, request, response });
   router.get('/networks', async (request, response) => {
@@ -76,9 +75,10 @@ export function addNetworkHandlers(router: ApiRouter, host: ApiHost, engine: Eng
     response.json({ NetworksDeleted: await pruneNetworks(host, engine, request) });
   });
   router.get('/networks/:id', handler(inspectNetwork));
-  router.answer('post', '/networks/:id/remove/plan', ({ store }, request) => {
+  router.post('/networks/:id/remove/plan', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const network = lookup(store, 'network', pathParameter(request, 'id'));
-    return actionPlan(networkRemoval(network), () => requireUnused(store, network));
+    response.json(actionPlan(networkRemoval(network), () => requireUnused(store, network)));
   });
   router.delete('/networks/:id', handler(removeNetwork));
   for (const verb of ['connect', 'disconnect'] as const) {

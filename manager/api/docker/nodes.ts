@@ -1,6 +1,6 @@
 /** Handlers for /nodes. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
 import { hasVote, nodeName } from '../../../proto/objects/node.ts';
@@ -39,14 +39,13 @@ import {
   warningInLog,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
 import { nodeRemoval } from '../validation/removal-intents.ts';
 
 const roles: readonly NodeRole[] = ['worker', 'manager'];
 const availabilities: readonly NodeAvailability[] = ['active', 'pause', 'drain'];
 
-export function addNodeHandlers(router: ApiRouter, host: ApiHost): void {
+export function addNodeHandlers(router: Router, host: ApiHost): void {
   router.get('/nodes', async (request, response) => {
     const filters = readFilters(request);
     const { store } = await managedCluster(host, request);
@@ -55,14 +54,16 @@ export function addNodeHandlers(router: ApiRouter, host: ApiHost): void {
       listNodes(store, filters).map((node) => nodeResponse(store, node)),
     );
   });
-  router.answer('get', '/nodes/:id', (cluster, request) =>
-    nodeResponse(cluster.store, lookupNode(cluster, pathParameter(request, 'id'))),
-  );
+  router.get('/nodes/:id', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(nodeResponse(cluster.store, lookupNode(cluster, pathParameter(request, 'id'))));
+  });
   router.post('/nodes/:id/update', async (request, response) => {
     await updateNode(host, request);
     response.status(200).end();
   });
-  router.answer('post', '/nodes/:id/promote', async (cluster, request) => {
+  router.post('/nodes/:id/promote', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const { demote } = request.query;
     if (typeof demote !== 'string' || demote === '') {
@@ -73,17 +74,21 @@ export function addNodeHandlers(router: ApiRouter, host: ApiHost): void {
     plan();
     await requireReachable(cluster, node);
     await commit(cluster, plan());
+    response.end();
   });
   const removalOf = ({ store }: ManagedCluster, request: Request, node: ClusterNode) =>
     removal(store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host));
-  router.answer('post', '/nodes/:id/remove/plan', (cluster, request) => {
+  router.post('/nodes/:id/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathParameter(request, 'id'));
-    return actionPlan(nodeRemoval(cluster.store, node), () => removalOf(cluster, request, node));
+    response.json(actionPlan(nodeRemoval(cluster.store, node), () => removalOf(cluster, request, node)));
   });
-  router.answer('delete', '/nodes/:id', async (cluster, request) => {
+  router.delete('/nodes/:id', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     requireShownPlan(request, () => nodeRemoval(cluster.store, node));
     await commit(cluster, removalOf(cluster, request, node));
+    response.end();
   });
 }
 

@@ -1,6 +1,6 @@
 /** Handlers for /secrets and /configs. Both kinds share the same rules, except for those in `differences`. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/objects/objects.ts';
@@ -35,7 +35,6 @@ import {
   versionParameter,
   warningInLog,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import type { ReadOptions } from '../validation/fields.ts';
 import { dataRemoval } from '../validation/removal-intents.ts';
@@ -57,7 +56,7 @@ const differences: Readonly<Record<DataKind, Difference>> = {
   config: { readSpec: readConfigSpec, checkSpec: checkConfig, toResponse: (config) => config },
 };
 
-export function addSecretAndConfigHandlers(router: ApiRouter, host: ApiHost): void {
+export function addSecretAndConfigHandlers(router: Router, host: ApiHost): void {
   for (const kind of ['secret', 'config'] as const) {
     const { toResponse } = differences[kind];
     router.get(`/${kind}s`, async (request, response) => {
@@ -69,16 +68,18 @@ export function addSecretAndConfigHandlers(router: ApiRouter, host: ApiHost): vo
       const ID = await createObject(host, kind, request);
       response.status(201).json({ ID });
     });
-    router.answer('get', `/${kind}s/:id`, ({ store }, request) =>
-      toResponse(lookup(store, kind, pathParameter(request, 'id'))),
-    );
+    router.get(`/${kind}s/:id`, async (request, response) => {
+      const { store } = await managedCluster(host, request);
+      response.json(toResponse(lookup(store, kind, pathParameter(request, 'id'))));
+    });
     router.post(`/${kind}s/:id/update`, async (request, response) => {
       await updateLabels(host, kind, request);
       response.status(200).end();
     });
-    router.answer('post', `/${kind}s/:id/remove/plan`, ({ store }, request) => {
+    router.post(`/${kind}s/:id/remove/plan`, async (request, response) => {
+      const { store } = await managedCluster(host, request);
       const object = lookup(store, kind, pathParameter(request, 'id'));
-      return actionPlan(dataRemoval(store, kind, object), () => requireUnused(store, kind, object));
+      response.json(actionPlan(dataRemoval(store, kind, object), () => requireUnused(store, kind, object)));
     });
     router.delete(`/${kind}s/:id`, async (request, response) => {
       await removeObject(host, kind, request);

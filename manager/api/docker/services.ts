@@ -1,6 +1,6 @@
 /** Handlers for /services. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
@@ -48,7 +48,6 @@ import {
   versionParameter,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import {
   expiringLoginWarnings,
@@ -64,7 +63,7 @@ import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.t
 /** The first API version in which the list of services can include each service's status. */
 const statusMinor = 41;
 
-export function addServiceHandlers(router: ApiRouter, host: ApiHost): void {
+export function addServiceHandlers(router: Router, host: ApiHost): void {
   router.get('/services', async (request, response) => {
     const filters = readFilters(request);
     const withStatus = apiVersion(request) >= statusMinor && strictFlag(request, 'status');
@@ -99,16 +98,20 @@ export function addServiceHandlers(router: ApiRouter, host: ApiHost): void {
     const { cluster, changes, warnings } = await planUpdate(host, request);
     response.json({ Warnings: warnings, ...buildPlan(cluster, changes, warnings) });
   });
-  router.answer('get', '/services/:id/runs', ({ store }, request) =>
-    runsOf(store, lookup(store, 'service', pathParameter(request, 'id'))),
-  );
-  router.answer('post', '/services/:id/remove/plan', (cluster, request) =>
-    buildRemovalPlan(cluster, removal(cluster.store, request), null),
-  );
-  router.answer('delete', '/services/:id', async (cluster, request) => {
+  router.get('/services/:id/runs', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(runsOf(store, lookup(store, 'service', pathParameter(request, 'id'))));
+  });
+  router.post('/services/:id/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(buildRemovalPlan(cluster, removal(cluster.store, request), null));
+  });
+  router.delete('/services/:id', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const changes = removal(cluster.store, request);
     requireShownPlan(request, () => buildRemovalPlan(cluster, changes, null));
     await commit(cluster, changes);
+    response.end();
   });
 }
 

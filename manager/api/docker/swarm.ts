@@ -1,6 +1,6 @@
 /** /swarm: the cluster's settings, and this node's membership in it. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
@@ -41,7 +41,6 @@ import {
   versionParameter,
   warningInLog,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import {
   readInit,
   readJoin,
@@ -59,14 +58,16 @@ const minimumHeartbeatNs = 10e6;
 const minimumCertificateExpiryNs = 3600e9;
 const defaultSubnetSize = 24;
 
-export function addSwarmHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/swarm', (cluster) =>
-    clusterResponse(clusterObject(cluster.store), { tokens: true }),
-  );
-  router.answer('get', '/swarm/unlockkey', ({ store }) => {
+export function addSwarmHandlers(router: Router, host: ApiHost): void {
+  router.get('/swarm', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(clusterResponse(clusterObject(cluster.store), { tokens: true }));
+  });
+  router.get('/swarm/unlockkey', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const cluster = clusterObject(store);
     const isLocking = cluster.Spec.EncryptionConfig.AutoLockManagers;
-    return { UnlockKey: isLocking ? (cluster.Private.UnlockKey ?? '') : '' };
+    response.json({ UnlockKey: isLocking ? (cluster.Private.UnlockKey ?? '') : '' });
   });
   router.post('/swarm/init', async (request, response) => {
     const init = initForVersion(jsonBody(request), apiVersion(request));

@@ -1,7 +1,7 @@
 /** /_ping, /version and /info, which clients request first. */
 import type { IncomingHttpHeaders } from 'node:http';
 import os from 'node:os';
-import type { Response } from 'express';
+import type { Response, Router } from 'express';
 import type { SwarmInfo } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
@@ -11,11 +11,10 @@ import { minimumMinor } from '../../../proto/runtime/version.ts';
 import type { ApiHost, EngineFacts, ManagedCluster, Membership } from '../api-host.ts';
 import { clusterResponse } from '../http/object-responses.ts';
 import { type RequestScope, scopeOf } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 
 const engineTimeoutMs = 10_000;
 
-export function addSystemHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
+export function addSystemHandlers(router: Router, host: ApiHost, engine: EngineClient): void {
   // Express uses the same handler for HEAD.
   router.get('/_ping', async (_request, response) => {
     pingHeaders(response, host.membership(), await engine.ping());

@@ -1,5 +1,6 @@
 /** Handlers for /tasks. */
 
+import type { Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
@@ -23,9 +24,8 @@ import { lookup, lookupNode } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
 import { commit, managedCluster, pathParameter } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 
-export function addTaskHandlers(router: ApiRouter, host: ApiHost): void {
+export function addTaskHandlers(router: Router, host: ApiHost): void {
   router.get('/tasks', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
@@ -34,9 +34,10 @@ export function addTaskHandlers(router: ApiRouter, host: ApiHost): void {
       listTasks(cluster, filters).map((task) => taskResponse(cluster.store, task, host.clock.now())),
     );
   });
-  router.answer('get', '/tasks/:id', ({ store }, request) =>
-    taskResponse(store, lookup(store, 'task', pathParameter(request, 'id')), host.clock.now()),
-  );
+  router.get('/tasks/:id', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(taskResponse(store, lookup(store, 'task', pathParameter(request, 'id')), host.clock.now()));
+  });
   // Not part of Docker's API. The orchestrator creates the new task.
   router.post('/tasks/:id/restart', async (request, response) => {
     await retryOnConflict(async () =>

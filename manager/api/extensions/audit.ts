@@ -1,12 +1,12 @@
 /** GET /audit: the cluster's audit records, oldest first. Not part of Docker's API. */
+import type { Router } from 'express';
 import { type AuditRecord, auditResults } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiHost } from '../api-host.ts';
 import { readTime } from '../docker/logs.ts';
 import { managedCluster, query } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 
-export function addAuditHandlers(router: ApiRouter, host: ApiHost): void {
+export function addAuditHandlers(router: Router, host: ApiHost): void {
   router.get('/audit', async (request, response) => {
     const [user, object = '', result, limit] = ['user', 'object', 'result', 'limit'].map((name) =>
       query(request, name),

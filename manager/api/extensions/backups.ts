@@ -2,19 +2,18 @@
  * /swarm/backup returns the cluster as one encrypted file, and /swarm/restore creates a cluster from that file. Not part of
  * Docker's API. The key is sent in a header, like registry credentials, and the file is the plain body.
  */
-import { type Request, raw } from 'express';
+import { type Request, type Router, raw } from 'express';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiHost, RestoreRequest } from '../api-host.ts';
 import { managedCluster, query } from '../http/request.ts';
 import { streamResponse } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 
 const keyHeader = 'x-shoal-backup-key';
 const maximumFileBytes = 2 ** 31 - 1;
 const defaultAwaitMs = 10 * 60_000;
 
 /** These handlers must be installed before the middleware that limits and reads request bodies. */
-export function addBackupHandlers(router: ApiRouter, host: ApiHost): void {
+export function addBackupHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
     // Clients of 0.5.0 open the backup before they save it, and name no format.

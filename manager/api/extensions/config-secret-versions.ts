@@ -2,7 +2,7 @@
  * Creates and rolls back versions of configs and secrets: POST /configs/ID/versions with {"Data": base64}, POST
  * /configs/ID/rollback, and the same for secrets. Docker's API has neither request, and can only update labels.
  */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import {
@@ -16,13 +16,12 @@ import { checkBackupSecret } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { idMaker, jsonBody, managedCluster, pathParameter } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 /** The maximum number of attempts for a rotation that conflicts with a concurrent change of a service. */
 const maximumAttempts = 5;
 
-export function addDataVersionHandlers(router: ApiRouter, host: ApiHost): void {
+export function addDataVersionHandlers(router: Router, host: ApiHost): void {
   for (const kind of ['config', 'secret'] as const) {
     router.post(`/${kind}s/:id/versions`, async (request, response) => {
       const Data = readData(kind, jsonBody(request));

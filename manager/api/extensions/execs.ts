@@ -7,7 +7,7 @@
 import { on } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type Duplex, PassThrough } from 'node:stream';
-import type { Request, RequestHandler, Response } from 'express';
+import type { Request, RequestHandler, Response, Router } from 'express';
 import type { WebSocket } from 'ws';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
@@ -29,7 +29,6 @@ import { lookupTask } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { taskIdIn } from '../request-destination.ts';
 
 const maxPayload = 1024 * 1024;
@@ -59,7 +58,7 @@ export function remoteTask(host: ApiHost, path: string): Task | undefined {
   return task && (task.NodeID !== nodeId || path.startsWith(`/containers/${id}/`)) ? task : undefined;
 }
 
-export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
+export function addExecHandlers(router: Router, host: ApiHost): void {
   const create: RequestHandler = async (request, response) => {
     const cluster = await managedCluster(host, request);
     const command = readForward(jsonBody(request)) ?? readCommand(jsonBody(request));
@@ -74,14 +73,15 @@ export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
   router.post('/tasks/:id/exec', create);
   router.post('/containers/:id/exec', create);
   // Docker's CLI inspects a container before it runs a command in it. `docker inspect TASK` asks the same, and expects the task's fields.
-  router.answer('get', '/containers/:id/json', ({ store }, request) => {
+  router.get('/containers/:id/json', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const name = pathParameter(request, 'id');
     const task = lookupTask(store, remoteTask(host, request.path)?.ID ?? name);
     // Go doesn't tell `ID` from `Id`, and takes the later one.
-    return {
+    response.json({
       ...(name === task.ID && taskResponse(store, task, host.clock.now())),
       ...containerAnswer(store, task),
-    };
+    });
   });
   router.post('/exec/:id/start', async (request, response) => {
     const id = pathParameter(request, 'id');
@@ -91,12 +91,15 @@ export function addExecHandlers(router: ApiRouter, host: ApiHost): void {
     await commands.start(id, { write: async () => {}, end: () => {} }, { detach: true });
     response.status(200).end();
   });
-  router.answer('post', '/exec/:id/resize', async ({ commands }, request) => {
+  router.post('/exec/:id/resize', async (request, response) => {
+    const { commands } = await managedCluster(host, request);
     await commands.resize(pathParameter(request, 'id'), sizeOf(request, 'h'), sizeOf(request, 'w'));
+    response.end();
   });
-  router.answer('get', '/exec/:id/json', ({ commands }, request) =>
-    factsAnswer(commands, pathParameter(request, 'id')),
-  );
+  router.get('/exec/:id/json', async (request, response) => {
+    const { commands } = await managedCluster(host, request);
+    response.json(factsAnswer(commands, pathParameter(request, 'id')));
+  });
 }
 
 /** Describes a task's container on another node from the cluster's store, with fewer fields than its engine would return. */

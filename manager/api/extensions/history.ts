@@ -1,12 +1,13 @@
 /** Handlers for /services/{id}/history, /stacks/{name}/history and rollbacks to a history entry. Not part of Docker's API. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
+import type { View } from '../../model/view.ts';
 import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
 import { verdictOf } from '../../stack/verdict.ts';
@@ -23,14 +24,14 @@ import {
   strictFlag,
   versionParameter,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
 import { requireNewManagers } from '../validation/safeguards.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { buildStackPlan, commitStackChanges, stackSummaryAnswer } from './stacks.ts';
 
-export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/services/:id/history', ({ store }, request) => {
+export function addHistoryHandlers(router: Router, host: ApiHost): void {
+  router.get('/services/:id/history', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const service = lookup(store, 'service', pathParameter(request, 'id'));
     const entries = (service.Private.History ?? []).map(
       (one): HistoryEntry => ({
@@ -42,7 +43,7 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
         IsKept: store.get('revision', one.RevisionID) !== undefined,
       }),
     );
-    return entries.reverse();
+    response.json(entries.reverse());
   });
   router.post('/services/:id/rollback', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
@@ -54,31 +55,9 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
     const { cluster, changes } = await planServiceRollback(host, request);
     response.json(buildRemovalPlan(cluster, changes, null));
   });
-  router.answer('get', '/stacks/:name/history', ({ store }, request) => {
-    const name = pathParameter(request, 'name');
-    const services = store.find('service', 'stack', name);
-    if (!deployedStack(store, name) && services.length > 0) {
-      return inferredDeployments(services).map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false }));
-    }
-    const stack = lookup(store, 'stack', name);
-    if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
-    const isReady = (one: StackDeployment) =>
-      one.Outcome?.State === 'pending' &&
-      ['ready', 'good'].includes(verdictOf(store, one, { now: host.clock.now() }).kind);
-    return deploymentsOf(stack).map(
-      (one): HistoryEntry => ({
-        Number: one.Number ?? 0,
-        At: one.DeployedAt,
-        By: one.By ?? '',
-        What: one.What ?? '',
-        Updates: [{ Summary: one.What ?? '', Changes: [] }],
-        IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
-        Outcome: one.Outcome,
-        IsReady: isReady(one) || undefined,
-        ReturnsTo: one.ReturnsTo,
-        Backups: stack.Backups?.filter(({ Deployment }) => Deployment === one.Number),
-      }),
-    );
+  router.get('/stacks/:name/history', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(stackHistory(host, store, pathParameter(request, 'name')));
   });
   router.post('/stacks/:name/rollback', async (request, response) => {
     response.json(
@@ -90,6 +69,32 @@ export function addHistoryHandlers(router: ApiRouter, host: ApiHost): void {
     const cluster = await managedCluster(host, request);
     response.json(buildStackPlan(cluster, plan(cluster)));
   });
+}
+
+function stackHistory(host: ApiHost, store: View, name: string): HistoryEntry[] {
+  const services = store.find('service', 'stack', name);
+  if (!deployedStack(store, name) && services.length > 0) {
+    return inferredDeployments(services).map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false }));
+  }
+  const stack = lookup(store, 'stack', name);
+  if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
+  const isReady = (one: StackDeployment) =>
+    one.Outcome?.State === 'pending' &&
+    ['ready', 'good'].includes(verdictOf(store, one, { now: host.clock.now() }).kind);
+  return deploymentsOf(stack).map(
+    (one): HistoryEntry => ({
+      Number: one.Number ?? 0,
+      At: one.DeployedAt,
+      By: one.By ?? '',
+      What: one.What ?? '',
+      Updates: [{ Summary: one.What ?? '', Changes: [] }],
+      IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
+      Outcome: one.Outcome,
+      IsReady: isReady(one) || undefined,
+      ReturnsTo: one.ReturnsTo,
+      Backups: stack.Backups?.filter(({ Deployment }) => Deployment === one.Number),
+    }),
+  );
 }
 
 async function planServiceRollback(host: ApiHost, request: Request) {

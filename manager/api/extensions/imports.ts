@@ -1,6 +1,6 @@
 /** /swarm/import: imports another cluster's objects in one log entry. Not part of Docker's API. */
 
-import { raw } from 'express';
+import { type Router, raw } from 'express';
 import * as z from 'zod';
 import type { ImportBody, Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
@@ -11,7 +11,6 @@ import type { View } from '../../model/view.ts';
 import { type ImportedObjects, planImport } from '../../stack/cluster-import.ts';
 import type { ApiHost } from '../api-host.ts';
 import { commit, idMaker, managedCluster, uncheckedBody } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { readConfigSpec, readNetworkSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { check, objectId } from '../validation/fields.ts';
 import { withCredentials } from '../validation/registry-credentials.ts';
@@ -48,7 +47,7 @@ const importRequest = z.strictObject({
 type ImportRequest = ImportBody & { readonly DryRun: boolean };
 
 /** These handlers must be installed before the middleware that limits and reads request bodies. */
-export function addImportHandlers(router: ApiRouter, host: ApiHost): void {
+export function addImportHandlers(router: Router, host: ApiHost): void {
   router.post(
     '/swarm/import',
     raw({ type: () => true, limit: maximumBodyBytes }),

@@ -1,4 +1,5 @@
 /** Endpoints for `shoal doctor` (problems, checks of all hosts, safe repairs), the dry run of the cleanup policy, and reboots. */
+import type { Router } from 'express';
 import {
   checkClusterSettings,
   cleanupAfterLabel,
@@ -6,27 +7,37 @@ import {
   cleanupPolicyOf,
 } from '../../../proto/options/cluster-settings.ts';
 import { askedToRenew } from '../../ca/rotation.ts';
+import type { ApiHost } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
-import { commit, pathParameter, query, strictFlag } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
+import { commit, managedCluster, pathParameter, query, strictFlag } from '../http/request.ts';
 
-export function addMaintenanceHandlers(router: ApiRouter): void {
-  router.answer('get', '/swarm/problems', (cluster) => cluster.problems());
-  router.answer('get', '/swarm/checks', ({ maintenance }, request) =>
-    maintenance.checkHosts(strictFlag(request, 'wireguard')),
-  );
-  router.answer('post', '/nodes/:id/renew-certificate', async (cluster, request) => {
+export function addMaintenanceHandlers(router: Router, host: ApiHost): void {
+  router.get('/swarm/problems', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(cluster.problems());
+  });
+  router.get('/swarm/checks', async (request, response) => {
+    const { maintenance } = await managedCluster(host, request);
+    response.json(await maintenance.checkHosts(strictFlag(request, 'wireguard')));
+  });
+  router.post('/nodes/:id/renew-certificate', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     await commit(cluster, [askedToRenew(lookupNode(cluster, pathParameter(request, 'id')))]);
+    response.end();
   });
-  router.answer('post', '/nodes/:id/prune-images', async (cluster, request) => {
+  router.post('/nodes/:id/prune-images', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
-    return { Removed: await cluster.maintenance.pruneImages(ID) };
+    response.json({ Removed: await cluster.maintenance.pruneImages(ID) });
   });
-  router.answer('post', '/nodes/:id/reboot', async (cluster, request) => {
+  router.post('/nodes/:id/reboot', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
     await cluster.maintenance.reboot(ID, strictFlag(request, 'force'));
+    response.end();
   });
-  router.answer('get', '/nodes/:id/cleanup-plan', (cluster, request) => {
+  router.get('/nodes/:id/cleanup-plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
     const [after, minFree] = [query(request, 'after'), query(request, 'min-free')];
     const proposed = {
@@ -35,6 +46,6 @@ export function addMaintenanceHandlers(router: ApiRouter): void {
     };
     checkClusterSettings(proposed);
     const policy = cleanupPolicyOf({ Labels: { ...cluster.store.cluster()?.Spec.Labels, ...proposed } });
-    return cluster.maintenance.planCleanup(ID, policy);
+    response.json(await cluster.maintenance.planCleanup(ID, policy));
   });
 }

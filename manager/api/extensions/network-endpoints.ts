@@ -3,6 +3,7 @@
  * /nodes/{id}/network-difference shows how a node's kernel differs from the desired state. Not part of Docker's API.
  */
 
+import type { Router } from 'express';
 import type { NetworkDifference, NetworkEndpoints, Programming } from '../../../proto/api/networks.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
@@ -12,23 +13,25 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../../model/view.ts';
+import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
-import { pathParameter } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
+import { managedCluster, pathParameter } from '../http/request.ts';
 
-export function addNetworkEndpointHandlers(router: ApiRouter): void {
-  router.answer('get', '/networks/:id/endpoints', async ({ store, dataPlanes }, request) => {
+export function addNetworkEndpointHandlers(router: Router, host: ApiHost): void {
+  router.get('/networks/:id/endpoints', async (request, response) => {
+    const { store, dataPlanes } = await managedCluster(host, request);
     const network = lookup(store, 'network', pathParameter(request, 'id'));
-    return networkEndpoints(store, network, await dataPlanes.programmed(network.ID));
+    response.json(networkEndpoints(store, network, await dataPlanes.programmed(network.ID)));
   });
-  router.answer('get', '/nodes/:id/network-difference', async (cluster, request) => {
+  router.get('/nodes/:id/network-difference', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const { revision, operations } = await cluster.dataPlanes.ask(node.ID, { difference: {} });
-    return {
+    response.json({
       Node: nodeName(node),
       Version: Number(revision || 0),
       Operations: operations ?? [],
-    } satisfies NetworkDifference;
+    } satisfies NetworkDifference);
   });
 }
 

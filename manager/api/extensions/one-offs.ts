@@ -3,7 +3,7 @@
  * `ready`, and only then starts the task, so that no output is lost. The client renews a lease until it removes the job.
  */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import * as z from 'zod';
 import type { OneOffOverrides } from '../../../proto/api/services.ts';
 import { registryOf } from '../../../proto/images/references.ts';
@@ -32,7 +32,6 @@ import {
   unrestrictedCluster,
   warningInLog,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
@@ -57,27 +56,29 @@ const runRequest = z.strictObject({
     .default({}),
 });
 
-export function addOneOffHandlers(router: ApiRouter, host: ApiHost): void {
+export function addOneOffHandlers(router: Router, host: ApiHost): void {
   router.post('/services/run', async (request, response) => {
     response.status(201).json({ ID: (await createJob(host, request)).ID });
   });
-  router.answer('post', '/services/:id/lease', async ({ store }, request) => {
+  router.post('/services/:id/lease', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const { ID, Spec } = lookup(store, 'service', pathParameter(request, 'id'));
     requireOneOff(Spec);
     const fields = { UpdatedAt: new Date(host.clock.now()).toISOString() };
     // The caller's right to this service is already checked. A restricted commit would write an audit record every few seconds.
     await commit(await unrestrictedCluster(host), [{ op: 'merge', kind: 'service', id: ID, fields }]);
-    return {};
+    response.json({});
   });
   router.post('/tasks/:id/attach', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const Id = await createStream(cluster, waitingTask(cluster.store, request), 'attach', 'run');
     response.status(201).json({ Id });
   });
-  router.answer('post', '/tasks/:id/start', async (cluster, request) => {
+  router.post('/tasks/:id/start', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { ID } = waitingTask(cluster.store, request);
     await commit(cluster, [{ op: 'merge', kind: 'task', id: ID, fields: { DesiredState: 'complete' } }]);
-    return {};
+    response.json({});
   });
 }
 

@@ -2,6 +2,7 @@
  * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve routes. Also handles the requests
  * to read the log of routes, to retry a failed order and to renew certificates. Not part of Docker's API.
  */
+import type { Router } from 'express';
 import type { RouteList } from '../../../proto/api/routes.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -18,9 +19,8 @@ import {
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
 import { looseFlag, managedCluster, pathParameter, query, scopeOf } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 
-export function addRouteListHandlers(router: ApiRouter, host: ApiHost): void {
+export function addRouteListHandlers(router: Router, host: ApiHost): void {
   router.get('/swarm/routes', async (request, response) => {
     const filters = readFilters(request);
     checkFilters(filters, ['name', 'service', 'label', 'certificate']);
@@ -63,12 +63,13 @@ export function addRouteListHandlers(router: ApiRouter, host: ApiHost): void {
     if (changes.length > 0) await cluster.propose(changes);
     response.status(204).end();
   });
-  router.answer('post', '/swarm/routes/renew', async (cluster, request) => {
+  router.post('/swarm/routes/renew', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const changes = renewalChanges(
       cluster.store,
       looseFlag(request, 'all') ? 'all' : query(request, 'hosts').split(','),
     );
     if (changes.length > 0) await cluster.propose(changes);
-    return { Hosts: changes.map(({ id }) => id) };
+    response.json({ Hosts: changes.map(({ id }) => id) });
   });
 }

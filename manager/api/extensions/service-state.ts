@@ -1,5 +1,5 @@
 /** Handlers that change a service without changing its spec, so that a rollback's target stays the same. Not part of Docker's API. */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -10,9 +10,8 @@ import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { commit, managedCluster, pathParameter, query } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 
-export function addServiceStateHandlers(router: ApiRouter, host: ApiHost): void {
+export function addServiceStateHandlers(router: Router, host: ApiHost): void {
   const add = (
     verb: string,
     what: string,

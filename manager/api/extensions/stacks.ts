@@ -3,7 +3,7 @@
  * deployed has no stack object, only labels on its services and other objects. Such a stack is listed and removed like any other.
  */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
@@ -33,7 +33,6 @@ import {
   strictFlag,
   uncheckedBody,
 } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -60,13 +59,17 @@ const conflicts: readonly ErrorCode[] = ['out-of-sequence', 'already-exists', 'n
 /** Kinds of objects that belong to stacks, in the order in which they are removed. */
 const parts = ['service', 'network', 'secret', 'config'] as const;
 
-export function addStackHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/stacks', ({ store }) => stackNames(store).map((name) => summary(store, name)));
-  router.answer('get', '/stacks/:name', ({ store }, request) => {
+export function addStackHandlers(router: Router, host: ApiHost): void {
+  router.get('/stacks', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(stackNames(store).map((name) => summary(store, name)));
+  });
+  router.get('/stacks/:name', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const name = pathParameter(request, 'name');
     if (!deployedStack(store, name) && !hasParts(store, name))
       throw new ShoalError('not-found', `stack ${name} not found`);
-    return { ...summary(store, name), ...contents(store, name) };
+    response.json({ ...summary(store, name), ...contents(store, name) });
   });
   router.put('/stacks/:name', async (request, response) => {
     response.json(await deploy(host, request));
@@ -77,9 +80,10 @@ export function addStackHandlers(router: ApiRouter, host: ApiHost): void {
     const planned = plan(cluster);
     response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
   });
-  router.answer('post', '/stacks/:name/remove/plan', (cluster, request) =>
-    buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))),
-  );
+  router.post('/stacks/:name/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))));
+  });
   router.delete('/stacks/:name', async (request, response) => {
     response.json(stackSummaryAnswer(await remove(host, request)));
   });

@@ -1,6 +1,6 @@
 /** Forwards Docker's requests for `cp`, `top` and `kill` to the engine of a task's node, through an exec session. Bodies are streamed. `kill` also takes `final=true`, which Docker's API lacks. */
 import { Duplex, Writable } from 'node:stream';
-import type { Request, RequestHandler, Response } from 'express';
+import type { Request, RequestHandler, Response, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
@@ -10,10 +10,9 @@ import { proxyRequest } from '../engine/engine-proxy.ts';
 import { lookupTask } from '../http/lookup.ts';
 import { commit, managedCluster, pathParameter, strictFlag } from '../http/request.ts';
 import { whenClosed } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { createStream, notRunning, remoteTask, startAttached } from './execs.ts';
 
-export function addTaskContainerHandlers(router: ApiRouter, host: ApiHost): void {
+export function addTaskContainerHandlers(router: Router, host: ApiHost): void {
   const forward =
     (endpoint: string, purpose: string): RequestHandler =>
     async (request, response) => {

@@ -1,31 +1,31 @@
 /** GET /swarm/usage: the CPU and memory that tasks used in the last hour. Not part of Docker's API. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import type { Amounts, Usage } from '../../../proto/api/overview.ts';
 import type { UsagePoint } from '../../../proto/generated/shoal/v1/UsagePoint.ts';
 import { asId, type NodeId, type ServiceId } from '../../../proto/objects/ids.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { query } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
+import { managedCluster, query } from '../http/request.ts';
 
-export function addUsageHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/swarm/usage', async (cluster, request) => {
+export function addUsageHandlers(router: Router, host: ApiHost): void {
+  router.get('/swarm/usage', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { store } = cluster;
     const { points = [], latest = [], period_ms = 0 } = await cluster.usage(selectedIds(store, request));
     const now = host.clock.now();
     const visible = latest.filter(
       ({ id = '' }) => store.get('node', asId<NodeId>(id)) ?? store.get('service', asId<ServiceId>(id)),
     );
-    return {
+    response.json({
       PeriodMs: period_ms,
       History: points.map((point) => ({
         Time: Math.round((now - Number(point.age_ms ?? 0)) / 1000),
         ...amountsOf(point),
       })),
       Latest: Object.fromEntries(visible.map((total) => [total.id, amountsOf(total)])),
-    } satisfies Usage;
+    } satisfies Usage);
   });
 }
 

@@ -1,6 +1,6 @@
 /** /users: who may use the API over TCP, and with which rights. Not part of Docker's API. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import * as z from 'zod';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { checkStackName } from '../../../proto/api/stacks.ts';
@@ -16,7 +16,6 @@ import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../http/plans.ts';
 import { jsonBody, managedCluster, pathParameter, scopeOf } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
 import { check } from '../validation/fields.ts';
 import { userRemoval } from '../validation/removal-intents.ts';
 
@@ -58,14 +57,15 @@ const createRequest = z.strictObject({
   ...renewRequest.shape,
 });
 
-export function addUserHandlers(router: ApiRouter, host: ApiHost, tcp: TcpService): void {
+export function addUserHandlers(router: Router, host: ApiHost, tcp: TcpService): void {
   router.get('/users/me', (request, response) => {
     const { Name, Role, Stacks, Grants } = scopeOf(request).caller;
     response.json({ Name, Role, Stacks, Grants });
   });
-  router.answer('get', '/users', ({ store }) =>
-    listUsers(store).map((user) => userResponse(clusterObject(store), user)),
-  );
+  router.get('/users', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(listUsers(store).map((user) => userResponse(clusterObject(store), user)));
+  });
   router.post('/users/create', async (request, response) => {
     const body = check<z.infer<typeof createRequest>>(createRequest, jsonBody(request), 'User');
     const { Name } = body;
@@ -98,9 +98,10 @@ export function addUserHandlers(router: ApiRouter, host: ApiHost, tcp: TcpServic
   });
   const removalOf = (view: View, request: Request) =>
     userRemoval(userIn(view, request), scopeOf(request).caller.Name);
-  router.answer('post', '/users/:name/remove/plan', ({ store }, request) =>
-    actionPlan(removalOf(store, request)),
-  );
+  router.post('/users/:name/remove/plan', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(actionPlan(removalOf(store, request)));
+  });
   router.delete('/users/:name', async (request, response) => {
     await retryOnConflict(async () => {
       const managed = await managedCluster(host, request);

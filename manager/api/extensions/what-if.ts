@@ -1,4 +1,5 @@
 /** GET /swarm/what-if: what the loss of each node would do. It asks nodes and registries, and changes nothing. Not part of Docker's API. */
+import type { Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import { dockerHub, paddedRegistryAuth, registryOf } from '../../../proto/images/references.ts';
@@ -10,13 +11,12 @@ import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
 import { managedCluster, query } from '../http/request.ts';
 import { whenClosed } from '../http/response-stream.ts';
-import type { ApiRouter } from '../http/router.ts';
 
 const lookTimeoutMs = 5_000;
 const tooManyRequests = 429;
 const limitedHub = { doubt: 'Docker Hub was not asked, because it limits the number of pulls' };
 
-export function addWhatIfHandlers(router: ApiRouter, host: ApiHost, engine: EngineClient): void {
+export function addWhatIfHandlers(router: Router, host: ApiHost, engine: EngineClient): void {
   const askRegistry = registryProbe(engine);
   router.get('/swarm/what-if', async (request, response) => {
     const cluster = await managedCluster(host, request);

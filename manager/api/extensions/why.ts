@@ -1,5 +1,6 @@
 /** /tasks/{id}/why and /services/{id}/why: explains the state of tasks. Not part of Docker's API. */
 
+import type { Router } from 'express';
 import { isImpairment, objectText, type Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -15,20 +16,21 @@ import { explainLimit, explainTask, problemsWith } from '../../model/task-reason
 import { nodeNameById, type View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupTask } from '../http/lookup.ts';
-import { pathParameter } from '../http/request.ts';
-import type { ApiRouter } from '../http/router.ts';
+import { managedCluster, pathParameter } from '../http/request.ts';
 
 const reportedClockDifferenceMs = 60_000;
 
-export function addWhyHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/tasks/:id/why', ({ store }, request) => {
+export function addWhyHandlers(router: Router, host: ApiHost): void {
+  router.get('/tasks/:id/why', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const task = lookupTask(store, pathParameter(request, 'id'));
-    return taskWhy(store, task, host.clock.now());
+    response.json(taskWhy(store, task, host.clock.now()));
   });
-  router.answer('get', '/services/:id/why', ({ store, problems }, request) => {
+  router.get('/services/:id/why', async (request, response) => {
+    const { store, problems } = await managedCluster(host, request);
     const service = lookup(store, 'service', pathParameter(request, 'id'));
     const listed = problems();
-    return {
+    response.json({
       ID: service.ID,
       Name: service.Spec.Name,
       Reasons: service.IsStopped
@@ -37,7 +39,7 @@ export function addWhyHandlers(router: ApiRouter, host: ApiHost): void {
       Problems: listed.filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
-    } satisfies ServiceWhy;
+    } satisfies ServiceWhy);
   });
 }
 

@@ -1,6 +1,6 @@
 /** Handlers for /swarm/images, the images stored in the cluster. The requests and responses are in proto/api/images.ts. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { z } from 'zod';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { ImagePush, ListedImage, MissingBlobsRequest } from '../../../../proto/api/images.ts';
@@ -16,7 +16,6 @@ import { stackByLabel } from '../../../model/kinds/kind.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { commit, jsonBody, managedCluster, query, scopeOf, strictFlag } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { check } from '../../validation/fields.ts';
 import { visibleStore } from '../volumes/volume-lookup.ts';
 import { missingBlobs, storeImage } from './push.ts';
@@ -30,8 +29,9 @@ const pushSchema = z.strictObject({
   IsTagged: z.boolean(),
 });
 
-export function addImageHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/swarm/images', async ({ store, images }, request) => {
+export function addImageHandlers(router: Router, host: ApiHost): void {
+  router.get('/swarm/images', async (request, response) => {
+    const { store, images } = await managedCluster(host, request);
     const copiesOf =
       strictFlag(request, 'copies') && store.count('image') > 0 && (await images.countCopies());
     const { caller } = scopeOf(request);
@@ -39,7 +39,7 @@ export function addImageHandlers(router: ApiRouter, host: ApiHost): void {
       ...listed(store, caller, image),
       ...(copiesOf && { Copies: copiesOf(image) }),
     });
-    return store.list('image').map(entryOf);
+    response.json(store.list('image').map(entryOf));
   });
   router.post('/swarm/images/missing', async (request, response) => {
     const { Digests } = check<MissingBlobsRequest>(missingSchema, jsonBody(request), 'the request');
@@ -56,16 +56,17 @@ export function addImageHandlers(router: ApiRouter, host: ApiHost): void {
   router.delete('/swarm/images', async (request, response) => {
     response.json(await retryOnConflict(() => remove(host, request)));
   });
-  router.answer('get', `/distribution/${clusterHost}/*name/json`, ({ store }, request) => {
+  router.get(`/distribution/${clusterHost}/*name/json`, async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const given = `${clusterHost}/${(request.params.name as string[]).join('/')}`;
     const name = nameIn(given);
     const images = given.includes('@') ? imagesFor(store, given) : taggedImages(store, name);
     const image = images.find((one) => isTrusted(scopeOf(request).caller, one)) ?? images[0];
     if (!image) throw new ShoalError('not-found', `the cluster keeps no image ${name}: ${pushAgain(name)}`);
-    return {
+    response.json({
       Descriptor: { mediaType: manifestType, digest: image.Digest, size: formatManifest(image).length },
       Platforms: [{ architecture: image.Platform.Architecture, os: image.Platform.OS }],
-    };
+    });
   });
 }
 

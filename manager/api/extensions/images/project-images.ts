@@ -1,5 +1,5 @@
 /** Handlers for /stacks/NAME/images, the images that a Compose project's tags stand for. Not part of Docker's API. */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { z } from 'zod';
 import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
@@ -9,8 +9,14 @@ import { withImages } from '../../../model/images/project-images.ts';
 import type { View } from '../../../model/view.ts';
 import { newStack } from '../../../stack/deployments.ts';
 import type { ApiHost } from '../../api-host.ts';
-import { idMaker, jsonBody, pathParameter, scopeOf, unrestrictedCluster } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
+import {
+  idMaker,
+  jsonBody,
+  managedCluster,
+  pathParameter,
+  scopeOf,
+  unrestrictedCluster,
+} from '../../http/request.ts';
 import { check } from '../../validation/fields.ts';
 import { commitPlanned } from '../stacks.ts';
 import { isTrusted } from './images.ts';
@@ -22,14 +28,15 @@ const platform = z.object({
 const image = z.string().regex(/^[\w.:/-]{1,400}@sha256:[0-9a-f]{64}$/, 'write NAME:TAG@DIGEST');
 const imagesSchema = z.array(z.object({ Image: image, Platforms: z.array(platform).max(50) })).max(500);
 
-export function addProjectImageHandlers(router: ApiRouter, host: ApiHost): void {
+export function addProjectImageHandlers(router: Router, host: ApiHost): void {
   const stackOf = (view: View, request: Request): Stack => {
     const Name = pathParameter(request, 'name');
     checkStackName(Name);
     const empty = newStack(idMaker(host)(), Name, '');
     return view.find('stack', 'name', Name)[0] ?? empty;
   };
-  router.answer('get', '/stacks/:name/images', ({ store }, request) => {
+  router.get('/stacks/:name/images', async (request, response) => {
+    const { store } = await managedCluster(host, request);
     const { caller } = scopeOf(request);
     // Without the trust, a user could choose the code of a service that only an admin may deploy.
     const isUsable = (name: string) =>
@@ -40,7 +47,7 @@ export function addProjectImageHandlers(router: ApiRouter, host: ApiHost): void 
       ...(ChosenBy && ChosenBy !== caller.Name && { ChosenBy }),
       IsUsable: isUsable(one.Image),
     });
-    return Tags.map(listed);
+    response.json(Tags.map(listed));
   });
   router.post('/stacks/:name/images', async (request, response) => {
     const given = check<PinnedImage[]>(imagesSchema, jsonBody(request), 'the request');

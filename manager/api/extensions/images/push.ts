@@ -7,7 +7,7 @@ import type { ServerResponse } from 'node:http';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { createGunzip } from 'node:zlib';
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { ImagePush } from '../../../../proto/api/images.ts';
 import { checkStackName } from '../../../../proto/api/stacks.ts';
@@ -34,13 +34,12 @@ import {
   scopeOf,
 } from '../../http/request.ts';
 import { whenClosed } from '../../http/response-stream.ts';
-import type { ApiRouter } from '../../http/router.ts';
 
 const maxConfigBytes = 4 * 2 ** 20;
 const unpackedPieceBytes = 256 * 1024;
 
 /** These handlers must be installed before the middleware that limits and reads request bodies. */
-export function addBlobUploadHandlers(router: ApiRouter, host: ApiHost): void {
+export function addBlobUploadHandlers(router: Router, host: ApiHost): void {
   router.put('/swarm/images/blobs/:digest', async (request, response) => {
     try {
       const { images } = await clusterForPush(host, request);

@@ -1,4 +1,5 @@
 /** /swarm/webhooks: the receivers of notifications about problems. URLs arrive in request bodies and never appear in responses. */
+import type { Router } from 'express';
 import * as z from 'zod';
 import {
   type ListedWebhook,
@@ -13,7 +14,6 @@ import { deliveryField, type Webhook } from '../../../model/kinds/webhooks.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { jsonBody, managedCluster, pathParameter, query } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { check } from '../../validation/fields.ts';
 import { newWebhook } from './new-webhook.ts';
 
@@ -29,8 +29,11 @@ const addRequest = z.strictObject({
   Format: z.enum(webhookFormats).optional(),
 });
 
-export function addNotificationHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/swarm/webhooks', ({ store }) => store.list('webhook').map(listed));
+export function addNotificationHandlers(router: Router, host: ApiHost): void {
+  router.get('/swarm/webhooks', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(store.list('webhook').map(listed));
+  });
   router.post('/swarm/webhooks', async (request, response) => {
     const body = check<WebhookRequest>(addRequest, jsonBody(request), 'Webhook');
     const cluster = await managedCluster(host, request);
@@ -39,7 +42,8 @@ export function addNotificationHandlers(router: ApiRouter, host: ApiHost): void 
     await cluster.propose([{ op: 'create', kind: 'webhook', object }]);
     response.status(201).json(listed(cluster.store.get('webhook', id) ?? object));
   });
-  router.answer('post', '/swarm/webhooks/test', async (cluster, request) => {
+  router.post('/swarm/webhooks/test', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const name = query(request, 'name');
     const webhooks = name ? [named(cluster.store, name)] : cluster.store.list('webhook');
     if (webhooks.length === 0)
@@ -57,12 +61,14 @@ export function addNotificationHandlers(router: ApiRouter, host: ApiHost): void 
         }),
       ),
     );
-    return results.map(
-      ({ webhook: { Spec }, delivery }): TestedWebhook => ({
-        Name: Spec.Name,
-        Origin: Spec.Origin,
-        ...delivery,
-      }),
+    response.json(
+      results.map(
+        ({ webhook: { Spec }, delivery }): TestedWebhook => ({
+          Name: Spec.Name,
+          Origin: Spec.Origin,
+          ...delivery,
+        }),
+      ),
     );
   });
   router.delete('/swarm/webhooks/:name', async (request, response) => {

@@ -2,20 +2,19 @@
  * GET /swarm/overview. In: the store and its commits. Out: JSON lines with a short row for each node, service, task, network and secret. With `follow`,
  * changed rows are streamed too. Not part of Docker's API, which has no task events.
  */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { type Clock, delay } from '../../../../proto/runtime/runtime.ts';
 import type { WatchQueue } from '../../../store/watch-queue.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { looseFlag, managedCluster } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { ChangedRows } from './changed-rows.ts';
 
 /** Changes within this interval are sent in one message. */
 const coalesceMs = 50;
 const heartbeatMs = 2_000;
 
-export function addOverviewHandlers(router: ApiRouter, host: ApiHost): void {
+export function addOverviewHandlers(router: Router, host: ApiHost): void {
   router.get('/swarm/overview', async (request, response) => {
     const { store, problems } = await managedCluster(host, request);
     const rows = new ChangedRows(store, problems);

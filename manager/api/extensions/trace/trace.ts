@@ -3,6 +3,7 @@
  * source node and to the nodes of the possible target tasks. A real DNS query and real connections then test what the nodes report (trace-probes.ts).
  */
 
+import type { Router } from 'express';
 import {
   type NetworkTrace,
   outcomeOf,
@@ -25,8 +26,7 @@ import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { lookupNode, lookupTask } from '../../http/lookup.ts';
-import { looseFlag, pathParameter, query, scopeOf } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
+import { looseFlag, managedCluster, pathParameter, query, scopeOf } from '../../http/request.ts';
 import { type ProbeContext, probeFromOutside, probeFromTask } from './trace-probes.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
@@ -48,18 +48,20 @@ export function readTraceTo(text: string, isIpv6: boolean): TraceTo {
   return { name, port: number, protocol: protocol === 'udp' ? 'udp' : 'tcp', isIpv6 };
 }
 
-export function addNetworkTraceHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('get', '/tasks/:id/trace', async ({ store, dataPlanes }, request) => {
+export function addNetworkTraceHandlers(router: Router, host: ApiHost): void {
+  router.get('/tasks/:id/trace', async (request, response) => {
+    const { store, dataPlanes } = await managedCluster(host, request);
     const task = lookupTask(store, pathParameter(request, 'id'));
     const to = readTraceTo(query(request, 'to'), looseFlag(request, 'ipv6'));
     const context = { view: store, dataPlanes, caller: scopeOf(request).caller };
-    return probeFromTask(context, await traceOf(context, task, to, host.clock.now()), task, to);
+    response.json(await probeFromTask(context, await traceOf(context, task, to, host.clock.now()), task, to));
   });
-  router.answer('get', '/nodes/:id/trace', async (cluster, request) => {
+  router.get('/nodes/:id/trace', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathParameter(request, 'id'));
     const to = readTracePort(query(request, 'port'), looseFlag(request, 'ipv6'));
     const context = { view: cluster.store, dataPlanes: cluster.dataPlanes, caller: scopeOf(request).caller };
-    return probeFromOutside(context, await publishedTraceOf(context, node, to), node, to);
+    response.json(await probeFromOutside(context, await publishedTraceOf(context, node, to), node, to));
   });
 }
 

@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -22,7 +22,6 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, managedCluster, pathParameter, query, strictFlag } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { type ArchiveStart, exportChange, importChange } from './archive-plan.ts';
 import { cancelOperation } from './moves.ts';
 import { volumeNameOf } from './volume-lookup.ts';
@@ -30,7 +29,7 @@ import { volumeNameOf } from './volume-lookup.ts';
 const outcomeWaitMs = 3_000;
 
 /** These handlers must be installed before the middleware that limits and reads request bodies. */
-export function addVolumeArchiveHandlers(router: ApiRouter, host: ApiHost): void {
+export function addVolumeArchiveHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/:name/import', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const start = startOf(host, cluster, request);

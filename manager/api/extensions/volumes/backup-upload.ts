@@ -1,4 +1,5 @@
 /** POST /swarm/backups uploads a backup of the cluster's state to the backup target. */
+import type { Router } from 'express';
 import type { BackupState, RequestedCheck, UploadedBackup } from '../../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { within } from '../../../../proto/runtime/runtime.ts';
@@ -11,18 +12,18 @@ import {
 import { requestedCheck } from '../../../model/volumes/backup-policy.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { clusterObject } from '../../http/lookup.ts';
-import { commit, query } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
+import { commit, managedCluster, query } from '../../http/request.ts';
 import { refuse } from './volume-lookup.ts';
 
 /** This timeout allows for a scheduled backup that is still running, followed by the requested backup. */
 const uploadWaitMs = 61 * 60_000;
 
-export function addBackupUploadHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('post', '/swarm/backups', (cluster, request) => {
+export function addBackupUploadHandlers(router: Router, host: ApiHost): void {
+  router.post('/swarm/backups', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
     requireClusterKey(backupCredentials(cluster.store), backupSettings(cluster.store).secret);
-    return upload(host, cluster, requestedCheck(cluster.store, query(request, 'check')));
+    response.json(await upload(host, cluster, requestedCheck(cluster.store, query(request, 'check'))));
   });
 }
 

@@ -1,5 +1,5 @@
 /** Starts backups and restores of volumes, and lists their snapshots. The leader runs the operations; clients poll. */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import type {
   ListedSnapshot,
   RestoreVolumeRequest,
@@ -35,7 +35,6 @@ import {
   scopeOf,
   unrestrictedCluster,
 } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { volumeRestore } from './intents.ts';
 import { requireSources } from './moves.ts';
 import {
@@ -58,18 +57,20 @@ import {
   volumeNameOf,
 } from './volume-lookup.ts';
 
-export function addVolumeBackupHandlers(router: ApiRouter, host: ApiHost): void {
-  router.answer('post', '/swarm/volumes/:name/backup', (cluster, request) =>
-    retryOnConflict(() => backUp(host, cluster, request)),
-  );
-  router.answer('get', '/swarm/volumes/:name/snapshots', async (cluster, request) => {
+export function addVolumeBackupHandlers(router: Router, host: ApiHost): void {
+  router.post('/swarm/volumes/:name/backup', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(await retryOnConflict(() => backUp(host, cluster, request)));
+  });
+  router.get('/swarm/volumes/:name/snapshots', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const wanted = query(request, 'node');
     const node = wanted
       ? lookupNode(cluster, wanted)
       : nodeForSnapshots(cluster.store, [name], cluster.nodeId);
     const snapshots = await snapshotsOf(host, request, name, node);
-    return snapshots.map(listedSnapshot);
+    response.json(snapshots.map(listedSnapshot));
   });
   router.post('/swarm/volumes/:name/restore', async (request, response) => {
     response.json(await restore(host, request));

@@ -1,4 +1,5 @@
 /** Starts conversions between one copy and two. The leader runs them; clients poll the volume. */
+import type { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -9,10 +10,9 @@ import { withOperation } from '../../../model/volumes/operations.ts';
 import { labelledCopies, replicationVersion } from '../../../model/volumes/pairs.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
-export function addConversionHandlers(router: ApiRouter, host: ApiHost): void {
+export function addConversionHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/:name/update', async (request, response) => {
     const { Copies, ...unknown } = (jsonBody(request) ?? {}) as Record<string, unknown>;
     if ((Copies !== 1 && Copies !== 2) || Object.keys(unknown).length > 0)

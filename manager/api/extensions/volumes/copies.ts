@@ -2,6 +2,7 @@
  * Lists and removes volume copies other than a recorded volume's current data. The removal has its own URL path, because an older manager would ignore a
  * query parameter and remove the volume itself.
  */
+import type { Router } from 'express';
 import type { RemoveResponse } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
@@ -16,14 +17,13 @@ import type { ApiHost } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { otherCopies, otherCopy } from './copy-listing.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 import { listLimitMs, withSizes } from './volume-sizes.ts';
 
 const removalWaitMs = 300_000;
 
-export function addCopyHandlers(router: ApiRouter, host: ApiHost): void {
+export function addCopyHandlers(router: Router, host: ApiHost): void {
   router.get('/swarm/volume-copies', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const copies = otherCopies(cluster.store);
@@ -33,7 +33,8 @@ export function addCopyHandlers(router: ApiRouter, host: ApiHost): void {
       hasSizes ? await withSizes(cluster, host.clock, copies, ({ Name }) => Name, listLimitMs) : copies,
     );
   });
-  router.answer('delete', '/swarm/volumes/:name/copies/:node', async (cluster, request) => {
+  router.delete('/swarm/volumes/:name/copies/:node', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { store, volumeHosts } = cluster;
     const name = pathParameter(request, 'name');
     const node = lookupNode(cluster, pathParameter(request, 'node'));
@@ -47,7 +48,7 @@ export function addCopyHandlers(router: ApiRouter, host: ApiHost): void {
     const Warnings = Path
       ? [`the directory ${Path} stays on ${Node}, because the cluster never deletes host directories`]
       : ofVolume;
-    return { Warnings } satisfies RemoveResponse;
+    response.json({ Warnings } satisfies RemoveResponse);
   });
 }
 

@@ -1,4 +1,5 @@
 /** POST /swarm/volumes/host-paths asks all nodes which of a compose project's data they have. It changes nothing. */
+import type { Router } from 'express';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -11,12 +12,11 @@ import {
 import { isRemovedCopy, reportsVolumes } from '../../../model/volumes/copies.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { jsonBody, managedCluster, scopeOf } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { visibleStore } from './volume-lookup.ts';
 
 const timeoutMs = 10_000;
 
-export function addHostPathHandlers(router: ApiRouter, host: ApiHost): void {
+export function addHostPathHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/host-paths', async (request, response) => {
     const asked = readRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);

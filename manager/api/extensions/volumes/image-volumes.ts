@@ -1,5 +1,5 @@
 /** POST /swarm/volumes/of-images: queries nodes for the volumes that images declare. It changes nothing in the store. */
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { z } from 'zod';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -12,7 +12,6 @@ import {
 import type { View } from '../../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { jsonBody, managedCluster } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { credentialsFor, nodesToAsk } from './image-nodes.ts';
 import { visibleStore } from './volume-lookup.ts';
 
@@ -21,7 +20,7 @@ const pullTimeoutMs = 15 * 60_000;
 /** Two nodes may pull the image, in case the first can't reach the registry. More attempts would use up the registry's pull limit. */
 const maxPulls = 2;
 
-export function addImageVolumeHandlers(router: ApiRouter, host: ApiHost): void {
+export function addImageVolumeHandlers(router: Router, host: ApiHost): void {
   const answer = async (request: Request, mayPull: boolean): Promise<ImageAnswer[]> => {
     const questions = readQuestions(jsonBody(request));
     const cluster = await managedCluster(host, request);

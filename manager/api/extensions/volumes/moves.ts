@@ -1,6 +1,6 @@
 /** Starts moves of volumes, and cancels operations. The leader runs them; clients poll the volume. */
 
-import type { Request } from 'express';
+import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
@@ -26,7 +26,6 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
 import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { volumeMove } from './intents.ts';
 import {
   fieldsOf,
@@ -39,7 +38,7 @@ import {
 
 const shownRefusals = 5;
 
-export function addMoveHandlers(router: ApiRouter, host: ApiHost): void {
+export function addMoveHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/:name/move', async (request, response) => {
     const move = readMoveRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
@@ -49,7 +48,8 @@ export function addMoveHandlers(router: ApiRouter, host: ApiHost): void {
     const move = readMoveRequest(jsonBody(request));
     response.json(planMove(await managedCluster(host, request), request, move));
   });
-  router.answer('post', '/swarm/volumes/:name/cancel', async (cluster, request) => {
+  router.post('/swarm/volumes/:name/cancel', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const { Spec, Operation, Hostname } = lookupVolume(cluster.store, pathParameter(request, 'name'));
     if (!Operation)
       throw new ShoalError(
@@ -58,7 +58,7 @@ export function addMoveHandlers(router: ApiRouter, host: ApiHost): void {
       );
     const Volumes = volumesOfOperation(cluster.store, Operation.ID).map((volume) => volume.Spec.Name);
     await cancelOperation(cluster, Operation.ID);
-    return { ID: Operation.ID, Volumes, Node: Hostname } satisfies StartedOperation;
+    response.json({ ID: Operation.ID, Volumes, Node: Hostname } satisfies StartedOperation);
   });
 }
 

@@ -3,6 +3,7 @@
  * the same time either prevents the removal or gets a new volume.
  */
 
+import type { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { type RemoveResponse, userName, type VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -38,7 +39,6 @@ import {
   strictFlag,
   unrestrictedCluster,
 } from '../../http/request.ts';
-import type { ApiRouter } from '../../http/router.ts';
 import { unusedCopyWarning } from './copies.ts';
 import { volumeRemoval } from './intents.ts';
 import { lookupVolume, refuse, requireNoOperation, visibleStore } from './volume-lookup.ts';
@@ -47,7 +47,7 @@ import { lookupVolume, refuse, requireNoOperation, visibleStore } from './volume
 const stopWaitMs = 20_000;
 const removalWaitMs = 300_000;
 
-export function addRemovalHandlers(router: ApiRouter, host: ApiHost): void {
+export function addRemovalHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/:name/remove/plan', async (request, response) => {
     const isForced = strictFlag(request, 'force');
     const cluster = await managedCluster(host, request);

@@ -3,6 +3,7 @@
  * proto/api/volumes.ts, and changes of records. Each operation has its own router in this folder.
  */
 
+import type { Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -23,7 +24,7 @@ import {
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, jsonBody, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
-import { type ApiRouter, routerOf } from '../../http/router.ts';
+import { routerOf } from '../../http/router.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { addBackupUploadHandlers } from './backup-upload.ts';
 import { addVolumeBackupHandlers } from './backups.ts';
@@ -49,11 +50,11 @@ const groups = [
   addImageVolumeHandlers,
 ];
 
-export function addVolumeHandlers(router: ApiRouter, host: ApiHost): void {
+export function addVolumeHandlers(router: Router, host: ApiHost): void {
   router.use(groups.map((add) => routerOf(add, host)));
 }
 
-function addReadingHandlers(router: ApiRouter, host: ApiHost): void {
+function addReadingHandlers(router: Router, host: ApiHost): void {
   router.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
@@ -66,18 +67,22 @@ function addReadingHandlers(router: ApiRouter, host: ApiHost): void {
       hasSizes ? await withSizes(cluster, host.clock, volumes, ({ Name }) => Name, listLimitMs) : volumes,
     );
   });
-  router.answer('get', '/swarm/volumes/:name', async (cluster, request) => {
+  router.get('/swarm/volumes/:name', async (request, response) => {
+    const cluster = await managedCluster(host, request);
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const found = inspectedVolume(cluster.store, name);
     if (!found) throw new ShoalError('not-found', `volume ${name} not found`);
     const volume = withProtection(cluster, withAdvice(cluster, [found])[0]!);
-    if (!strictFlag(request, 'size')) return volume;
+    if (!strictFlag(request, 'size')) {
+      response.json(volume);
+      return;
+    }
     const [Copies, OldCopies] = await Promise.all([
       withSizes(cluster, host.clock, volume.Copies, () => name, copiesLimitMs),
       withSizes(cluster, host.clock, volume.OldCopies, ({ Name }) => Name, copiesLimitMs),
     ]);
     const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
-    return { ...volume, Size, ChangedAt, Copies, OldCopies };
+    response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
   });
 }
 
@@ -104,7 +109,7 @@ function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(
   );
 }
 
-function addAssignHandlers(router: ApiRouter, host: ApiHost): void {
+function addAssignHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/:name/assign', async (request, response) => {
     const { Node, Empty } = readAssignRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);

@@ -23,8 +23,8 @@ function clusterHandlers(): { method: string; path: string }[] {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((file) =>
     file.endsWith('.js'),
   );
-  // Matches `router.get('/path'` and `router.answer('get', '/path'`.
-  const handler = /router\.(?:answer\(\s*')?(\w+)(?:\(|',)\s*['`](\/[^'`]+)['`]/g;
+  // Matches `router.get('/path'`.
+  const handler = /router\.(\w+)\(\s*['`](\/[^'`]+)['`]/g;
   const handlers = files.flatMap((file) =>
     [...readFileSync(join(folder, file), 'utf8').matchAll(handler)].flatMap(([, method, path]) =>
       // Some handlers are defined once for two kinds of objects.
