@@ -5,9 +5,9 @@
  * committed. A proposal is identified by an id in the first bytes of its entry. This module never retries a proposal.
  */
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Clock, Random } from '../../proto/runtime/runtime.ts';
 import type { Entry } from './core/types.ts';
 import type { ProposalResult } from './raft-node.ts';
-import type { RaftSettings } from './settings.ts';
 
 /** A proposal's id is a random prefix of this size plus a counter. The prefix distinguishes this process from earlier runs. */
 const incarnationBytes = 8;
@@ -32,14 +32,22 @@ interface Pending {
   readonly reject: (error: ShoalError) => void;
 }
 
+export interface PendingOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly proposalTimeoutMs: number;
+  /** Receives the time from proposing an entry to applying it. */
+  readonly onCommit?: ((latencyMs: number) => void) | undefined;
+}
+
 /** Pending proposals by id, in the order in which they were made. */
 export class PendingProposals {
-  readonly #options: RaftSettings;
+  readonly #options: PendingOptions;
   readonly #incarnation: Buffer;
   readonly #pending = new Map<number, Pending>();
   #counter = 0;
 
-  constructor(options: RaftSettings) {
+  constructor(options: PendingOptions) {
     this.#options = options;
     this.#incarnation = Buffer.from(options.random.bytes(incarnationBytes));
   }
