@@ -9,13 +9,16 @@ import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/Attach
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, ContainerAttachment } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { networkOfTarget } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
-import type { NodeProblemsOptions } from './node-problems.ts';
+import type { StatusChange } from '../status-batch.ts';
 
-export interface ContainerAttachmentsOptions extends Pick<NodeProblemsOptions, 'store' | 'commit'> {
+export interface ContainerAttachmentsOptions {
+  readonly store: View;
+  /** Resolves when the change is committed. */
+  readonly commit: (change: StatusChange) => Promise<void>;
   /** Called when a request is refused. Refusals are not stored, so no commit would trigger an update to the node. */
   readonly onRefused: (nodeId: NodeId) => void;
 }
@@ -109,23 +112,29 @@ function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest
   const network = networkOfTarget(view, asked);
   if (network === undefined) throw new ShoalError('not-found', `network ${asked} not found`);
   const { Name } = network.Spec;
-  const denied = (message: string) => new ShoalError('permission-denied', message);
   if (!network.Spec.Attachable) {
     const reason = `rpc error: code = PermissionDenied desc = network ${Name} not manually attachable`;
-    throw denied(`Could not attach to network ${Name}: ${reason}`);
+    throw new ShoalError('permission-denied', `Could not attach to network ${Name}: ${reason}`);
   }
+  requireCapabilities(view, node, network);
+  const { id: ID = '', names: Names = [], addresses: Chosen = [] } = request;
+  return { ID, NetworkID: network.ID, Names, ...(Chosen.length > 0 && { Chosen }) };
+}
+
+/** Throws unless the node's data plane can carry the network. */
+function requireCapabilities(view: View, node: ClusterNode, network: Network): void {
+  const { Name } = network.Spec;
   const plane = dataPlaneOf(node);
   const host = node.Description.Hostname;
   if (plane.kind !== 'vxlan') {
-    throw denied(
+    throw new ShoalError(
+      'permission-denied',
       `node ${host} has no overlay networks: its containers can't join network ${Name}; "node inspect" shows what is missing`,
     );
   }
   if (isEncryptedIn(view.cluster(), network) && !canEncrypt(node, plane)) {
-    throw denied(`node ${host} can't encrypt, which network ${Name} requires`);
+    throw new ShoalError('permission-denied', `node ${host} can't encrypt, which network ${Name} requires`);
   }
-  const { id: ID = '', names: Names = [], addresses: Chosen = [] } = request;
-  return { ID, NetworkID: network.ID, Names, ...(Chosen.length > 0 && { Chosen }) };
 }
 
 /** Updates the DNS names, because a container gains names when it is created. Ignores the empty list of a restarted agent. */
