@@ -396,12 +396,16 @@ function subnetsInUse(view: View): Subnet[] {
     );
   const ofTasks = view
     .list('task')
-    .flatMap(({ Status, NetworksAttachments }) =>
-      isTerminal(Status.State) ? [] : (NetworksAttachments ?? []),
-    )
-    .filter(({ NetworkID }) => !view.get('network', NetworkID))
-    .flatMap(({ Addresses }) => Addresses);
+    .filter((task) => !isTerminal(task.Status.State))
+    .flatMap((task) => addressesOnRemoved(view, task));
   return [...ofNetworks, ...subnetsOf(ofTasks.map((Subnet) => ({ Subnet })))];
+}
+
+/** Returns the task's addresses on removed networks, in CIDR form. */
+function addressesOnRemoved(view: View, task: Task): string[] {
+  const attachments = task.NetworksAttachments ?? [];
+  const onRemoved = attachments.filter(({ NetworkID }) => !view.get('network', NetworkID));
+  return onRemoved.flatMap(({ Addresses }) => Addresses);
 }
 
 function describeNoSubnet(network: Network, view: View): string {
