@@ -76,8 +76,10 @@ export function staticFilterKey(spec: ServiceSpec): string {
 
 // ---------------------------------------------------------------- node properties
 
+type Unavailability = 'drained' | 'paused' | 'down' | 'disconnected' | 'not ready' | 'without its engine';
+
 /** Why a node accepts no new tasks; undefined when it does. */
-function unavailability(entry: NodeEntry): string | undefined {
+function unavailability(entry: NodeEntry): Unavailability | undefined {
   const { Status, Spec, Description } = entry.node;
   if (Spec.Availability === 'drain') return 'drained';
   if (Status.State === 'down' || Status.State === 'disconnected') return Status.State;
@@ -92,7 +94,7 @@ export function isAvailable(entry: NodeEntry): boolean {
 }
 
 function readiness(): NodeFilter {
-  const describe = (state: string, { length }: readonly NodeEntry[], total: number) =>
+  const describe = (state: Unavailability, { length }: readonly NodeEntry[], total: number) =>
     `${length} of ${nodes(total)} ${plural(length, 'is', 'are')} ${state}`;
   return obstacleFilter('static', unavailability, describe);
 }
