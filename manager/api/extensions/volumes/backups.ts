@@ -1,5 +1,6 @@
 /** Starts backups and restores of volumes, and lists their snapshots. The leader runs the operations; clients poll. */
 import type { Request, Router } from 'express';
+import * as z from 'zod';
 import type {
   ListedSnapshot,
   RestoreVolumeRequest,
@@ -48,8 +49,8 @@ import {
   snapshotOfRun,
 } from './restore-plan.ts';
 import {
-  fieldsOf,
   lookupVolume,
+  parseBody,
   refuse,
   requireNamedDirectories,
   requireNoOperation,
@@ -181,19 +182,19 @@ async function restore(host: ApiHost, request: Request): Promise<RestoreVolumeRe
   };
 }
 
+const restoreRequest = z.strictObject({
+  Snapshot: z.string().default('latest'),
+  Node: z.string().default(''),
+  As: z.string().default(''),
+  Force: z.boolean().default(false),
+  Alone: z.boolean().default(false),
+  With: z.array(z.string()).default([]),
+});
+
 function readRestoreRequest(body: unknown): Required<RestoreVolumeRequest> {
-  const defaults: Required<RestoreVolumeRequest> = {
-    Snapshot: 'latest',
-    Node: '',
-    As: '',
-    Force: false,
-    Alone: false,
-    With: [],
-  };
-  const wanted = fieldsOf(body, defaults);
-  if (wanted) return wanted;
-  throw new ShoalError(
-    'invalid-argument',
+  return parseBody(
+    restoreRequest,
+    body,
     'the body may have the strings Snapshot, Node and As, the booleans Force and Alone, and the list With',
   );
 }

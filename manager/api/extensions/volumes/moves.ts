@@ -1,6 +1,7 @@
 /** Starts moves of volumes, and cancels operations. The leader runs them; clients poll the volume. */
 
 import type { Request, Router } from 'express';
+import * as z from 'zod';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
@@ -28,8 +29,8 @@ import { actionPlan, requireShownPlan } from '../../http/plans.ts';
 import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
 import { volumeMove } from './intents.ts';
 import {
-  fieldsOf,
   lookupVolume,
+  parseBody,
   refuse,
   requireNamedDirectories,
   requireNoOperation,
@@ -78,11 +79,16 @@ export function cancelOperation(cluster: ManagedCluster, id: string): Promise<vo
   });
 }
 
+const moveRequest = z.strictObject({
+  Node: z.string().default(''),
+  Force: z.boolean().default(false),
+  With: z.array(z.string()).default([]),
+});
+
 function readMoveRequest(body: unknown): MoveRequest {
-  const move = fieldsOf<Required<MoveRequest>>(body, { Node: '', Force: false, With: [] });
-  if (move) return move;
-  throw new ShoalError(
-    'invalid-argument',
+  return parseBody(
+    moveRequest,
+    body,
     'the body must be {"Node": NAME or ID, "Force": true or false}, and may have a list "With"',
   );
 }

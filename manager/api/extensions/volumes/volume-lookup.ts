@@ -1,6 +1,7 @@
 /** Reads and checks requests about volumes. */
 
 import type { Request } from 'express';
+import type * as z from 'zod';
 import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume } from '../../../../proto/objects/objects.ts';
@@ -78,18 +79,11 @@ export function requireNamedDirectories(
   );
 }
 
-/** Returns `defaults` with the fields of `body`. Returns undefined if a field is unknown, or has another type than its default. */
-export function fieldsOf<T extends Record<string, string | boolean | readonly string[]>>(
-  body: unknown,
-  defaults: T,
-): T | undefined {
-  const given = Object.entries(body ?? {});
-  const isValid = given.every(([name, value]) => {
-    if (!Object.hasOwn(defaults, name)) return false;
-    if (!Array.isArray(defaults[name])) return typeof value === typeof defaults[name];
-    return Array.isArray(value) && value.every((item) => typeof item === 'string');
-  });
-  return isValid ? { ...defaults, ...Object.fromEntries(given) } : undefined;
+/** Throws `usage` unless the body fits `schema`. A body without fields, such as `null`, gets the schema's defaults. */
+export function parseBody<T>(schema: z.ZodType<T>, body: unknown, usage: string): T {
+  const parsed = schema.safeParse({ ...(body as object) });
+  if (parsed.success) return parsed.data;
+  throw new ShoalError('invalid-argument', usage);
 }
 
 export function refuse(message: string): never {

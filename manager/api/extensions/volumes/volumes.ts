@@ -4,6 +4,7 @@
  */
 
 import type { Router } from 'express';
+import * as z from 'zod';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -34,7 +35,7 @@ import { addHostPathHandlers } from './host-paths.ts';
 import { addImageVolumeHandlers } from './image-volumes.ts';
 import { addMoveHandlers } from './moves.ts';
 import { addRemovalHandlers } from './removal.ts';
-import { fieldsOf, refuse, visibleStore, volumeNameOf } from './volume-lookup.ts';
+import { parseBody, refuse, visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
 const groups = [
@@ -147,10 +148,13 @@ async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, 
     });
 }
 
+const assignRequest = z.strictObject({
+  Node: z.string().min(1),
+  Empty: z.boolean().default(false),
+});
+
 function readAssignRequest(body: unknown): AssignRequest {
-  const assign = fieldsOf<Required<AssignRequest>>(body, { Node: '', Empty: false });
-  if (assign?.Node) return assign;
-  throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Empty": true or false}');
+  return parseBody(assignRequest, body, 'the body must be {"Node": NAME or ID, "Empty": true or false}');
 }
 
 function volumeFilter(cluster: ManagedCluster, filters: Filters): (volume: ListedVolume) => boolean {
