@@ -218,7 +218,7 @@ const containerFlags = fieldFlags<ContainerSpec>(withContainer, {
   ),
   StopSignal: text('--stop-signal <signal>', 'signal to stop the container'),
   OomScoreAdj: integer('--oom-score-adj <score>', 'tune the host’s OOM preferences (-1000 to 1000)'),
-  Isolation: text('--isolation <isolation>', 'container isolation technology'),
+  Isolation: text('--isolation <isolation>', 'only "default" is supported; other values are for Windows'),
 });
 
 const healthFlags: ScalarFlag[] = [
