@@ -39,7 +39,7 @@ const nodeLabels = {
   'shoal.reboot':
     '`AVAILABILITY:BOOT_ID`: the drained node gets this availability when it is back from another boot; `node reboot` sets it',
   'shoal.routes':
-    '`false` keeps the node from serving [routes](../routes.md) and from holding the [entry address](../entry-address.md); while any node has `true`, only such nodes do',
+    '`false` keeps the node from serving [routes](../routes.md) and from holding the [entry address](../entry-address.md). If any node has `true`, only the nodes with `true` do both',
 };
 
 const engineLabels = {
