@@ -18,9 +18,17 @@ import { TestDaemon, waitFor } from './daemon.ts';
 const boundMs = 40_000;
 const page = readFileSync(join(repositoryRoot, 'SECURITY.md'), 'utf8');
 
-function hasOnDisk({ dataDir }: TestDaemon, text: string): boolean {
-  const files = readdirSync(dataDir, { recursive: true, withFileTypes: true }).filter((one) => one.isFile());
-  return files.some(({ parentPath, name }) => readFileSync(join(parentPath, name)).includes(text));
+function hasOnDisk(daemon: TestDaemon, text: string): boolean {
+  const files = readdirSync(daemon.dataDir, { recursive: true, withFileTypes: true }).filter((one) =>
+    one.isFile(),
+  );
+  try {
+    return files.some(({ parentPath, name }) => readFileSync(join(parentPath, name)).includes(text));
+  } catch (error) {
+    // The daemon has renamed a temporary file since it was listed.
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return hasOnDisk(daemon, text);
+    throw error;
+  }
 }
 
 describe('after a theft', function () {
