@@ -95,64 +95,146 @@ function awaitsPeer(view: View, volume: Volume): boolean {
   return primary?.Link === 'equal' || (primary?.Link === 'lagging' && secondary?.Disk !== 'partial');
 }
 
+/** What the loss does to the working tasks of one service. */
+interface TaskFates {
+  /** The tasks on the lost node. */
+  readonly gone: readonly Task[];
+  /** The tasks on other nodes. */
+  readonly kept: readonly Task[];
+  /** The tasks that work in place of the `gone` ones, provided that the managers have a quorum. */
+  readonly replacements: readonly Task[];
+  /** The replacements that really start. */
+  readonly moved: readonly Task[];
+  /** One volume for each kept task that can no longer write. */
+  readonly frozen: readonly Volume[];
+  /** Whether the kept tasks stop, because the service is fenced and the managers have no quorum. */
+  readonly isIsolated: boolean;
+}
+
 function outcomeOf(
   loss: Loss,
   paired: readonly Volume[],
   service: Service,
   tasks: readonly Task[],
 ): AffectedService {
-  const { before, after, lost, rehearsal, noQuorum } = loss;
-  const gone = tasks.filter(({ NodeID }) => NodeID === lost.ID);
-  const kept = tasks.filter(({ NodeID }) => NodeID !== lost.ID);
-  const keptSlots = new Set(kept.map(slotKey));
-  const replacements = (gone.length > 0 ? workingTasks(after, service) : [])
-    .filter((task) => !keptSlots.has(slotKey(task)))
-    .slice(0, gone.length);
-  const moved = noQuorum ? [] : replacements;
-  // A primary that has lost its peer completes no write until the managers let it write alone.
-  const frozenVolumeOf = (task: Task) =>
-    paired.find(
-      ({ Spec: { Name } }) =>
-        claimsOfTask(before, task).includes(Name) &&
-        !writesAlone(volumeNamed(noQuorum ? before : after, Name)!, task.NodeID),
-    );
-  const frozen = kept.flatMap((task) => frozenVolumeOf(task) ?? []);
-  const losesPeer = (task: Task) => paired.some(({ Spec }) => claimsOfTask(before, task).includes(Spec.Name));
-  const isIsolated = noQuorum !== undefined && isFenced(service);
-  const After = isIsolated ? 0 : kept.length - frozen.length + moved.length;
-  const image = rehearsal.images.get(service.ID);
-  const context = makeContext(after, service, rehearsal.now, loss.newId);
-  const replaced = new Set(replacements.map(slotKey));
-  // A global service is meant to lose the task of a lost node.
-  const isMissed = (task: Task) => !replaced.has(slotKey(task)) && (task.Slot !== undefined || After === 0);
-  const reach = After > 0 ? loss.reach(service) : { obstacles: [], notes: [] };
-  const needsQuorum = isIsolated || frozen.length > 0 || gone.some((task) => task.Slot !== undefined);
-  const Obstacles = [
-    ...(noQuorum && needsQuorum ? [noQuorum] : []),
-    ...(isIsolated && kept.length > 0 ? [isolationObstacle(service)] : []),
-    ...(noQuorum ? [] : frozen.map((volume) => copyObstacle(loss, service, volume))),
-    ...gone
-      .filter(isMissed)
-      .slice(0, mostExplained)
-      .flatMap((task) => obstaclesOf(loss, context, task, image?.obstacle)),
+  const fates = fatesOf(loss, paired, service, tasks);
+  const { moved } = fates;
+  const working = workingCount(fates);
+  const reach = working > 0 ? loss.reach(service) : { obstacles: [], notes: [] };
+  const isDown = working === 0 || reach.obstacles.length > 0;
+  const obstacles = [
+    ...quorumAndCopyObstacles(loss, service, fates),
+    ...replacementObstacles(loss, service, fates),
     ...reach.obstacles,
   ];
-  const startMs = moved.reduce((last, { Private }) => Math.max(last, Private.RunningSince ?? 0), loss.now);
-  const isDown = After === 0 || reach.obstacles.length > 0;
   return {
     Name: service.Spec.Name,
     Outcome: isDown ? 'down' : moved.length > 0 ? 'moves' : 'runs',
     Before: tasks.length,
-    After,
-    To: [...new Set(moved.map(({ NodeID }) => nodeNameById(after, NodeID)))].sort(),
-    DelayMs: startMs - loss.now,
-    Obstacles: [...new Map(Obstacles.map((one) => [one.Reason, one])).values()],
-    Notes: [
-      ...(moved[0] ? [...(image?.doubt ? [image.doubt] : []), ...leftData(loss, service, moved[0])] : []),
-      ...reach.notes,
-      ...(loss.quorumDoubt && (needsQuorum || kept.some(losesPeer)) ? [loss.quorumDoubt] : []),
-    ],
+    After: working,
+    To: [...new Set(moved.map(({ NodeID }) => nodeNameById(loss.after, NodeID)))].sort(),
+    DelayMs: lastStartMs(moved, loss.now) - loss.now,
+    Obstacles: withDistinctReasons(obstacles),
+    Notes: [...moveNotes(loss, service, fates), ...reach.notes, ...quorumNotes(loss, paired, fates)],
   };
+}
+
+function fatesOf(loss: Loss, paired: readonly Volume[], service: Service, tasks: readonly Task[]): TaskFates {
+  const { after, lost, noQuorum } = loss;
+  const gone = tasks.filter(({ NodeID }) => NodeID === lost.ID);
+  const kept = tasks.filter(({ NodeID }) => NodeID !== lost.ID);
+  const replacements = replacementsOf(after, service, { gone, kept });
+  return {
+    gone,
+    kept,
+    replacements,
+    moved: noQuorum ? [] : replacements,
+    frozen: kept.flatMap((task) => frozenVolumeOf(loss, paired, task) ?? []),
+    isIsolated: noQuorum !== undefined && isFenced(service),
+  };
+}
+
+function replacementsOf(
+  after: View,
+  service: Service,
+  { gone, kept }: Pick<TaskFates, 'gone' | 'kept'>,
+): Task[] {
+  if (gone.length === 0) return [];
+  const keptSlots = new Set(kept.map(slotKey));
+  return workingTasks(after, service)
+    .filter((task) => !keptSlots.has(slotKey(task)))
+    .slice(0, gone.length);
+}
+
+/** A primary that has lost its peer completes no write until the managers let it write alone. */
+function frozenVolumeOf(
+  { before, after, noQuorum }: Loss,
+  paired: readonly Volume[],
+  task: Task,
+): Volume | undefined {
+  // Without a quorum, the managers can't change the pair.
+  const view = noQuorum ? before : after;
+  return paired.find(
+    (volume) =>
+      isClaimed(before, task, volume) && !writesAlone(volumeNamed(view, volume.Spec.Name)!, task.NodeID),
+  );
+}
+
+function isClaimed(view: View, task: Task, volume: Volume): boolean {
+  return claimsOfTask(view, task).includes(volume.Spec.Name);
+}
+
+function workingCount({ kept, frozen, moved, isIsolated }: TaskFates): number {
+  return isIsolated ? 0 : kept.length - frozen.length + moved.length;
+}
+
+/** Whether the service gets its tasks back only through a decision of the managers. */
+function needsQuorum({ gone, frozen, isIsolated }: TaskFates): boolean {
+  return isIsolated || frozen.length > 0 || gone.some((task) => task.Slot !== undefined);
+}
+
+function quorumAndCopyObstacles(loss: Loss, service: Service, fates: TaskFates): Obstacle[] {
+  if (!loss.noQuorum) return fates.frozen.map((volume) => copyObstacle(loss, service, volume));
+  const obstacles: Obstacle[] = [];
+  if (needsQuorum(fates)) obstacles.push(loss.noQuorum);
+  if (fates.isIsolated && fates.kept.length > 0) obstacles.push(isolationObstacle(service));
+  return obstacles;
+}
+
+/** Says why tasks of the lost node would get no replacement even with a quorum. */
+function replacementObstacles(loss: Loss, service: Service, fates: TaskFates): Obstacle[] {
+  const { after, rehearsal, newId } = loss;
+  const replacedSlots = new Set(fates.replacements.map(slotKey));
+  const unreplaced = fates.gone.filter((task) => !replacedSlots.has(slotKey(task)));
+  // A global service is meant to lose the task of a lost node, unless no other task works.
+  const missed =
+    workingCount(fates) === 0 ? unreplaced : unreplaced.filter((task) => task.Slot !== undefined);
+  const context = makeContext(after, service, rehearsal.now, newId);
+  const imageObstacle = rehearsal.images.get(service.ID)?.obstacle;
+  return missed.slice(0, mostExplained).flatMap((task) => obstaclesOf(loss, context, task, imageObstacle));
+}
+
+function withDistinctReasons(obstacles: readonly Obstacle[]): Obstacle[] {
+  return [...new Map(obstacles.map((obstacle) => [obstacle.Reason, obstacle])).values()];
+}
+
+function lastStartMs(tasks: readonly Task[], earliestMs: number): number {
+  return tasks.reduce((last, { Private }) => Math.max(last, Private.RunningSince ?? 0), earliestMs);
+}
+
+function moveNotes(loss: Loss, service: Service, { moved }: TaskFates): string[] {
+  const [firstMoved] = moved;
+  if (!firstMoved) return [];
+  const imageDoubt = loss.rehearsal.images.get(service.ID)?.doubt;
+  const dataNotes = leftData(loss, service, firstMoved);
+  return imageDoubt ? [imageDoubt, ...dataNotes] : dataNotes;
+}
+
+/** A doubt about the quorum concerns only the services that would need the managers. */
+function quorumNotes({ before, quorumDoubt }: Loss, paired: readonly Volume[], fates: TaskFates): string[] {
+  if (!quorumDoubt) return [];
+  const losesPeer = (task: Task) => paired.some((volume) => isClaimed(before, task, volume));
+  return needsQuorum(fates) || fates.kept.some(losesPeer) ? [quorumDoubt] : [];
 }
 
 /** Notes the data that doesn't follow a task, because nothing ties the task to it, or the task doesn't write to its replicated volume. */
