@@ -17,6 +17,8 @@ const asksForProxy = (one: ProjectService) =>
   hasKey(one.environment, /^VIRTUAL_HOST/) ||
   hasKey(one.labels, /^(caddy(_\d+)?|virtual\.host)$/) ||
   (hasKey(one.labels, /^traefik\./) && !isHidden(one));
+const isGlobal = ({ deploy }: ProjectService) => deploy?.mode?.startsWith('global');
+const isSocketProxy = ({ image }: ProjectService) => /socket-proxy/.test(image ?? '');
 const networksOf = (survey: Survey, key: string) =>
   Object.keys(serviceOf(survey, key).networks ?? {}).map(
     (one) => (survey.whole ?? survey.project).networks?.[one],
@@ -35,59 +37,110 @@ function isProxy(service: ProjectService, all: readonly ProjectService[]): boole
   return proxyImage.test(service.image ?? '') || (!!isEntry && isAsked && !asksForProxy(service));
 }
 
+/** The services' keys by their part in proxying. A service can have several parts. */
+interface Roles {
+  readonly proxies: readonly string[];
+  /** The services with labels or variables for a proxy. */
+  readonly asking: readonly string[];
+  /** The services that a proxy of this or of another project sends requests to. */
+  readonly served: readonly string[];
+  /** The served services that don't run on every node. */
+  readonly placed: readonly string[];
+  /** The services that read the Docker socket and must see the proxy's node, such as a companion for certificates. */
+  readonly helpers: readonly string[];
+}
+
 /** Returns the project with the labels that proxies need, the ties that keep a proxy with its services, and notes. */
 export function decideProxies(survey: Survey) {
+  const { project } = survey;
+  const roles = rolesOf(survey);
+  const services = mapValues(project.services, (service, key) =>
+    roles.served.includes(key) ? forProxy(survey, key) : service,
+  );
+  return { project: { ...project, services }, ties: tiesOf(survey, roles), notes: notesOf(survey, roles) };
+}
+
+function rolesOf(survey: Survey): Roles {
+  const keys = relevantKeys(survey);
+  const all = keys.map((key) => serviceOf(survey, key));
+  const proxies = keys.filter((key) => isProxy(serviceOf(survey, key), all));
+  const others = keys.filter((key) => !proxies.includes(key));
+  const asking = others.filter((key) => asksForProxy(serviceOf(survey, key)));
+  const served = servedKeys(survey, others, { proxies, asking });
+  const placed = served.filter((key) => !isGlobal(serviceOf(survey, key)));
+  const helpers = keys.filter((key) => isHelper(serviceOf(survey, key)));
+  return { proxies, asking, served, placed, helpers };
+}
+
+/** Includes services outside of `up SERVICE`, because that command must choose the same node as a later deploy of the other services. */
+function relevantKeys(survey: Survey): string[] {
   const { project, whole = project } = survey;
-  const of = (key: string) => serviceOf(survey, key);
-  const isGlobal = (key: string) => of(key).deploy?.mode?.startsWith('global');
-  // `up SERVICE` must choose the same node as a later deploy of the other services.
-  const keys = Object.keys({ ...whole.services, ...project.services }).filter(
-    (key) => key in project.services || deployedSpec(survey, key) || !of(key).profiles?.length,
+  return Object.keys({ ...whole.services, ...project.services }).filter(
+    (key) => key in project.services || deployedSpec(survey, key) || !serviceOf(survey, key).profiles?.length,
   );
-  const all = keys.map(of);
-  const proxies = keys.filter((key) => isProxy(of(key), all));
-  const settings = proxies.map(of).map(settingsOf).join();
-  const asking = keys.filter((key) => asksForProxy(of(key)) && !proxies.includes(key));
+}
+
+/** `others` are all services except the proxies. */
+function servedKeys(
+  survey: Survey,
+  others: readonly string[],
+  { proxies, asking }: Pick<Roles, 'proxies' | 'asking'>,
+): readonly string[] {
+  // A proxy of another project can reach a service only through an external network.
+  if (proxies.length === 0)
+    return asking.filter((key) => networksOf(survey, key).some((network) => network?.external));
+  const settings = proxies.map((key) => settingsOf(serviceOf(survey, key))).join();
+  const isExposedByDefault = dockerProvider.test(settings) && !/exposedbydefault\W+false/i.test(settings);
   // By default Traefik also serves containers without labels. Most projects don't use that, so their databases stay free to move.
-  const isOpen = dockerProvider.test(settings) && !/exposedbydefault\W+false/i.test(settings);
-  const servesAll = isOpen && (asking.length === 0 || /defaultrule/i.test(settings));
-  const served = servesAll
-    ? keys.filter((key) => !isHidden(of(key)) && !proxies.includes(key))
-    : asking.filter((key) => proxies.length > 0 || networksOf(survey, key).some((one) => one?.external));
-  const placed = served.filter((key) => !isGlobal(key));
-  const helpers = keys.filter(
-    (key) => hasSocket(of(key)) && (!isGlobal(key) || /socket-proxy/.test(`${of(key).image}`)),
+  const servesAll = isExposedByDefault && (asking.length === 0 || /defaultrule/i.test(settings));
+  return servesAll ? others.filter((key) => !isHidden(serviceOf(survey, key))) : asking;
+}
+
+function isHelper(service: ProjectService): boolean {
+  if (!hasSocket(service)) return false;
+  return !isGlobal(service) || isSocketProxy(service);
+}
+
+/** Even a global proxy needs a tie, because it would answer 404 on the nodes that lack one of the services. */
+function needsTie(survey: Survey, { proxies, placed }: Roles): boolean {
+  return proxies.some((key) => !isGlobal(serviceOf(survey, key)) || placed.length > 0);
+}
+
+function tiesOf(survey: Survey, roles: Roles): Tie[] {
+  if (!needsTie(survey, roles)) return [];
+  const { proxies, helpers, placed } = roles;
+  const services = [...new Set([...proxies, ...helpers, ...placed])];
+  const socket: Tie = { what: `the Docker socket of ${proxies.join(', ')}`, kind: 'proxy', services };
+  return [socket, ...services.flatMap((key) => unlistedVolumes(survey, key))];
+}
+
+function notesOf(survey: Survey, roles: Roles): string[] {
+  const { proxies, asking, placed, helpers } = roles;
+  const advice = routeAdvice(asking.map((key) => [key, serviceOf(survey, key)]));
+  const placementNotes = needsTie(survey, roles)
+    ? noteOn(
+        proxies,
+        `sees only the containers of its node, so it and its services don't move when that node is down or drained. ${advice}`,
+      )
+    : noteOn(
+        placed.filter((key) => mayMissProxy(survey, key)),
+        `a proxy in another project sees only the containers of its node. Add the constraint node.hostname==NODE with that node under deploy.placement.constraints. ${advice}`,
+      );
+  const nameNotes = noteOn(
+    helpers.filter((key) => usesContainerName.test(settingsOf(serviceOf(survey, key)))),
+    "won't find a container by its container_name. Use a label instead (docs/compose.md#proxies)",
   );
-  // A global proxy would answer 404 on the nodes that lack one of the services.
-  const isTied = proxies.some((key) => !isGlobal(key) || placed.length > 0);
-  const services = isTied ? [...new Set([...proxies, ...helpers, ...placed])] : [];
-  const ties = services.flatMap((key) => unlistedVolumes(survey, key));
-  if (isTied) ties.unshift({ what: `the Docker socket of ${proxies.join(', ')}`, kind: 'proxy', services });
-  const isChosen = (key: string) => /node\.(id|hostname)\s*==/.test(constraintsOf(survey, [key]).join());
-  const loose = placed.filter((key) => !isTied && !isChosen(key) && !of(key).deploy?.labels?.['shoal.route']);
-  const advice = routeAdvice(asking.map((key) => [key, of(key)]));
-  const notes = [
-    [
-      isTied ? proxies : [],
-      `sees only the containers of its node, so it and its services don't move when that node is down or drained. ${advice}`,
-    ],
-    [
-      loose,
-      `a proxy in another project sees only the containers of its node. Add the constraint node.hostname==NODE with that node under deploy.placement.constraints. ${advice}`,
-    ],
-    [
-      helpers.filter((key) => usesContainerName.test(settingsOf(of(key)))),
-      "won't find a container by its container_name. Use a label instead (docs/compose.md#proxies)",
-    ],
-  ] as const;
-  const labelled = mapValues(project.services, (service, key) =>
-    served.includes(key) ? forProxy(survey, key) : service,
-  );
-  return {
-    project: { ...project, services: labelled },
-    ties,
-    notes: notes.flatMap(([names, text]) => (names.length > 0 ? `${shortList(names, 3)}: ${text}` : [])),
-  };
+  return [...placementNotes, ...nameNotes];
+}
+
+/** Whether a service may run on another node than its proxy, and has no route instead. */
+function mayMissProxy(survey: Survey, key: string): boolean {
+  const hasChosenNode = /node\.(id|hostname)\s*==/.test(constraintsOf(survey, [key]).join());
+  return !hasChosenNode && !serviceOf(survey, key).deploy?.labels?.['shoal.route'];
+}
+
+function noteOn(keys: readonly string[], text: string): string[] {
+  return keys.length > 0 ? [`${shortList(keys, 3)}: ${text}`] : [];
 }
 
 /** Returns ties for the volumes that the deploy's mounts don't name: anonymous volumes, and those of services outside of `up SERVICE`. */
@@ -103,7 +156,9 @@ function unlistedVolumes(survey: Survey, key: string): Tie[] {
 
 /** Gives a served container what a proxy reads from Compose's containers. Tasks ignore `expose`, and join the ingress network if they publish a port. */
 function forProxy(survey: Survey, key: string): ProjectService {
-  const [service, networks, project] = [serviceOf(survey, key), networksOf(survey, key), survey.stackName];
+  const service = serviceOf(survey, key);
+  const networks = networksOf(survey, key);
+  const project = survey.stackName;
   const { labels, environment, expose = [] } = service;
   const port = expose.length > 0 && lowestExposedPort(service);
   if (asksForProxy(service) && !hasKey(labels, /^traefik\./)) {
