@@ -29,41 +29,106 @@ export interface AdminLimits {
 /** An admin's bound is this many times a named limit. The managers' work for such a stack still takes only seconds. */
 export const adminFactor = 4;
 
-/** `field` is matched against the name of a value's parent and its own name, as in `Mounts.Target`. */
-function row(
-  most: number,
-  unit: Unit,
-  field: RegExp,
-  what = '',
-  name?: string,
-): Limit & { readonly field: RegExp } {
-  return { most, unit, field, what, ...(name && { name }) };
+export interface FieldLimit extends Limit {
+  /**
+   * Each is the name of a value's parent and its own name, as in `Mounts.Target`. `*` stands for any text, and the letter case is ignored. A test fails
+   * for a field that no schema or option has, because a renamed field would otherwise get the general limit.
+   */
+  readonly fields: readonly string[];
 }
 
-const anyField = /^/;
-const listOption =
-  /^Labels\.shoal\.(depends-on|devices|security-opt|backup\.exclude|files\.(writable|user-owned)|route\.certificate|routes\.trusted-proxies)$/i;
-const listOptions =
-  '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.files.*`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`';
+const anyField = ['*'];
+
+function labels(...names: string[]): string[] {
+  return names.map((name) => `Labels.${name}`);
+}
+
+const listOptions = {
+  fields: labels(
+    'shoal.depends-on',
+    'shoal.devices',
+    'shoal.security-opt',
+    'shoal.backup.exclude',
+    'shoal.files.writable',
+    'shoal.files.user-owned',
+    'shoal.route.certificate',
+    'shoal.routes.trusted-proxies',
+  ),
+  what: '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.files.*`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`',
+};
 
 /** The first row that matches a field applies, for each unit. Rows with Infinity name fields that have checks of their own. */
-// biome-ignore format: a row is easier to read on one line
-export const fieldLimits = [
-  row(Infinity, 'characters', /^\.Data$/i),
-  row(Infinity, 'entries', /^EndpointSpec\.Ports$/i),
+export const fieldLimits: readonly FieldLimit[] = [
+  // A field of the body itself has no parent.
+  { most: Infinity, unit: 'characters', fields: ['.Data'], what: '' },
+  { most: Infinity, unit: 'entries', fields: ['EndpointSpec.Ports'], what: '' },
   // The scheduler builds a tree of all nodes with a level for each preference, and subnets are compared in pairs.
-  row(100, 'entries', /^(Placement\.Preferences|IPAM\.Config|IPAMOptions\.Configs)$/i, 'placement preferences; the subnets of a network', 'preferences'),
+  {
+    most: 100,
+    unit: 'entries',
+    fields: ['Placement.Preferences', 'IPAM.Config', 'IPAMOptions.Configs'],
+    what: 'placement preferences; the subnets of a network',
+    name: 'preferences',
+  },
   // The leader goes through these lists for each task or node, and through the mounts for each volume.
-  row(250, 'entries', /\.(Mounts|Networks|GenericResources)$/i, 'the mounts, networks or generic resources of a service', 'mounts'),
-  row(2_000, 'entries', /\.(Constraints|Aliases|Secrets|Configs)$/i, 'the constraints, aliases, secrets or configs of a service', 'constraints'),
-  row(10_000, 'entries', anyField, 'any other list or map, such as variables, labels and options'),
-  row(500, 'items', listOption, listOptions, 'label-items'),
-  row(65_536, 'characters', listOption, listOptions),
-  row(2 ** 20, 'characters', /^Labels\.shoal\.(route|backup\.(dump|load)|publish-addresses|acme\.(ca|dns\.command))$/i, '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`'),
-  row(4_096, 'characters', /^Labels\.shoal\./i, 'any other label `shoal.*`'),
+  {
+    most: 250,
+    unit: 'entries',
+    fields: ['*.Mounts', '*.Networks', '*.GenericResources'],
+    what: 'the mounts, networks or generic resources of a service',
+    name: 'mounts',
+  },
+  {
+    most: 2_000,
+    unit: 'entries',
+    fields: ['*.Constraints', '*.Aliases', '*.Secrets', '*.Configs'],
+    what: 'the constraints, aliases, secrets or configs of a service',
+    name: 'constraints',
+  },
+  {
+    most: 10_000,
+    unit: 'entries',
+    fields: anyField,
+    what: 'any other list or map, such as variables, labels and options',
+  },
+  { most: 500, unit: 'items', ...listOptions, name: 'label-items' },
+  { most: 65_536, unit: 'characters', ...listOptions },
+  {
+    most: 2 ** 20,
+    unit: 'characters',
+    fields: labels(
+      'shoal.route',
+      'shoal.backup.dump',
+      'shoal.backup.load',
+      'shoal.publish-addresses',
+      'shoal.acme.ca',
+      'shoal.acme.dns.command',
+    ),
+    what: '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`',
+  },
+  { most: 4_096, unit: 'characters', fields: labels('shoal.*'), what: 'any other label `shoal.*`' },
   // This is the longest path in Linux.
-  row(4_096, 'characters', /^(Mounts\.(Source|Target)|Networks\.Aliases|ContainerSpec\.(Hostname|Hosts)|(Placement|Images)\.Constraints|Spread\.SpreadDescriptor)$/i, "a mount's source or target, an alias, a host name, an extra host, a constraint or a preference"),
-  row(2 ** 20, 'characters', anyField, "any other text, such as a variable, an argument or a label's value"),
+  {
+    most: 4_096,
+    unit: 'characters',
+    fields: [
+      'Mounts.Source',
+      'Mounts.Target',
+      'Networks.Aliases',
+      'ContainerSpec.Hostname',
+      'ContainerSpec.Hosts',
+      'Placement.Constraints',
+      'Images.Constraints',
+      'Spread.SpreadDescriptor',
+    ],
+    what: "a mount's source or target, an alias, a host name, an extra host, a constraint or a preference",
+  },
+  {
+    most: 2 ** 20,
+    unit: 'characters',
+    fields: anyField,
+    what: "any other text, such as a variable, an argument or a label's value",
+  },
 ];
 
 /** The limits that belong to no single field. */
@@ -150,8 +215,16 @@ function largestExcess(values: readonly unknown[]): Map<string, number> {
   return sizes;
 }
 
+/** Matches the fields that any of `fields` names. */
+export function patternOf(fields: FieldLimit['fields']): RegExp {
+  const alternatives = fields.map((field) => field.replaceAll('.', '\\.').replaceAll('*', '.*'));
+  return new RegExp(`^(${alternatives.join('|')})$`, 'is');
+}
+
+const matchers = fieldLimits.map((limit) => ({ limit, pattern: patternOf(limit.fields) }));
+
 export function limitOf(field: string, unit: Unit): Limit | undefined {
-  return fieldLimits.find((one) => one.unit === unit && one.field.test(field));
+  return matchers.find(({ limit, pattern }) => limit.unit === unit && pattern.test(field))?.limit;
 }
 
 /** Smaller values need no search for their row. */

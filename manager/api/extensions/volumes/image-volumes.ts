@@ -72,7 +72,7 @@ async function answerOf(
   return last;
 }
 
-const requestSchema = z.object({
+export const requestSchema = z.object({
   Images: z
     .array(
       z.object({

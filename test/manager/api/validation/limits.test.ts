@@ -1,6 +1,7 @@
 /** Tries every label and every field of the specs at its limit and far above. They come from the tables and schemas that define them. */
 import assert from 'node:assert/strict';
 import type * as z from 'zod';
+import { requestSchema as imageVolumesSchema } from '../../../../manager/api/extensions/volumes/image-volumes.ts';
 import * as schemas from '../../../../manager/api/validation/cluster-schema.ts';
 import { definitionOf } from '../../../../manager/api/validation/decoding.ts';
 import {
@@ -13,7 +14,7 @@ import { hostGrants } from '../../../../proto/objects/access.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { backupSettingLabels } from '../../../../proto/options/backup-options.ts';
 import * as clusterSettings from '../../../../proto/options/cluster-settings.ts';
-import { checkLimits, limitOf, limits } from '../../../../proto/options/limits.ts';
+import { checkLimits, fieldLimits, limitOf, limits, patternOf } from '../../../../proto/options/limits.ts';
 import { allowLabel } from '../../../../proto/options/privilege-grants.ts';
 import { optionDescriptions } from '../../../../proto/options/service-options.ts';
 import * as routeSettings from '../../../../proto/routes/settings.ts';
@@ -98,6 +99,8 @@ function fieldsOf(schema: z.ZodType, path = ''): Field[] {
   ];
 }
 
+const parentAndName = (path: string) => /[^.]*\.[^.]*$/.exec(path)![0];
+
 function merged(base: unknown, change: unknown): unknown {
   if (typeof base !== 'object' || base === null || Array.isArray(base)) return change;
   const fields = Object.entries(change as object).map(([key, one]) => [key, merged(base[key as never], one)]);
@@ -152,7 +155,7 @@ describe('the limits of requests', () => {
       const sent = new Set<number>();
       assert.ok(fields.length >= 5);
       for (const { path, unit, withSize } of fields) {
-        const { most } = limitOf(/[^.]*\.[^.]*$/.exec(path)![0], unit)!;
+        const { most } = limitOf(parentAndName(path), unit)!;
         // Ports and data have checks of their own, which other tests cover.
         if (most === Infinity) continue;
         // The service's own label counts too.
@@ -193,6 +196,39 @@ describe('the limits of requests', () => {
       }
     });
   }
+
+  it('every field that a limit names exists, so that a renamed field keeps its limit', () => {
+    const { swarmSpec, secretSpec, networkCreate, networkSpec } = schemas;
+    const specs = [serviceSchema, swarmSpec, secretSpec, networkCreate, networkSpec, imageVolumesSchema];
+    const paths = specs.flatMap((schema) => fieldsOf(schema)).map(({ path }) => parentAndName(path));
+    const labels = [...optionDescriptions.map(({ label }) => label), ...clusterLabels];
+    const existing = [...new Set(paths), ...labels.map((label) => `Labels.${label}`)];
+    const matchesOf = (field: string) => existing.filter((name) => patternOf([field]).test(name));
+    const named = fieldLimits.flatMap(({ fields }) => fields);
+    assert.deepEqual(
+      named.filter((field) => matchesOf(field).length === 0),
+      [],
+    );
+    // A name under any parent would still match if only one of its fields were renamed.
+    assert.deepEqual(
+      named
+        .filter((field) => field.startsWith('*.'))
+        .flatMap(matchesOf)
+        .sort(),
+      [
+        '.Networks',
+        'ContainerSpec.Configs',
+        'ContainerSpec.Mounts',
+        'ContainerSpec.Secrets',
+        'IPAMOptions.Configs',
+        'Images.Constraints',
+        'Networks.Aliases',
+        'Placement.Constraints',
+        'Reservations.GenericResources',
+        'TaskTemplate.Networks',
+      ],
+    );
+  });
 
   it('the options that are lists work with as many items as allowed', async () => {
     await succeeds(updateSwarm({ Labels: { [allowLabel]: 'all' } }));
