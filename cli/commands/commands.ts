@@ -1,10 +1,11 @@
 /** Assembles the `shoal` program from all its commands. */
 import { Command, CommanderError } from 'commander';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import { ClusterClient, chooseTarget, type Purpose } from '../client/cluster-client.ts';
+import { ClusterClient, type Purpose } from '../client/cluster-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { defaultHost } from '../client/hosts.ts';
 import { relayCommand, relayStandardStreams } from '../client/ssh-connection.ts';
+import { chooseTarget } from '../client/target.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';

@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import { unpackTar } from 'modern-tar';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { chooseTarget, clientFor, clusterIdOf, defaultCertPath } from '../client/cluster-client.ts';
+import { clusterIdOf } from '../client/cluster-checks.ts';
 import { forEach, listCommand, removeCommand } from '../client/command-context.ts';
 import {
   type Certificates,
@@ -22,6 +22,7 @@ import {
   useContext,
 } from '../client/contexts.ts';
 import { readCertificate } from '../client/hosts.ts';
+import { chooseTarget, clientFor, defaultCertPath } from '../client/target.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 
 export function addContextCommands(program: Command): void {

@@ -5,7 +5,8 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import type { ClusterClient, Identity } from '../client/cluster-client.ts';
+import type { Identity } from '../client/cluster-checks.ts';
+import type { ClusterClient } from '../client/cluster-client.ts';
 import { isOwnUser } from '../client/socket-owner.ts';
 import { realRandom } from '../runtime.ts';
 import { forwardRequest, forwardWebSocket } from './api-forwarding.ts';

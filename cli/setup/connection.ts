@@ -3,7 +3,6 @@ import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { clientFor } from '../client/cluster-client.ts';
 import {
   currentContext,
   findContext,
@@ -14,6 +13,7 @@ import {
   useContext,
 } from '../client/contexts.ts';
 import { chooseHost, savedHost } from '../client/saved-connection.ts';
+import { clientFor } from '../client/target.ts';
 import type { ContextPlan, KnownClusters } from './context-plan.ts';
 
 const namedWaitMs = 30_000;

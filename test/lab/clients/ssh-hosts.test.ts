@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import type { ApiClient } from '../../../cli/client/api-client.ts';
-import { clientFor } from '../../../cli/client/cluster-client.ts';
+import { clientFor } from '../../../cli/client/target.ts';
 import { freePort, runShoal, TestDaemon } from '../../cli/clusters/daemon.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { speedLimit } from '../../speed.ts';
