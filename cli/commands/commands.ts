@@ -2,8 +2,9 @@
 import { Command, CommanderError } from 'commander';
 import { defaultHost } from '../../proto/engine/socket-paths.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import { ClusterClient, chooseTarget, type Purpose } from '../client/cluster-client.ts';
+import { ClusterClient, type Purpose } from '../client/cluster-client.ts';
 import type { Context } from '../client/command-context.ts';
+import { chooseTarget } from '../client/target.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
