@@ -93,8 +93,10 @@ async function finishEarlierRun(run: Run, { hosts, cluster }: Survey, record: Ta
     ]);
   print('The Swarm has already been taken over.');
   if (run.isDryRun) return;
-  await awaitStart(run, hosts, record);
-  await conclude(run, hosts, record);
+  // Without this phase, an undo would miss the containers that are connected from now on.
+  const imported = await saveNext(fleet, hosts, withPhase(record, 'imported'));
+  await awaitStart(run, hosts, imported);
+  await conclude(run, hosts, imported);
 }
 
 /** Reads the Swarm, prints the plan, and refuses a plan with faults. It changes nothing. */
