@@ -181,7 +181,7 @@ describe('lab: standalone containers on the cluster’s networks', () => {
   });
 
   const resolves = async (container: string, name: string, address: string) =>
-    (await lab.host(2).docker('exec', container, 'nslookup', '-type=a', `${name}.`)).stdout.includes(address);
+    (await lab.host(2).engine('exec', container, 'nslookup', '-type=a', `${name}.`)).stdout.includes(address);
 
   for (const hasOwnServer of [false, true])
     it(`resolve services after \`docker network connect\`, also after a restart, and public names until and after a disconnection, ${hasOwnServer ? 'with' : 'without'} --dns`, async () => {
@@ -222,6 +222,7 @@ describe('lab: standalone containers on the cluster’s networks', () => {
     await host.docker('network', 'connect', 'local', 'proxy');
     await waitFor('the neighbour', boundMs, () => resolves('proxy', 'neighbour', '10.31.0.9'));
     await host.docker('rm', '-f', 'proxy', 'neighbour');
+    await host.docker('network', 'rm', 'local');
   });
 
   it('get a chosen address, also on a worker without the network, and pass it on as Portainer’s Recreate does', async () => {
