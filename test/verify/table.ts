@@ -98,6 +98,7 @@ export const table: readonly Row[] = [
   },
   { checks: ['cli/setup'], covers: clusterWith(setup) },
   { checks: ['lab/volumes'], covers: clusterWith(compose, dashboard, diagnosis, volumes) },
+  { checks: ['lab/services/three-managers'], covers: projects },
   { checks: below('lab', 'degraded nat networks'), covers: clusterWith(compose, diagnosis, routes) },
   {
     checks: [...below('lab', 'comparison services'), 'campaign/flags'],

@@ -239,7 +239,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/service-upkeep': { seconds: 190, campaignTests: ['only the engine hangs'] },
   'lab/services/services': { seconds: 51, feature: 'services' },
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
-  'lab/services/three-managers': { seconds: 210 },
+  'lab/services/three-managers': { seconds: 270 },
   'lab/services/two-nodes': { seconds: 190 },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/from-swarm': { seconds: 300, campaignTests: ['moves the worker'] },

@@ -1,5 +1,6 @@
 /** The suites that share a cluster of three managers. */
 import { limitTests } from '../nodes/limits.ts';
+import { twoMachineTests } from '../nodes/two-machines.ts';
 import { shareCluster } from '../shared-cluster.ts';
 import { autoscaleTests } from './autoscale.ts';
 import { followedLogTests } from './logs-follow.ts';
@@ -13,6 +14,7 @@ describe('lab: three managers', () => {
       autoscaling: autoscaleTests,
       'scheduled jobs': cronTests,
       'following logs': followedLogTests,
+      'two machines and a small third': twoMachineTests,
     },
   );
 });
