@@ -234,7 +234,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },
   'lab/services/moved-tags': { seconds: 130 },
-  'lab/services/one-node': { seconds: 85 },
+  'lab/services/one-node': { seconds: 140 },
   'lab/services/rollout-load': { seconds: 60, needsQuiet: true, campaignTests: ['when a node loses power'] },
   'lab/services/service-upkeep': { seconds: 190, campaignTests: ['only the engine hangs'] },
   'lab/services/services': { seconds: 51, feature: 'services' },

@@ -2,6 +2,7 @@
 import { badRequestTests } from '../docker/bad-requests.ts';
 import { shareCluster } from '../shared-cluster.ts';
 import { logTests } from './logs.ts';
+import { passwordManagerTests } from './password-manager.ts';
 import { rotationTests } from './service-rotation.ts';
 
 describe('lab: one node', () => {
@@ -10,6 +11,7 @@ describe('lab: one node', () => {
     {
       'invalid requests': badRequestTests,
       'rotation of configs and secrets': rotationTests,
+      'secrets from a password manager': passwordManagerTests,
       'service logs': logTests,
     },
   );
