@@ -101,8 +101,7 @@ export async function awaitOutcome(
     ({ IsReady }) => IsReady === true,
   );
   const lines = [failure, ...(rollback ? [rollbackText(stack, rollback)] : [])];
-  if (rollback)
-    lines.push(...restoreLines(await historyAfterElection(context, stack, wait.signal), rollback.ReturnsTo!));
+  if (rollback) lines.push(...restoreLines(await historyAfterElection(context, stack, wait.signal)));
   throw new ShoalError('failed-precondition', lines.join('\n'));
 }
 
@@ -147,20 +146,32 @@ async function printLastLines(context: Context, { Service, TaskID }: DeploymentF
   if (lines.length > 0) printNote([`The last lines of ${Service}:`, ...lines].join('\n  '));
 }
 
-/** Returns the commands that bring back the data from before the first deploy after deployment `to`. Nothing ever runs them. */
-export function restoreLines(history: readonly HistoryEntry[], to: number): string[] {
-  const first = history.findLast(({ Number: number, Backups }) => number > to && Backups?.length);
-  if (!first) return [];
+/**
+ * Returns the commands that bring back the data from before the deploys that the newest rollback has undone. The newest snapshots come first,
+ * because they discard the fewest writes. Nothing ever runs these commands.
+ */
+export function restoreLines(history: readonly HistoryEntry[]): string[] {
+  const [rollback, earlierRollback] = history.filter(({ ReturnsTo }) => ReturnsTo !== undefined);
+  if (!rollback) return [];
+  const isRepeated = earlierRollback?.Number === rollback.Number - 1;
+  if (isRepeated) return restoreLines(history.filter((one) => one !== rollback));
+  // The good release has written to the data since an earlier rollback, so older snapshots would discard those writes.
+  const after = Math.max(rollback.ReturnsTo!, earlierRollback?.Number ?? 0);
+  return history.filter((one) => one.Number > after && one.Number < rollback.Number).flatMap(restoreLinesOf);
+}
+
+function restoreLinesOf({ Number: number, Backups = [] }: HistoryEntry): string[] {
+  if (Backups.length === 0) return [];
   const commandOf = ([volume, ...others]: readonly DeployBackup[]) => {
     const directories = others
       .filter(({ Volume }) => isDirectoryName(Volume))
       .flatMap(({ Volume }) => ['--with', Volume]);
     return `  ${shellLine(['shoal', 'volume', 'restore', '--force', ...directories, volume!.Volume, volume!.Snapshot])}`;
   };
-  const groups = groupBy(first.Backups!, ({ At }) => At);
+  const groups = groupBy(Backups, ({ At }) => At);
   const since = [...groups.keys()].sort()[0]!.replace(/\.\d+/, '');
   return [
-    `To also return to the data from before deployment ${first.Number}, which discards all writes to these volumes since ${since}, run:`,
+    `To also return to the data from before deployment ${number}, which discards all writes to these volumes since ${since}, run:`,
     ...[...groups.values()].map(commandOf),
   ];
 }

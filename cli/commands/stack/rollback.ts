@@ -24,11 +24,9 @@ export function addStackHistory(stack: Command, context: Context): void {
   });
 }
 
-/** Prints them for the newest rollback. The history lists snapshots only until a later deploy is good. */
+/** The history lists snapshots only until a later deploy is good. */
 function printRestoreCommands(history: readonly HistoryEntry[]): void {
-  const at = history.findIndex(({ ReturnsTo }) => ReturnsTo !== undefined);
-  const to = history[at]?.ReturnsTo;
-  const lines = to === undefined ? [] : restoreLines(history.slice(at), to);
+  const lines = restoreLines(history);
   if (lines.length > 0) printNote(lines.join('\n'));
 }
 

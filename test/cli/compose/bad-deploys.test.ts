@@ -105,13 +105,14 @@ describe('a deploy that fails', function () {
     assert.throws(() => safeguardsOf({ 'x-shoal-backup-first': 'yes' }), /true or false/);
   });
 
-  it('names one restore for volumes that were saved together, from before the first deploy that is undone', () => {
+  it('names one restore for volumes that were saved together, for each deploy since the last rollback', () => {
     const backup = (Volume: string, Snapshot: string, At: string) => ({
       Volume,
       Snapshot,
       At: `2026-01-01T${At}:00.123Z`,
     });
     const history = [
+      { Number: 5, ReturnsTo: 2 },
       { Number: 4, Backups: [backup('db', 'late', '12:00')] },
       {
         Number: 3,
@@ -119,10 +120,24 @@ describe('a deploy that fails', function () {
       },
       { Number: 2, Backups: [backup('db', 'early', '10:00')] },
     ] as unknown as HistoryEntry[];
-    assert.deepEqual(restoreLines(history, 2), [
-      'To also return to the data from before deployment 3, which discards all writes to these volumes since 2026-01-01T11:00:00Z, run:',
+    const since = 'which discards all writes to these volumes since 2026-01-01T';
+    const lines = [
+      `To also return to the data from before deployment 4, ${since}12:00:00Z, run:`,
+      '  shoal volume restore --force db late',
+      `To also return to the data from before deployment 3, ${since}11:00:00Z, run:`,
       '  shoal volume restore --force db a',
       '  shoal volume restore --force files c',
-    ]);
+    ];
+    const linesAfter = (...newer: object[]) => restoreLines([...(newer as HistoryEntry[]), ...history]);
+    assert.deepEqual(linesAfter(), lines);
+    assert.deepEqual(linesAfter({ Number: 6, ReturnsTo: 2 }), lines);
+    assert.deepEqual(linesAfter({ Number: 7, ReturnsTo: 2 }, { Number: 6 }), []);
+    assert.deepEqual(
+      linesAfter({ Number: 7, ReturnsTo: 2 }, { Number: 6, Backups: [backup('db', 'new', '13:00')] }),
+      [
+        `To also return to the data from before deployment 6, ${since}13:00:00Z, run:`,
+        '  shoal volume restore --force db new',
+      ],
+    );
   });
 });
