@@ -1,7 +1,7 @@
 /** Decides what replaces a relative bind mount: files sent with the deploy, a volume, or a path on a node. */
 
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
-import { hashOf, runsAnywhere } from '../project/project.ts';
+import { hashOf, runsAnywhere, serviceName } from '../project/project.ts';
 import { macOwner, numericUser, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
@@ -89,10 +89,16 @@ function sentFiles(survey: Survey, source: Source): Decision | undefined {
   const decision = asFiles(survey, source);
   const state = survey.local.get(source.path);
   if (!decision || !isTextFile(state) || !source.uses.some(({ isWritable }) => isWritable)) return decision;
-  const command = importCommand(survey, source, { path: source.path, state });
+  // The deploy is about to create the services' other volumes, on a node that is not chosen yet.
+  const hasVolumes = source.uses.some(({ service }) =>
+    serviceOf(survey, service).volumes?.some(({ type }) => type === 'volume'),
+  );
+  const lacksNode = hasVolumes && !nodeOfOtherData(survey, source);
+  const hint = lacksNode ? '. NODE is the node of the other volumes, which `shoal volume ls` shows' : '';
+  const command = importCommand(survey, source, { path: source.path, state }, lacksNode ? 'NODE' : undefined);
   return {
     ...decision,
-    note: `${decision.note}. To keep later changes, put this machine’s file into a volume, where it gets the owner in the archive: \`${command}\``,
+    note: `${decision.note}. To keep later changes, put this machine’s file into a volume, where it gets the owner in the archive: \`${command}\`${hint}`,
   };
 }
 
@@ -370,10 +376,24 @@ function formerNode(survey: Survey, source: Source, found: readonly Place[]): st
   return host ? `node ${host.name}` : 'a node that has left the cluster';
 }
 
+/** Returns the node that has the other volumes of the source's services. A task can't start while its volumes are on different nodes. */
+function nodeOfOtherData(survey: Survey, source: Source): string | undefined {
+  const keys = servicesOf(source.uses);
+  const names = keys.map((key) => serviceName(survey.stackName, key));
+  const used = survey.records.find(
+    ({ NodeID, Users }) => NodeID && Users.some(({ Service }) => names.includes(Service)),
+  );
+  const planned = survey.imports?.find((one) =>
+    one.source.uses.some(({ service }) => keys.includes(service)),
+  );
+  return used?.Node ?? planned?.host.name;
+}
+
 function importCommand(
   survey: Survey,
   source: Source,
   { host, path, state }: Omit<Place, 'host'> & { host?: Host },
+  placeholder?: 'NODE',
 ): string {
   const names = volumeNames(survey, source);
   const isFile = state?.Kind === 'file';
@@ -386,7 +406,9 @@ function importCommand(
     ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
     ...(missing.length > 0 ? [`mkdir -p ${missing.map(quoted).join(' ')}`] : []),
   ];
-  const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
+  const node = nodeOfOtherData(survey, source) ?? placeholder;
+  const nodeFlag = node ? `--node ${node} ` : '';
+  const command = `shoal volume import ${holder || record ? '--force ' : nodeFlag}${name}`;
   // Until its import, a writable file belongs to the container's user.
   const owner = (isFile ? numericUser : macOwner)(survey, source);
   if (!isFile && !host)

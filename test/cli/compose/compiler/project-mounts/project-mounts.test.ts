@@ -500,6 +500,17 @@ describe('a mounted file without :ro', () => {
     assert.match(sent(0o644, { user: '1000', isMac: true }).note, /tar --uid 1000 --gid 1000 -C/);
   });
 
+  it('is imported on the node of the service’s other volumes', () => {
+    const text = { Kind: 'file', isText: true, files: [file] } as const;
+    const local = { '/app/a.ini': text, '/app/html': smallDirectory };
+    const importing = decide(
+      { app: ['./a.ini:/a.ini ./html:/html', on('node.hostname==h2')] },
+      { local, mayImport: true },
+    );
+    assert.match(importing.notes.join(), /volume import --node h2 shop_a.ini/);
+    assert.match(decide({ app: './a.ini:/a.ini db:/db' }, { local }).notes.join(), /--node NODE .*NODE is/);
+  });
+
   it('stays read-only if it is private, or if a manager would refuse the label', () => {
     for (const { label, note } of [sent(0o600), sent(0o644, { outdated: 'h1' })]) {
       assert.equal(label, undefined);
