@@ -28,6 +28,7 @@ import {
   type SlotState,
   slotStates,
 } from '../model/services/slot-states.ts';
+import { undoCommand } from '../model/services/watched-deployment.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
@@ -178,7 +179,7 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
 
 function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
   if (!mayBeDueToUpdate(scene, slot)) return [];
-  const { service, name } = scene;
+  const { view, service } = scene;
   // A changed config must be rolled back too, or the service's next deploy would use the new version again.
   const before = service.PreviousSpec!.TaskTemplate.ContainerSpec.Configs ?? [];
   const rotated = service.Spec.TaskTemplate.ContainerSpec.Configs?.find(({ ConfigID, ConfigName }) =>
@@ -188,7 +189,7 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
     ...(rotated
       ? [{ Text: 'if its new config is the cause', Command: `shoal config rollback ${rotated.ConfigName}` }]
       : []),
-    { Text: 'if its last update is the cause', Command: `shoal service rollback ${name}` },
+    { Text: 'if its last update is the cause', Command: undoCommand(view, service) },
   ];
 }
 
@@ -379,7 +380,7 @@ function whyRemedy(service: string, Text = 'to see the history of its tasks'): R
 }
 
 function failedUpdate(scene: Scene): Problem | undefined {
-  const paused = pausedUpdate(scene.service);
+  const paused = pausedUpdate(scene.service, undoCommand(scene.view, scene.service));
   return paused && !isPausedByFinishedRun(scene) ? paused : undefined;
 }
 
@@ -395,16 +396,13 @@ function isPausedByFinishedRun(scene: Scene): boolean {
   return isCronjob(service) || !slots.some(replacesServer);
 }
 
-export function pausedUpdate(service: Service): Problem | undefined {
+export function pausedUpdate(service: Service, undo: string): Problem | undefined {
   const { Spec, PreviousSpec, UpdateStatus } = service;
   if (UpdateStatus?.State !== 'paused' && UpdateStatus?.State !== 'rollback_paused') return undefined;
   const canGoBack = PreviousSpec !== undefined && UpdateStatus.State === 'paused';
   return problemOf(serviceObject(service), 'update-stuck', {
     Cause: UpdateStatus.Message,
-    Advice: [
-      whyRemedy(Spec.Name),
-      ...(canGoBack ? [{ Text: 'to go back', Command: `shoal service rollback ${Spec.Name}` }] : []),
-    ],
+    Advice: [whyRemedy(Spec.Name), ...(canGoBack ? [{ Text: 'to go back', Command: undo }] : [])],
     sinceMs: changedAtMs(service),
   });
 }

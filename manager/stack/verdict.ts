@@ -6,6 +6,7 @@ import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { DeploymentFailure, StackDeployment } from '../../proto/objects/stack.ts';
 import { hasRunningContainer, isActive } from '../../proto/objects/task-state.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
+import { routesOf } from '../../proto/routes/route.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
@@ -129,7 +130,9 @@ function faultOf(
   if (isActive(task) && Status.IsUnhealthy) return Status.Err ?? 'its health check fails';
   if (isActive(task) && Status.State === 'running') {
     const isDue = present.now >= beganAt(Private.RunningSince ?? present.now, present) + probationMs;
-    return isDue && hasClosedPort(view, task) ? 'it refuses connections on the port of its route' : undefined;
+    if (!isDue || !hasClosedPort(view, task)) return undefined;
+    const ports = new Set(routesOf(service.Spec.Labels).map(({ port }) => port));
+    return `it refuses connections on the port of its route (${[...ports].join(' or ')})`;
   }
   if (!endedByItself(task) || (Private.EndedAt ?? 0) < deployedMs || isIntendedExit(service, task))
     return undefined;

@@ -12,6 +12,7 @@ import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
 import { unmetDependencies } from '../../model/services/dependencies.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
+import { undoCommand } from '../../model/services/watched-deployment.ts';
 import { explainLimit, explainTask, problemsWith } from '../../model/task-reason.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
@@ -69,16 +70,16 @@ export function waitingReasons(view: View, service: Service, now: number): strin
   const state = status?.State.startsWith('rollback') ? `${status.State}: ` : '';
   const update =
     status && !status.State.endsWith('completed')
-      ? [`${state}${status.Message}${detail}${wayOut(service)}`]
+      ? [`${state}${status.Message}${detail}${wayOut(view, service)}`]
       : [];
   const limit = explainLimit(view, service);
   return [...update, ...(limit === undefined ? [] : [limit]), ...unmetDependencies(view, service)];
 }
 
 /** Returns advice for an update that won't continue by itself. */
-function wayOut({ Spec, UpdateStatus, PreviousSpec }: Service): string {
-  if (UpdateStatus?.State !== 'paused') return '';
-  const back = PreviousSpec ? `, or go back with \`shoal service rollback ${Spec.Name}\`` : '';
+function wayOut(view: View, service: Service): string {
+  if (service.UpdateStatus?.State !== 'paused') return '';
+  const back = service.PreviousSpec ? `, or go back with \`${undoCommand(view, service)}\`` : '';
   return `. Correct the service with \`shoal service update\`${back}`;
 }
 

@@ -1,4 +1,4 @@
-/** What rolling updates and the outcome of a deployment both need to know about new tasks. Pure. */
+/** What rolling updates, outcomes and advice need to know about a deployment that is not yet good. Pure. */
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../view.ts';
@@ -8,6 +8,18 @@ export function mayBeRolledBack(view: View, service: Service): boolean {
   const { RollsBack, Outcome } =
     view.find('stack', 'name', service.Spec.Labels[stackLabel] ?? '')[0]?.Deployment ?? {};
   return RollsBack === true && Outcome?.State === 'pending';
+}
+
+/** Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it. */
+export function undoCommand(view: View, { Spec, Private }: Service): string {
+  const [stack] = view.find('stack', 'name', Spec.Labels[stackLabel] ?? '');
+  const { Watched = [], Outcome, ReturnsTo } = stack?.Deployment ?? {};
+  const isOneOfSeveral = Watched.length > 1 && Watched.includes(Private.RevisionID);
+  const isUnproven = Outcome?.State !== 'good' && ReturnsTo === undefined;
+  const target = stack?.History.find((one) => one.Outcome?.State === 'good');
+  return isOneOfSeveral && isUnproven && target
+    ? `shoal stack rollback --skip-jobs --to ${target.Number} ${stack!.Spec.Name}`
+    : `shoal service rollback ${Spec.Name}`;
 }
 
 /**

@@ -54,7 +54,12 @@ describe('shoal doctor', () => {
     checks: HostChecks | string = healthy,
   ) =>
     examine(
-      [...problemsOfNodes(nodes, 0), ...services.flatMap((one) => pausedUpdate(one as Service) ?? [])],
+      [
+        ...problemsOfNodes(nodes, 0),
+        ...services.flatMap(
+          (one) => pausedUpdate(one as Service, `shoal service rollback ${(one as Service).Spec.Name}`) ?? [],
+        ),
+      ],
       nodes,
       checks,
     ).map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);

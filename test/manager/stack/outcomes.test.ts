@@ -164,6 +164,17 @@ describe('manager/stack: the outcome of a deployment', () => {
     );
   });
 
+  it('advises undoing the whole deploy if that has changed several services', () => {
+    shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
+    const commands = problemsOf(shop.store, shop.now).flatMap(({ Advice }) =>
+      Advice.map((one) => one.Command),
+    );
+    assert.deepEqual(
+      new Set(commands.filter((one) => one?.includes('rollback'))),
+      new Set(['shoal stack rollback --skip-jobs --to 1 app']),
+    );
+  });
+
   it('ends a rollback that a job holds up, which then goes on without the job', () => {
     shop.deploy(2).runFor(70_000, 5_000).rollBack(1);
     // The job's task gets no node.
