@@ -172,7 +172,7 @@ export function refuseAbove(
   const bound = boundOf(limit, admin);
   if (size <= bound) {
     admin?.warn(
-      `${where} has ${size} ${unit}: only admins may exceed the limit of ${most} (docs/reference/limits.md)`,
+      `${where} has ${size} ${unit}, which is accepted, but only admins may exceed the limit of ${most} (docs/reference/limits.md)`,
     );
     return;
   }

@@ -68,7 +68,7 @@ describe('cli: large numbers', function () {
     assert.equal(warned.status, 0, warned.stderr);
     assert.match(
       warned.stderr,
-      /service large_web: Spec.TaskTemplate.Placement.Preferences has 101 entries: only admins may exceed the limit of 100/,
+      /service large_web: Spec.TaskTemplate.Placement.Preferences has 101 entries, which is accepted, but only admins may exceed the limit of 100/,
     );
     assert.match(
       (await deploy('plan', 401)).stderr,
