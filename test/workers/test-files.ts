@@ -225,6 +225,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     hasFreshSeed: true,
   },
   'lab/power/tutorial': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
+  'lab/power/upgrade': { seconds: 250, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, hasSpeedLimits: true, isCampaign: true },
   'lab/routes/routes': {
