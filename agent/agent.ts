@@ -319,6 +319,8 @@ export class Agent {
       void this.#network.attachments?.refreshNames();
     if (event.kind === 'container' && ['start', 'connect'].includes(event.action))
       void this.#network.connected?.update(event.containerId);
+    // Containers with a restart policy start before the engine sends events again.
+    if (event.kind === 'engine-back') void this.#network.connected?.updateAll();
     this.#describer.onEngineEvent(event, event.kind === 'engine-lost' && this.#worker.haveAllExited);
     for (const listener of this.#engineListeners) listener(event);
   }

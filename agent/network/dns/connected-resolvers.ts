@@ -32,7 +32,11 @@ export class ConnectedResolvers {
   /** `containers` are listed by their IDs. */
   async follow(containers: ReadonlyMap<string, LocalContainer>): Promise<void> {
     this.#containers = containers;
-    for (const id of containers.keys()) await this.update(id);
+    await this.updateAll();
+  }
+
+  async updateAll(): Promise<void> {
+    for (const id of this.#containers.keys()) await this.update(id);
   }
 
   /** To be called after each start, which gives a container a new namespace, and after each connection to a network. Never rejects. */
