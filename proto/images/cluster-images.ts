@@ -35,6 +35,13 @@ export function clusterNameOf(image: string): string | undefined {
   return name.lastIndexOf(':') <= maxRepositoryLength && nameWithTag.test(name) ? name : undefined;
 }
 
+/** Returns the name under which the takeover of a Swarm keeps its copy of `image`, or undefined when there is no valid name. */
+export function takeoverCopyName(image: string): string | undefined {
+  const name = clusterNameOf(image);
+  const digest = image.split('@sha256:')[1];
+  return name && `before-shoal/${name}${digest ? `-${digest.slice(0, 12)}` : ''}`;
+}
+
 export function clusterReference(name: string, digest: string): string {
   return `${clusterHost}/${name}@${digest}`;
 }

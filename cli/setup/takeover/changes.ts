@@ -1,7 +1,7 @@
 /** Finds what else a takeover changes, without losing it. In: the inspection of a Swarm. Out: steps and notes for the plan. Pure. */
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { defaultSocket, isUsualSocket, usualSocket } from '../../../proto/engine/socket-paths.ts';
-import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
+import { clusterHost, takeoverCopyName } from '../../../proto/images/cluster-images.ts';
 import { hasRunningContainer, isLive } from '../../../proto/objects/task-state.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { about } from '../host-faults.ts';
@@ -20,18 +20,15 @@ export interface LocalImage {
   readonly replaces: boolean;
 }
 
-const shortDigestLength = 12;
 /** A restart delay of a minute or more is a schedule. */
 const longDelayNs = 60e9;
 
 export function localImages({ images }: Inspection): LocalImage[] {
   return [...images].flatMap(([image, access]) => {
     const holders = agreedHolders(access);
-    const name = clusterNameOf(image);
-    if (holders.length === 0 || name === undefined) return [];
-    const digest = image.split('@sha256:')[1];
-    const keptName = `before-shoal/${name}${digest ? `-${digest.slice(0, shortDigestLength)}` : ''}`;
-    return { image, holders, keptName, replaces: digest !== undefined };
+    const keptName = takeoverCopyName(image);
+    if (holders.length === 0 || keptName === undefined) return [];
+    return { image, holders, keptName, replaces: image.includes('@sha256:') };
   });
 }
 
@@ -44,8 +41,9 @@ export function imageNotes(inspection: Inspection): string[] {
       .map(({ Spec }) => Spec.Name);
     if (replaces)
       return `${image} can’t be pulled (${refusal}), so ${shortList(services)} will run the cluster’s copy from ${holders![0]}`;
+    const others = services.length > 1 ? `do the same for ${shortList(services.slice(1))}, and ` : '';
     if (holders)
-      return `no registry offers ${image}, so its tasks start only on ${shortList(holders)}, as before. The cluster keeps a copy, which any node can run after "docker service update --image ${clusterHost}/${keptName} ${services[0]}". Then write that name into the stack’s file too`;
+      return `no registry offers ${image}, so its tasks start only on ${shortList(holders)}, as before. The cluster keeps a copy, which any node can run after "docker service update --image ${clusterHost}/${keptName} ${services[0]}". Then ${others}write that name into the stack’s file, because a prune may remove ${image}`;
     if (!refusal || isFromRegistry(image)) return [];
     return `no registry offers ${image}, so its tasks can start only on nodes that have it${copies.length > 1 ? `. The cluster keeps no copy, because it differs between ${shortList(copies.map(({ host }) => host))}` : ''}`;
   });

@@ -1,11 +1,10 @@
 /** Gives the cluster a copy of each image that no registry offers, and gives the copies their former names in an undo. */
-import { clusterNameOf, engineImageName } from '../../../proto/images/cluster-images.ts';
+import type { ListedImage } from '../../../proto/api/images.ts';
+import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Fleet } from '../fleet.ts';
 import { takeoverCommand } from '../programs/programs.ts';
 import type { LocalImage } from './changes.ts';
-import { readWorkload } from './engines.ts';
-import { imageOf } from './losses.ts';
 import type { Survey, TakeoverRecord } from './record.ts';
 
 /** Takes the images to `manager`, which can push them without this machine's help. This is done before the outage. */
@@ -48,34 +47,43 @@ export async function keepImages(
 
 export interface PrunedImage {
   readonly host: string;
-  readonly service: string;
   /** The Swarm's name for the image, which the host's engine no longer knows. */
   readonly image: string;
   /** The engine's name for the cluster's copy. */
   readonly copy: string;
 }
 
-/** While a service runs the cluster's copy, `docker image prune -a` removes the name that the Swarm needs. */
+export interface Pruned {
+  readonly withCopy: readonly PrunedImage[];
+  /** The images that no engine has any more, under either name. */
+  readonly lost: readonly string[];
+}
+
+/** Once a node has pulled the cluster's copy, `docker image prune -a` removes the name that the Swarm needs. */
 export async function prunedImages(
   fleet: Fleet,
   { hosts, cluster }: Survey,
   { images = [] }: TakeoverRecord,
-): Promise<PrunedImage[]> {
-  if (!cluster || images.length === 0) return [];
-  const pruned: PrunedImage[] = [];
-  for (const service of (await readWorkload(fleet.host(cluster.manager).api)).services) {
-    const reference = imageOf(service);
-    const { image } = images.find(({ keptName }) => clusterNameOf(reference) === keptName) ?? {};
-    if (!image) continue;
-    const copy = engineImageName(reference);
+): Promise<Pruned> {
+  const withCopy: PrunedImage[] = [];
+  const lost: string[] = [];
+  if (!cluster || images.length === 0) return { withCopy, lost };
+  const stored = await fleet.host(cluster.manager).api.get<ListedImage[]>('/swarm/images');
+  const has = (host: string, name: string) =>
+    fleet.host(host).engine.get(`/images/${name}/json`).catch(ignoring('not-found'));
+  for (const { image, keptName } of images) {
+    const reference = stored.find(({ Name }) => Name === keptName)?.Reference;
+    const copy = reference && engineImageName(reference);
+    let isAnywhere = false;
     for (const { name: host } of hosts) {
-      const has = (name: string) =>
-        fleet.host(host).engine.get(`/images/${name}/json`).catch(ignoring('not-found'));
-      if (!(await has(image)) && (await has(copy)))
-        pruned.push({ host, service: service.Spec.Name, image, copy });
+      const hasName = await has(host, image);
+      const hasOnlyCopy = !hasName && copy && (await has(host, copy));
+      if (hasOnlyCopy) withCopy.push({ host, image, copy });
+      if (hasName || hasOnlyCopy) isAnywhere = true;
     }
+    if (!isAnywhere) lost.push(image);
   }
-  return pruned;
+  return { withCopy, lost };
 }
 
 /** An engine can give an image a tag, but no digest. */

@@ -37,7 +37,7 @@ import {
   undoConstraints,
   withUndoConstraints,
 } from './layout.ts';
-import { canBeTagged, type PrunedImage, prunedImages, tagPrunedImages } from './local-images.ts';
+import { canBeTagged, type Pruned, prunedImages, tagPrunedImages } from './local-images.ts';
 import { engineFault } from './losses.ts';
 import {
   type EngineHost,
@@ -69,7 +69,7 @@ export async function undo(run: Run): Promise<void> {
   if (run.isDryRun) return;
   const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
   if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
-  await tagPrunedImages(fleet, pruned);
+  await tagPrunedImages(fleet, pruned.withCopy);
   await bringBack(run, facts, record, key);
   print(
     'The Swarm runs again. Shoal and its firewall rules stay; "apt-get purge shoal" removes the package.',
@@ -102,7 +102,7 @@ function undoSteps({ release }: Run, hosts: readonly EngineHost[]): string[] {
 function undoNotes(
   hosts: readonly EngineHost[],
   record: TakeoverRecord,
-  pruned: readonly PrunedImage[],
+  { withCopy, lost }: Pruned,
 ): string[] {
   const notes = [
     'volumes keep their present data, but services, secrets and configs return to what they were before the takeover',
@@ -111,10 +111,14 @@ function undoNotes(
     notes.push(
       'standalone containers get new addresses, unless they had chosen one with --ip before the takeover',
     );
-  const missing = pruned.filter((image) => !canBeTagged(image));
-  for (const { host, service, image, copy } of missing)
+  const missing = withCopy.filter((image) => !canBeTagged(image));
+  for (const { host, image, copy } of missing)
     notes.push(
-      `${host} no longer has ${image}. If the Swarm can’t pull it, run "docker service update --no-resolve-image --image ${copy} ${service}" while this command waits`,
+      `${host} no longer has ${image}. If the Swarm can’t pull it, run "docker service update --no-resolve-image --image ${copy} SERVICE" for its services while this command waits`,
+    );
+  for (const image of lost)
+    notes.push(
+      `no host has the image ${image} any more, so the Swarm can’t start its services: build or load it first`,
     );
   return notes;
 }

@@ -158,11 +158,18 @@ describe('lab: tools and scripts after shoal setup --from-swarm', function () {
   it('outlasts the relay’s process, an upgrade of Docker and a reboot', async () => {
     await manager.shell('systemctl kill --signal KILL shoal-relay');
     await nodesAnswer();
+    await manager.shell(`docker run -d --name late --restart always --stop-signal KILL base:1 sleep 1d
+      docker network connect public late`);
+    const lateResolves = () =>
+      answers('a connected container', 'site:1', () => manager.shell('docker exec late timeout 5 get site'));
+    await lateResolves();
     await manager.shell(
       'apt-get -q update; apt-get install -qy --reinstall docker.io; systemctl restart docker.socket docker',
     );
     await nodesAnswer();
     await traefikAnswers();
+    await lateResolves();
+    await manager.shell('docker rm -f late');
     await Promise.all([manager.reboot(), worker.reboot()]);
     // As swarm-cronjob would start the next run.
     await nodesAnswer();
@@ -179,6 +186,11 @@ describe('lab: tools and scripts after shoal setup --from-swarm', function () {
     const holder = host === 'h1' ? manager : worker;
     // This is what `docker image prune -a` does to the name.
     await holder.shell('docker rmi --force site:1');
+    // So does a deploy of the old stack file.
+    await manager.shell('docker service update -d --no-resolve-image --image site:1 site');
+    await waitFor('doctor to name the copy', boundMs, async () =>
+      /--image shoal.internal\/before-shoal\/site:1 site/.test(await manager.shell('shoal doctor || true')),
+    );
     await lab.setUp('--from-swarm --undo --yes');
     await holder.shell('docker image inspect site:1');
     await lab.onHosts('test ! -e /run/docker-engine.sock; test ! -e /etc/systemd/system/docker.socket.d');

@@ -333,6 +333,33 @@ describe('the list of problems', () => {
     }
   });
 
+  it('names the takeover’s copy of an image that an update can’t find', () => {
+    const scene = new Scene();
+    const copy = {
+      ...newMeta('copy'),
+      Spec: { Name: 'before-shoal/web:2', Labels: {} },
+      IsTagged: true,
+      Digest: '',
+      Config: {},
+      Layers: [],
+    };
+    const { ID: id } = scene.world.store.list('cluster')[0]!;
+    scene.world.apply([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 2 } }]);
+    scene.world.apply([{ op: 'create', kind: 'image', object: copy as never }]);
+    scene.world.run().updateService('web', withImage('web:2')).settle().schedule();
+    for (const _try of [1, 2]) {
+      scene.end(scene.world.active('web').at(-1)!, 'rejected', 'No such image: web:2');
+      scene.world.settle().schedule();
+    }
+    assert.match(
+      scene
+        .problems()
+        .flatMap(({ Remedies }) => Remedies)
+        .join(),
+      /--image shoal.internal\/before-shoal\/web:2 web/,
+    );
+  });
+
   it('lists an update for an hour after it was rolled back automatically', () => {
     const scene = new Scene({
       UpdateConfig: { Parallelism: 1, Order: 'start-first', FailureAction: 'rollback' },
