@@ -1,13 +1,16 @@
 /** Finds problems with a service's tasks: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
 
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
+import { clusterHost, takeoverCopyName } from '../../proto/images/cluster-images.ts';
 import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
+import type { TaskState } from '../../proto/objects/task-state.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
 import { isDnsHookJob } from '../model/dns-hook.ts';
+import { taggedImages } from '../model/images/image-use.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
@@ -177,9 +180,18 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
   return isFailing && failures.Since - Date.parse(UpdateStatus.CompletedAt ?? '') < stableRunMs;
 }
 
+/** A prune may have removed an image that only the nodes had. The takeover of a Swarm keeps a copy of such an image. */
+function takeoverCopy({ view, service, name }: Scene, lastEnd: TaskState | undefined): Remedy[] {
+  const copy = takeoverCopyName(service.Spec.TaskTemplate.ContainerSpec.Image);
+  if (lastEnd !== 'rejected' || !copy || taggedImages(view, copy).length === 0) return [];
+  const Text = 'if its image is gone from the nodes, to use the copy that the takeover has kept';
+  return [{ Text, Command: `shoal service update --image ${clusterHost}/${copy} ${name}` }];
+}
+
 function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
-  if (!mayBeDueToUpdate(scene, slot)) return [];
   const { view, service } = scene;
+  const Command = undoCommand(view, service);
+  if (!Command || !mayBeDueToUpdate(scene, slot)) return [];
   // A changed config must be rolled back too, or the service's next deploy would use the new version again.
   const before = service.PreviousSpec!.TaskTemplate.ContainerSpec.Configs ?? [];
   const rotated = service.Spec.TaskTemplate.ContainerSpec.Configs?.find(({ ConfigID, ConfigName }) =>
@@ -189,7 +201,7 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
     ...(rotated
       ? [{ Text: 'if its new config is the cause', Command: `shoal config rollback ${rotated.ConfigName}` }]
       : []),
-    { Text: 'if its last update is the cause', Command: undoCommand(view, service) },
+    { Text: 'if its last update is the cause', Command },
   ];
 }
 
@@ -241,6 +253,7 @@ function noRestart(scene: Scene): Found | undefined {
   return {
     ...found,
     Advice: [
+      ...takeoverCopy(scene, failures?.Last.State),
       { Text: again, Command: `shoal service update --force ${name}` },
       ...(service.JobStatus || endedByItself(task) ? [] : [restartRemedy(service)]),
       logRemedy(name),
@@ -298,7 +311,11 @@ function missingReplicas(scene: Scene, isListed: boolean): Found | undefined {
   return {
     kind: lacksAddress(view, task) ? 'addresses-exhausted' : 'missing-replicas',
     Cause: `${countOf(scene)}: ${reasonOfSlot(view, slot, now)}`,
-    Advice: [whyRemedy(name), ...(unexpected.length > 0 ? wayBack(scene, slot) : [])],
+    Advice: [
+      whyRemedy(name),
+      ...takeoverCopy(scene, failures?.Last.State),
+      ...(unexpected.length > 0 ? wayBack(scene, slot) : []),
+    ],
     sinceMs: slot.emptySinceMs,
     isPlanned: unexpected.length === 0,
     ...(unexpected.length === 0 && isPeriodic(scene, slot) && { topic: 'exited' }),
@@ -359,7 +376,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   const stuck = (reason: string, sinceMs: number, slot?: SlotState) =>
     problemOf(serviceObject(service), 'update-stuck', {
       Cause: `its ${State === 'updating' ? 'update' : 'rollback'} can’t continue: ${reason}`,
-      Advice: [whyRemedy(name), ...wayBack(scene, slot)],
+      Advice: [whyRemedy(name), ...takeoverCopy(scene, slot?.failures?.Last.State), ...wayBack(scene, slot)],
       sinceMs,
     });
   const waitsSince = ({ task, failures }: SlotState) => failures?.Since ?? Date.parse(task.CreatedAt);
@@ -380,7 +397,13 @@ function whyRemedy(service: string, Text = 'to see the history of its tasks'): R
 }
 
 function failedUpdate(scene: Scene): Problem | undefined {
-  const paused = pausedUpdate(scene.service, undoCommand(scene.view, scene.service));
+  const { view, service } = scene;
+  const pausedBy = view.get('task', service.Private.PausedBy);
+  const Command = undoCommand(view, service);
+  const paused = pausedUpdate(service, [
+    ...takeoverCopy(scene, pausedBy?.Status.State),
+    ...(Command ? [{ Text: 'to go back', Command }] : []),
+  ]);
   return paused && !isPausedByFinishedRun(scene) ? paused : undefined;
 }
 
@@ -396,13 +419,13 @@ function isPausedByFinishedRun(scene: Scene): boolean {
   return isCronjob(service) || !slots.some(replacesServer);
 }
 
-export function pausedUpdate(service: Service, undo: string): Problem | undefined {
+export function pausedUpdate(service: Service, waysOut: readonly Remedy[]): Problem | undefined {
   const { Spec, PreviousSpec, UpdateStatus } = service;
   if (UpdateStatus?.State !== 'paused' && UpdateStatus?.State !== 'rollback_paused') return undefined;
   const canGoBack = PreviousSpec !== undefined && UpdateStatus.State === 'paused';
   return problemOf(serviceObject(service), 'update-stuck', {
     Cause: UpdateStatus.Message,
-    Advice: [whyRemedy(Spec.Name), ...(canGoBack ? [{ Text: 'to go back', Command: undo }] : [])],
+    Advice: [whyRemedy(Spec.Name), ...(canGoBack ? waysOut : [])],
     sinceMs: changedAtMs(service),
   });
 }

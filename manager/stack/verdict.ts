@@ -22,6 +22,8 @@ import type { View } from '../model/view.ts';
 
 /** A new task must last this long, and has this long to open the ports of its routes. */
 export const probationMs = 60_000;
+/** A deploy may change only a route's port. Until the nodes have tested the new port, their reports are about the old one. */
+const portReportMs = 15_000;
 /** How long a deployment may go on without any task starting. This is Nomad's default too. */
 const progressDeadlineMs = 10 * 60_000;
 
@@ -129,7 +131,8 @@ function faultOf(
   const { Status, Private } = task;
   if (isActive(task) && Status.IsUnhealthy) return Status.Err ?? 'its health check fails';
   if (isActive(task) && Status.State === 'running') {
-    const isDue = present.now >= beganAt(Private.RunningSince ?? present.now, present) + probationMs;
+    const startMs = beganAt(Private.RunningSince ?? present.now, present);
+    const isDue = present.now >= Math.max(startMs + probationMs, deployedMs + portReportMs);
     if (!isDue || !hasClosedPort(view, task)) return undefined;
     const ports = new Set(routesOf(service.Spec.Labels).map(({ port }) => port));
     return `it refuses connections on the port of its route (${[...ports].join(' or ')})`;

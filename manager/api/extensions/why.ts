@@ -79,7 +79,8 @@ export function waitingReasons(view: View, service: Service, now: number): strin
 /** Returns advice for an update that won't continue by itself. */
 function wayOut(view: View, service: Service): string {
   if (service.UpdateStatus?.State !== 'paused') return '';
-  const back = service.PreviousSpec ? `, or go back with \`${undoCommand(view, service)}\`` : '';
+  const undo = service.PreviousSpec && undoCommand(view, service);
+  const back = undo ? `, or go back with \`${undo}\`` : '';
   return `. Correct the service with \`shoal service update\`${back}`;
 }
 

@@ -10,14 +10,17 @@ export function mayBeRolledBack(view: View, service: Service): boolean {
   return RollsBack === true && Outcome?.State === 'pending';
 }
 
-/** Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it. */
-export function undoCommand(view: View, { Spec, Private }: Service): string {
+/**
+ * Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it.
+ * There is no command after a rollback of the stack, because undoing that would bring the failed release back.
+ */
+export function undoCommand(view: View, { Spec, Private }: Service): string | undefined {
   const [stack] = view.find('stack', 'name', Spec.Labels[stackLabel] ?? '');
   const { Watched = [], Outcome, ReturnsTo } = stack?.Deployment ?? {};
-  const isOneOfSeveral = Watched.length > 1 && Watched.includes(Private.RevisionID);
-  const isUnproven = Outcome?.State !== 'good' && ReturnsTo === undefined;
+  const isFromDeploy = Watched.includes(Private.RevisionID);
+  if (isFromDeploy && ReturnsTo !== undefined) return undefined;
   const target = stack?.History.find((one) => one.Outcome?.State === 'good');
-  return isOneOfSeveral && isUnproven && target
+  return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
     ? `shoal stack rollback --skip-jobs --to ${target.Number} ${stack!.Spec.Name}`
     : `shoal service rollback ${Spec.Name}`;
 }

@@ -57,7 +57,10 @@ describe('shoal doctor', () => {
       [
         ...problemsOfNodes(nodes, 0),
         ...services.flatMap(
-          (one) => pausedUpdate(one as Service, `shoal service rollback ${(one as Service).Spec.Name}`) ?? [],
+          (one) =>
+            pausedUpdate(one as Service, [
+              { Text: 'to go back', Command: `shoal service rollback ${(one as Service).Spec.Name}` },
+            ]) ?? [],
         ),
       ],
       nodes,

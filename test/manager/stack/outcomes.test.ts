@@ -148,6 +148,19 @@ describe('manager/stack: the outcome of a deployment', () => {
       assert.equal(shop.runFor(80_000, 5_000).outcomes, outcomes);
     });
 
+  it('doesn’t fail a rollback of a route’s port because of the reports about the wrong port', () => {
+    const routedTo = (port: number) => ({
+      web: { image: 'web:1', deploy: { labels: { 'shoal.route': `a.test=${port}` } } },
+    });
+    shop.deploy(1, {}, routedTo(80)).runFor(80_000, 5_000);
+    const task = shop.deploy(1, guarded, routedTo(8080)).run().newest('web');
+    shop
+      .closePort(task)
+      .runFor(18_000, 1_000)
+      .closePort(task, () => false);
+    assert.equal(shop.runFor(80_000, 5_000).outcomes, 'good good failed good');
+  });
+
   it('keeps the reason of a failure after which the services have recovered', () => {
     shop.deploy(2).runFor(30_000).report(shop.newest('web').ID, 'failed');
     shop.runFor(3 * minuteMs, 5_000).deploy(3);
@@ -173,6 +186,9 @@ describe('manager/stack: the outcome of a deployment', () => {
       new Set(commands.filter((one) => one?.includes('rollback'))),
       new Set(['shoal stack rollback --skip-jobs --to 1 app']),
     );
+    shop.rollBack(1, true);
+    shop.run().report(shop.newest('web').ID, 'failed').runFor(2_000);
+    assert.doesNotMatch(JSON.stringify(problemsOf(shop.store, shop.now)), /shoal \w+ rollback/);
   });
 
   it('ends a rollback that a job holds up, which then goes on without the job', () => {
