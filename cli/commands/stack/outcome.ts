@@ -151,13 +151,14 @@ async function printLastLines(context: Context, { Service, TaskID }: DeploymentF
  * because they discard the fewest writes. Nothing ever runs these commands.
  */
 export function restoreLines(history: readonly HistoryEntry[]): string[] {
-  const [rollback, earlierRollback] = history.filter(({ ReturnsTo }) => ReturnsTo !== undefined);
-  if (!rollback) return [];
-  const isRepeated = earlierRollback?.Number === rollback.Number - 1;
-  if (isRepeated) return restoreLines(history.filter((one) => one !== rollback));
-  // The good release has written to the data since an earlier rollback, so older snapshots would discard those writes.
+  const isRollback = ({ ReturnsTo }: HistoryEntry) => ReturnsTo !== undefined;
+  const rollback = history.find(isRollback);
+  const undone = history.find((one) => rollback && one.Number < rollback.Number && !isRollback(one));
+  if (!rollback || !undone) return [];
+  // A good release has written to the data since an earlier rollback, so older snapshots would discard those writes.
+  const earlierRollback = history.find((one) => one.Number < undone.Number && isRollback(one));
   const after = Math.max(rollback.ReturnsTo!, earlierRollback?.Number ?? 0);
-  return history.filter((one) => one.Number > after && one.Number < rollback.Number).flatMap(restoreLinesOf);
+  return history.filter((one) => one.Number > after && one.Number <= undone.Number).flatMap(restoreLinesOf);
 }
 
 function restoreLinesOf({ Number: number, Backups = [] }: HistoryEntry): string[] {
