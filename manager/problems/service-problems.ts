@@ -184,7 +184,8 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
 function takeoverCopy({ view, service, name }: Scene, lastEnd: TaskState | undefined): Remedy[] {
   const copy = takeoverCopyName(service.Spec.TaskTemplate.ContainerSpec.Image);
   if (lastEnd !== 'rejected' || !copy || taggedImages(view, copy).length === 0) return [];
-  const Text = 'if its image is gone from the nodes, to use the copy that the takeover has kept';
+  const Text =
+    'if its image is gone from the nodes, to use the takeover’s copy, which the stack’s file must then name too';
   return [{ Text, Command: `shoal service update --image ${clusterHost}/${copy} ${name}` }];
 }
 

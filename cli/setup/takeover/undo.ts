@@ -111,6 +111,9 @@ function undoNotes(
     notes.push(
       'standalone containers get new addresses, unless they had chosen one with --ip before the takeover',
     );
+  const tags = new Set(withCopy.filter(canBeTagged).map(({ image }) => image));
+  if (tags.size > 0)
+    notes.push(`a prune has removed ${shortList([...tags])}, so the cluster’s copies get those names`);
   const missing = withCopy.filter((image) => !canBeTagged(image));
   for (const { host, image, copy } of missing)
     notes.push(
