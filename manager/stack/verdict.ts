@@ -43,15 +43,17 @@ export function verdictOf(view: View, deployment: Watch, present: Present): Verd
   const services = (deployment.Watched ?? [])
     .flatMap((id) => serviceOf(view, id) ?? [])
     .filter(({ IsStopped, Spec }) => !IsStopped && cronOptions(Spec.Labels) === undefined);
-  const failure = [
+  const failures = [
     ...changed.map((service) =>
       failureOf(service!, service!.UpdateStatus!.Message, view.get('task', service!.Private.PausedBy)),
     ),
     ...services.flatMap((service) => findFailure(view, service, deployedMs, present) ?? []),
-  ][0];
-  // A migration that is stopped halfway does more harm than a longer wait.
+  ];
+  const [failure] = failures;
+  // A migration that is stopped halfway does more harm than a longer wait. But a job that has failed may be tried again forever.
+  const hasFailedJob = failures.some(({ IsJob }) => IsJob);
   const isJobRunning = services.some(
-    (one) => one.JobStatus && !failure?.IsJob && currentTasks(view, one).some(hasRunningContainer),
+    (one) => one.JobStatus && !hasFailedJob && currentTasks(view, one).some(hasRunningContainer),
   );
   if (isJobRunning) return { kind: 'waiting' };
   if (failure) return { kind: 'failed', failure };

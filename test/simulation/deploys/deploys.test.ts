@@ -17,4 +17,8 @@ describe('simulation: deploys and rollbacks', function () {
     }
     assert.ok(automatic > 0, 'no deploy was rolled back');
   });
+
+  it('end when a service fails first, and a job then keeps failing', async () => {
+    assert.deepEqual((await playDeploys(32_999)).faults, []);
+  });
 });
