@@ -121,7 +121,7 @@ function undoNotes(
     );
   for (const image of lost)
     notes.push(
-      `no host has the image ${image} any more, so the Swarm can’t start its services: build or load it first`,
+      `no host has the image ${image} any more. If the Swarm can’t pull it, build or load it before the undo`,
     );
   return notes;
 }
