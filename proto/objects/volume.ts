@@ -13,7 +13,10 @@ export interface Volume extends Meta<VolumeId> {
   NodeID: NodeId;
   /** The owner's host name at the time it became the owner. Messages use it after that node has been removed. */
   Hostname: string;
-  /** Starts at 1 and increases whenever the owner or the data is replaced, which marks all other copies as outdated. */
+  /**
+   * Starts at 1 and increases whenever the owner or the data is replaced, which marks all other copies as outdated. A failover or handover of a
+   * replicated volume keeps it.
+   */
   Generation: number;
   /** The generation of the last `shoal volume assign`. From that generation on, the volume may lack data that earlier backups have. */
   AssignedGeneration?: number;
