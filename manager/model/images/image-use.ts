@@ -8,6 +8,7 @@ import {
   storedReferenceOf,
 } from '../../../proto/images/cluster-images.ts';
 import { pushAgain } from '../../../proto/images/manifest.ts';
+import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
@@ -51,6 +52,8 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
 
 /** Whether a node needs the image: to run a task, to receive a service's volume, or to load a service's dump. */
 export function needsImage(view: View, nodeId: string, image: string): boolean {
+  // The tasks of a removed node stay in their slots' history, and its certificate stays valid.
+  if (!view.get('node', asId<NodeId>(nodeId))) return false;
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
   if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;
   const moved = [

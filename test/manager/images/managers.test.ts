@@ -137,6 +137,20 @@ describe('images: distribution to managers and nodes', function () {
     await assert.rejects(askManager(second.address, 'list', {}, as(worker)), /is not a manager/);
   });
 
+  it('a removed worker gets no image from a follower, although its task is still in the store', async () => {
+    const [, follower] = (await form(2)) as [Seat, Seat];
+    const { store: followerStore } = follower.server!.manager;
+    const { Reference } = await push(api, 'app', image);
+    const worker = await workerWith(Reference);
+    await managers.leader().manager.propose([{ op: 'remove', kind: 'node', id: worker.nodeId }]);
+    await waitFor(() => !followerStore.get('node', worker.nodeId), boundMs, 'the removal');
+    assert.equal(followerStore.find('task', 'node', worker.nodeId).length, 1);
+    await assert.rejects(
+      buffer(readBlob([follower.address], blob, Reference, as(worker))),
+      /has no task with this image/,
+    );
+  });
+
   it('a damaged blob is replaced with a copy from another manager', async () => {
     const [first, second] = (await form(2)) as [Seat, Seat];
     await push(api, 'app', image);
