@@ -69,13 +69,13 @@ const faults: Readonly<Record<string, Fault>> = {
       return () => onWorker('conntrack -F');
     },
   },
-  'an nft that hangs': {
+  'an nft that keeps failing': {
     alerts: { ShoalNetworkBehind: /^The network rules on h4 are \d+ s out of date/ },
     async cause() {
-      const { stdout: pid } = await onWorker(`grep -la '^nft.-i' /proc/[0-9]*/cmdline | cut -d/ -f3`);
-      await onWorker(`kill -STOP ${pid}`);
+      // The daemon replaces an nft that hangs before the alert would fire.
+      await onWorker('mount --bind /bin/false /usr/sbin/nft; pkill -KILL -x nft');
       await shoal('service', 'scale', '--detach', 'web=2');
-      return () => onWorker(`kill -CONT ${pid}`);
+      return () => onWorker('umount /usr/sbin/nft');
     },
   },
   'a backup target that is not mounted': {
