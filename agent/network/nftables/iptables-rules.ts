@@ -38,7 +38,7 @@ export function firewallCommands(
   const chains = [
     forwardChainOf(lines, desired),
     inputChainOf(desired, family),
-    outputChainOf(desired, family),
+    family === 'ipv4' ? taskOutputChainOf(lines, desired) : tunnelOutputChainOf(desired),
   ];
   const commands = chains.flatMap((chain) => chainCommands(lines, chain));
   return commands.length === 0 ? [] : ['*filter', ...commands, 'COMMIT'];
@@ -84,9 +84,19 @@ function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv
   return { name: inputChain, parent: 'INPUT', position: 0, rules: isNeeded ? rules : [] };
 }
 
+/**
+ * Builds the chain that lets routes and self-tests reach tasks from a host that drops outgoing packets by default. It accepts the packets of every
+ * program on the host, so it comes after the administrator's rules.
+ */
+function taskOutputChainOf(lines: readonly string[], { networks }: DesiredDataPlane): OwnChain {
+  const isNeeded = networks.length > 0 && lines.includes('-P OUTPUT DROP');
+  const position = foreignRules(lines, 'OUTPUT', outputChain).length;
+  return { name: outputChain, parent: 'OUTPUT', position, rules: isNeeded ? ['-o shoal+ -j ACCEPT'] : [] };
+}
+
 /** Builds the chain that lets vxlan packets into a WireGuard tunnel. They are IPv6 packets, all of which ufw drops with IPV6=no. */
-function outputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv4' | 'ipv6'): OwnChain {
-  const isNeeded = family === 'ipv6' && networks.some(({ isEncrypted }) => isEncrypted);
+function tunnelOutputChainOf({ networks, dataPathPort }: DesiredDataPlane): OwnChain {
+  const isNeeded = networks.some(({ isEncrypted }) => isEncrypted);
   const rules = isNeeded ? [tunnelRule('-o', dataPathPort)] : [];
   return { name: outputChain, parent: 'OUTPUT', position: 0, rules };
 }

@@ -94,6 +94,24 @@ describe('our chains in a kernel’s iptables', () => {
     assert.deepEqual(await reconciled(plain, 'ip6tables'), before);
   });
 
+  it('let the host reach tasks when OUTPUT drops by default, unless a rule forbids that', async () => {
+    await run(
+      'ip link add shoal4097 type veth peer name other',
+      'ip link set shoal4097 up',
+      'ip link set other up',
+      'ip address add 10.1.0.1/24 dev shoal4097',
+      'iptables -A OUTPUT -p udp --dport 10 -j DROP',
+    );
+    const send = (port: number) => run(`bash -c 'echo >/dev/udp/10.1.0.2/${port}'`);
+    assert.deepEqual(targets(await reconciled(plain), 'OUTPUT'), ['DROP']);
+    await run('iptables -P OUTPUT DROP');
+    await assert.rejects(send(9), /not permitted/);
+    await reconciled(plain);
+    await send(9);
+    await assert.rejects(send(10), /not permitted/);
+    assert.deepEqual(targets(await reconciled(none), 'OUTPUT'), ['DROP']);
+  });
+
   it('are removed with the last network, and when the firewall is turned off', async () => {
     await run('iptables -P INPUT DROP', 'iptables -P FORWARD DROP');
     const before = await reconciled(none);
