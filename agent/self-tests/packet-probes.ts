@@ -67,9 +67,10 @@ async function exchange(
     isOpen && isConnected && socket.send(payload, (error) => error && socket.emit('error', error));
   const response = new Promise<Response>((resolve) => {
     socket.on('message', () => resolve('answered'));
-    // With EMSGSIZE, a router has announced a smaller MTU, and TCP adapts to that.
+    // With EMSGSIZE, a router has announced a smaller MTU, and TCP adapts to that. With EPERM, the host's firewall forbids the
+    // probe, which says nothing about the packets of tasks.
     socket.on('error', ({ code }: NodeJS.ErrnoException) => {
-      if (code === 'ECONNREFUSED' || code === 'EMSGSIZE') resolve('refused');
+      if (code === 'ECONNREFUSED' || code === 'EMSGSIZE' || code === 'EPERM') resolve('refused');
     });
   });
   socket.once('connect', () => {

@@ -65,7 +65,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
     'sticky',
     'wildcards',
   ],
-  'agent/self-tests': ['command-test'],
+  'agent/self-tests': ['command-test', 'packet-probes'],
   'agent/streams': ['usage-meter'],
   'agent/tasks': ['secret-files'],
   'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],
