@@ -183,12 +183,13 @@ boot() { # boot H: namespaces, cable, engine; does not wait for the engine. No-o
   p=$(pid_of "$h") || die "host $h died: $(tail -3 "$LAB_DATA/$h/boot.log")"
   if [[ $h == sw ]]; then
     nsenter -t "$p" -n sh -ec "
-      ip link add br0 type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_NET.1/$LAB_PREFIX dev br0; ip link set br0 up
+      # Without an address of its own, a bridge takes that of a port, and loses it when that host reboots.
+      ip link add br0 address 02:77:00:00:ff:01 type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_NET.1/$LAB_PREFIX dev br0; ip link set br0 up
       echo 0 >/proc/sys/net/ipv4/ip_forward
       echo 0 >/proc/sys/net/ipv4/icmp_ratelimit # else refusals are thinned out, and their senders wait for a timeout
       for f in iptables ip6tables arptables; do [ ! -e /proc/sys/net/bridge/bridge-nf-call-\$f ] || echo 0 >/proc/sys/net/bridge/bridge-nf-call-\$f; done"
     [[ -z ${LAB_SECOND_NET:-} ]] || nsenter -t "$p" -n sh -ec "
-      ip link add second type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_SECOND_NET.1/24 dev second; ip link set second up"
+      ip link add second address 02:77:00:00:ff:02 type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_SECOND_NET.1/24 dev second; ip link set second up"
     start_resolver "$p"
   else
     i=$(idx "$h"); remove_cables "$h"
