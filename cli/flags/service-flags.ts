@@ -54,7 +54,9 @@ const words = flagKind(parseWords);
 const duration = flagKind(parseDuration);
 const count = flagKind(parseCount);
 /** Docker allows a plus sign in some counts. */
-const signedCount = flagKind((value, what) => parseCount(value.replace(/^\+/, ''), what));
+const parseSignedCount = (value: string, what: string) => parseCount(value.replace(/^\+/, ''), what);
+const signedCount = flagKind(parseSignedCount);
+const countOrUnlimited = flagKind((value, what) => (value === '-1' ? -1 : parseSignedCount(value, what)));
 const integer = flagKind(parseInteger);
 const ratio = flagKind(parseRatio);
 const cpus = flagKind(parseCpus);
@@ -246,7 +248,7 @@ const resourceFlags: ScalarFlag[] = [
   ...fieldFlags<ResourceLimits>(withLimits, {
     NanoCPUs: cpus('--limit-cpu <cpus>', 'maximum number of CPUs'),
     MemoryBytes: bytes('--limit-memory <bytes>', 'maximum amount of memory'),
-    Pids: signedCount('--limit-pids <count>', 'maximum number of processes (0: unlimited)'),
+    Pids: countOrUnlimited('--limit-pids <count>', 'maximum number of processes (0: unlimited)'),
   }),
   ...fieldFlags<ResourceReservations>(withReservations, {
     NanoCPUs: cpus('--reserve-cpu <cpus>', 'number of CPUs to reserve'),
