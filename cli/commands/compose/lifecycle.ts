@@ -102,8 +102,13 @@ function start(context: Context, selection: Selection, goal: Goal): Promise<void
     );
   if (named.length === 0) printWarnings([nothing]);
   const started = withDependencies(stack, named);
-  // As with Compose, a job that has ended runs again.
-  const renewed = started.filter((one) => one.progress.isJob && needsNewRun(one));
+  // As with Compose, a job that has ended runs again. A job that has left the files does so only if its dependents would otherwise wait forever.
+  const isWanted = (one: ServiceState) =>
+    named.includes(one) ||
+    !project ||
+    Object.hasOwn(project.services, one.name) ||
+    one.progress.done < one.progress.total;
+  const renewed = started.filter((one) => one.progress.isJob && needsNewRun(one) && isWanted(one));
   return startServices(context, selection, { started, renewed, goal });
 }
 

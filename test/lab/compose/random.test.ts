@@ -1,4 +1,4 @@
-/** Three sequences of the random comparison with Compose. `npm run compare-compose` plays more sequences, and shrinks those that fail. */
+/** A few sequences of the random comparison with Compose. `npm run compare-compose` plays more sequences, and shrinks those that fail. */
 import assert from 'node:assert/strict';
 import { safety } from '../safety.ts';
 import { failureText, playAll, type Trial } from './random/campaign.ts';
@@ -10,6 +10,8 @@ const trials: Trial[] = [
   { seed: 1, version: 5 },
   { seed: 2, version: 2 },
   { seed: 3, version: 5 },
+  // `start` must not run a job again that has left the files.
+  { seed: 441419660, version: 2 },
 ];
 
 describe('lab: random sequences of Compose commands', function () {
