@@ -1,5 +1,5 @@
 /** The differences from Compose that the random comparison accepts. Pure. */
-import type { Difference, Observation, Outcome } from './outcome.ts';
+import { type Difference, type Observation, type Outcome, programText } from './outcome.ts';
 import type { Service } from './sequence.ts';
 
 export interface Allowed {
@@ -48,6 +48,14 @@ function isScaledDuringUpdate(entry: string, { shoal }: Outcome): boolean {
     containersOf(shoal, name).filter(({ state }) => state === 'running').length > own.length &&
     shoal.events.some(({ service, action }) => service === other && action === 'kill')
   );
+}
+
+/** Whether Shoal's new replicas are like a container that Compose has kept because of --no-recreate. */
+function isScaledWithOldSettings({ aspect, compose, shoal }: Difference, outcome: Outcome): boolean {
+  const { step } = outcome;
+  if (aspect !== 'programs' || !('command' in step) || !step.flags.includes('--no-recreate')) return false;
+  const programs = outcome.compose.containers.map(programText);
+  return compose.length === shoal.length && shoal.every((entry) => programs.includes(entry));
 }
 
 const withoutFile = (entries: readonly string[]) =>
@@ -102,6 +110,11 @@ export const allowed: readonly Allowed[] = [
     reason: "don't wait for the update of a running dependency",
     explains: ({ aspect, shoal }, outcome) =>
       aspect === 'order' && shoal.every((entry) => isScaledDuringUpdate(entry, outcome)),
+  },
+  {
+    reason: 'new replicas get the settings of the existing replicas',
+    needsDown: true,
+    explains: isScaledWithOldSettings,
   },
   {
     reason: 'refuse a service whose dependency was removed',

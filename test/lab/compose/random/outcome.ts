@@ -43,6 +43,9 @@ export function isSettled(containers: readonly Container[]): boolean {
   );
 }
 
+export const programText = ({ service, program, lines }: Container): string =>
+  `${service} ${program} ${lines.join(', ')}`;
+
 /** The products word their warnings differently, so these are the parts that both must have. */
 const warnings = [/(?<=The \\?")\w+(?=\\?" variable is not set)/g, /--remove-orphans/g];
 
@@ -58,9 +61,7 @@ export function differencesOf(outcome: Outcome): Difference[] {
     warnings: (one) => warningsOf(one).filter((warning) => warningsOf(compose).includes(warning)),
     output: ({ result }) => (writes ? (result.stdout.match(/^image=.*/gm) ?? []) : []),
     programs: ({ containers }) =>
-      containers
-        .filter((one) => one.state === 'running' && isSteady(one))
-        .map(({ service, program, lines }) => `${service} ${program} ${lines.join(', ')}`),
+      containers.filter((one) => one.state === 'running' && isSteady(one)).map(programText),
     events: ({ events }) =>
       events
         .filter((one) => one.action !== 'kill' && isSteady(one))
