@@ -56,7 +56,14 @@ export function serviceProgress(
   const isPresent = (task: ListedTask) =>
     !service.JobStatus || task.JobIteration?.Index === service.JobStatus.JobIteration.Index;
   const keyOf = (task: ListedTask) => String(task.Slot ?? (ReplicatedJob ? 0 : (task.NodeID ?? '')));
-  const newest = currentBySlot(current.filter(isPresent), keyOf);
+  // A service may return to an earlier spec. The old tasks with that spec are then up to date, although others have replaced them.
+  const active = currentBySlot(all.filter(isActive), keyOf);
+  const isReplaced = (task: ListedTask) =>
+    !isActive(task) && task.CreatedAt < (active.get(keyOf(task))?.CreatedAt ?? '');
+  const newest = currentBySlot(
+    current.filter((task) => isPresent(task) && !isReplaced(task)),
+    keyOf,
+  );
   // An error from before a task that has run no longer explains anything.
   const recent = new Set(
     [...tasksBySlot(all, keyOf).values()].flatMap((slot) =>

@@ -49,6 +49,21 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await warns('restart'), false);
   });
 
+  it('up and rollback wait for every replica when a service returns to an earlier image', async () => {
+    const slowly = { delay: '500ms', monitor: '100ms' };
+    const deploy = { replicas: 2, update_config: slowly, rollback_config: slowly };
+    const images = () =>
+      daemon.out('service', 'ps', '-f', 'desired-state=running', '--format', '{{.Image}}', 'back_app');
+    project = new ProjectFolder('back', {});
+    for (const image of ['web:1', 'web:2', 'web:1']) {
+      project.write('compose.yaml', { services: { app: { image, deploy } } });
+      await out('up -d');
+      assert.equal(await images(), `${image}\n${image}`);
+    }
+    await daemon.out('service', 'rollback', 'back_app');
+    assert.equal(await images(), 'web:2\nweb:2');
+  });
+
   it('a file that becomes writable doesn’t end a job’s run', async () => {
     const fileWith = (mode: string) => ({
       services: {

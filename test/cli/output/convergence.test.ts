@@ -1,7 +1,7 @@
 /** Tests how a service's progress is computed from its tasks and nodes, and how it is shown on a terminal. */
 import assert from 'node:assert/strict';
 import type { Context } from '../../../cli/client/command-context.ts';
-import { readinessOf } from '../../../cli/commands/compose/readiness.ts';
+import { type Goal, readinessOf } from '../../../cli/commands/compose/readiness.ts';
 import { waitUntil } from '../../../cli/commands/compose/up.ts';
 import { type ServiceProgress, serviceProgress } from '../../../cli/output/convergence.ts';
 import { formatProgress, waitForService } from '../../../cli/output/convergence-progress.ts';
@@ -56,6 +56,14 @@ function service(
 
 const replicated = (Replicas: number): ServiceMode => ({ Replicated: { Replicas } });
 const count = (picture: ServiceProgress): string => `${picture.done}/${picture.total}`;
+
+/** Returns what `compose up` makes of a service that had no task and no update before. */
+function readiness(web: Service, tasks: ListedTask[], upToDate: ListedTask[], goal: Goal): string {
+  const progress = serviceProgress(web, upToDate, tasks, []);
+  const state = { name: 'web', service: web, tasks, upToDate, progress, nodes: [], needs: [] };
+  const stack = { name: 'shop', services: [state], nodes: [] };
+  return readinessOf(stack, { ...stack, services: [] }, ['web'], goal)[0]!.kind;
+}
 
 describe('cli: convergence', () => {
   it('a starting task is not explained by an error from before a task that has run', () => {
@@ -206,11 +214,6 @@ describe('cli: convergence', () => {
 
   it('`compose up` ignores what the old definition’s tasks did during the deploy', () => {
     const web = service(replicated(1));
-    const stackOf = (tasks: ListedTask[], upToDate: ListedTask[]) => {
-      const progress = serviceProgress(web, upToDate, tasks, []);
-      const state = { name: 'web', service: web, tasks, upToDate, progress, nodes: [], needs: [] };
-      return { name: 'shop', services: [state], nodes: [] };
-    };
     const ended = (state: string, more = {}) => {
       const one = task(1, state, { desired: 'shutdown', error: 'no' });
       return { ...one, Status: { ...one.Status, ...more } };
@@ -223,10 +226,17 @@ describe('cli: convergence', () => {
     ] as const) {
       const next = task(1, 'preparing');
       const all = [...earlier, next];
-      const kind = (upToDate: ListedTask[]) =>
-        readinessOf(stackOf(all, upToDate), stackOf([], []), ['web'], 'started')[0]!.kind;
+      const kind = (upToDate: ListedTask[]) => readiness(web, all, upToDate, 'started');
       assert.deepEqual([kind([next]), kind(all)], ['waiting', ifUpToDate]);
     }
+  });
+
+  it('waits for a new task when a service returns to the definition of a task that was replaced', () => {
+    const web = service(replicated(1), { status: { State: 'updating', Message: 'waiting for db' } });
+    const [first, second] = [task(1, 'shutdown', { desired: 'shutdown' }), task(1, 'running')];
+    const progress = serviceProgress(web, [first], [first, second], []);
+    assert.deepEqual([progress.slots[0]!.task, progress.failure], [undefined, undefined]);
+    assert.equal(readiness(web, [first, second], [first], 'started'), 'waiting');
   });
 
   describe('a network problem on the node of a running task', () => {
