@@ -110,8 +110,10 @@ function failureOf(
   const isOfThisDeploy = status?.StartedAt !== before?.service.UpdateStatus?.StartedAt;
   if (progress.rollback?.isOver && isOfThisDeploy) return `rolled back: ${progress.rollback.message}`;
   if (!isPaused(service)) return goal === 'healthy' ? progress.failure : undefined;
-  // A crash soon after an earlier update has paused it, although that update has reached every replica.
-  return !isOfThisDeploy && progress.slots.every(({ task }) => task) ? undefined : progress.failure;
+  if (!progress.slots.every(({ task }) => task)) return progress.failure;
+  // The update has reached every replica, so it doesn't matter that an earlier deploy's crash or a failing health check has paused it.
+  const isUnhealthy = progress.slots.some(({ task }) => task?.Status.IsUnhealthy);
+  return !isOfThisDeploy || (goal === 'started' && isUnhealthy) ? undefined : progress.failure;
 }
 
 /** As with Compose, only the exit code of a job counts, because its image may have a health check for a server. */

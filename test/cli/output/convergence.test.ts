@@ -239,6 +239,23 @@ describe('cli: convergence', () => {
     assert.equal(readiness(web, [first, second], [first], 'started'), 'waiting');
   });
 
+  it('`compose up -d` accepts an update that an unhealthy container has paused, if it has reached every replica', () => {
+    const status = { State: 'paused', StartedAt: '2026-01-01T00:00:00Z', Message: 'unhealthy' } as const;
+    const starting = task(1, 'starting');
+    const Status = { ...starting.Status, IsUnhealthy: true, ContainerStatus: { PID: 7 } };
+    const unhealthy = { ...starting, Status } as ListedTask;
+    const crashed = task(1, 'failed', { desired: 'shutdown', error: 'exit 1' });
+    for (const [replicas, newTask, goal, expected] of [
+      [1, unhealthy, 'started', 'ready'],
+      [1, unhealthy, 'healthy', 'failed'],
+      [2, unhealthy, 'started', 'failed'],
+      [1, crashed, 'started', 'failed'],
+    ] as const) {
+      const web = service(replicated(replicas), { status });
+      assert.equal(readiness(web, [newTask], [newTask], goal), expected);
+    }
+  });
+
   describe('a network problem on the node of a running task', () => {
     /** A cluster that reports the problem for `lastsMs`. Time passes only while the command waits. */
     function contextWithProblem(lastsMs: number): Context {
