@@ -181,8 +181,9 @@ describe('a manager that leaves', function () {
     const nodeKey = (...names: string[]) =>
       readFileSync(path(...names, 'certificates', 'swarm-node.key'), 'utf8');
     await waitFor('the key to be sealed', boundMs, () => nodeKey().includes('ENCRYPTED'));
-    const dataKeys = readFileSync(path('raft', 'data-keys'));
     await restartWith(() => {});
+    // Autolock replaces the data key in the background, so the file stays the same only once the manager is locked.
+    const dataKeys = readFileSync(path('raft', 'data-keys'));
     assert.match(await refused('swarm', 'leave'), /encrypted and locked.*`--force`/);
     const { stderr } = await manager.shoal('swarm', 'leave', '--force');
     const name = /--undo (\S+)/.exec(stderr)?.[1] ?? '';
