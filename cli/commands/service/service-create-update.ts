@@ -151,10 +151,10 @@ const emptyModes: Record<(typeof serviceModes)[number], ServiceMode> = {
   'global-job': { GlobalJob: {} },
 };
 
-/** As in docker, a job that sets only --replicas runs all its tasks at once. */
+/** As in docker, --replicas and --max-concurrent default to each other, so a job with only one of them runs all its tasks at once. */
 function withJobDefaults(mode: ServiceMode): ServiceMode {
   if (!mode.ReplicatedJob) return mode;
-  const { MaxConcurrent, TotalCompletions = 1 } = mode.ReplicatedJob;
+  const { MaxConcurrent, TotalCompletions = MaxConcurrent ?? 1 } = mode.ReplicatedJob;
   return { ReplicatedJob: { MaxConcurrent: MaxConcurrent ?? TotalCompletions, TotalCompletions } };
 }
 

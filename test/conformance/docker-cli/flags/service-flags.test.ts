@@ -62,10 +62,11 @@ describe('flags of service create and update: the same specs as from docker', fu
     check(await differences(lines, (line) => comparison.create(line.flags)));
   });
 
-  it('--limit-pids=-1 gives the same spec', async () => {
-    const lines = [{ flags: ['--limit-pids=-1'], before: [] }];
-    check(await differences(lines, (line) => comparison.create(line.flags)));
-  });
+  for (const flags of [['--limit-pids=-1'], ['--mode=replicated-job', '--max-concurrent=10']]) {
+    it(`${flags.join(' ')} gives the same spec`, async () => {
+      check(await differences([{ flags, before: [] }], (line) => comparison.create(line.flags)));
+    });
+  }
 
   it('service update sends the same specs as docker for generated flags', async () => {
     const lines = fc.sample(updateLines(comparison.folder), samples);
