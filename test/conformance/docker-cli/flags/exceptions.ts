@@ -53,6 +53,15 @@ const addedAndRemoved =
       isShared(keysOf(flags, new RegExp(`^${name}-add$`)), keysOf(flags, new RegExp(`^${name}-rm$`))),
     );
 
+/** Matches a line that gives the same key twice to flags that match `name`. */
+const givenTwice =
+  (name: RegExp): Test =>
+  (flags, before) =>
+    [flags, before].some((line) => {
+      const keys = keysOf(line, name);
+      return new Set(keys).size < keys.length;
+    });
+
 /** Matches the repeatable flags of create and update. */
 const lists =
   /^(?:cap-(?:add|drop)|log-opt|.*-(?:add|rm)|label|container-label|env|env-file|mount|publish|network|secret|config|host|dns.*|group|sysctl|ulimit|constraint|placement-pref|generic-resource)$/;
@@ -197,10 +206,24 @@ export const exceptions: readonly Exception[] = [
     flags: '`--network` or `--generic-resource` twice for the same one',
     docker: 'refused; `service create` attaches to a network twice',
     shoal: 'the last one counts',
-    explains: (flags, before) =>
-      [flags, before].some((line) => {
-        const names = keysOf(line, /^(?:network|generic-resource)(?:-add)?$/);
-        return new Set(names).size < names.length;
-      }),
+    explains: givenTwice(/^(?:network|generic-resource)(?:-add)?$/),
+  },
+  {
+    flags: 'the same `--secret` or `--config` twice',
+    docker: 'refused',
+    shoal: 'counts once',
+    explains: givenTwice(/^(?:secret|config)(?:-add)?$/),
+  },
+  {
+    flags: '`--placement-pref spread=` without a label',
+    docker: 'accepted, without an effect',
+    shoal: 'refused',
+    explains: given(/^--placement-pref(?:-add|-rm)?=spread=$/),
+  },
+  {
+    flags: '`service update --endpoint-mode` with capitals',
+    docker: 'sent unchanged, which the daemon refuses',
+    shoal: 'accepted, as by `service create`',
+    explains: updated(/^--endpoint-mode=[A-Z]/),
   },
 ];
