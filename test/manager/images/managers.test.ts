@@ -57,14 +57,14 @@ describe('images: distribution to managers and nodes', function () {
     );
   const as = ({ identity }: Seat) => ({ identity, clock: realClock, signal: new AbortController().signal });
 
-  /** Creates a worker with a task that uses `Image`. No agent runs the task. */
+  /** Creates a worker with a task that uses `Image`. No agent runs the task. The service needs the task's slot, so the task isn't removed. */
   async function workerWith(Image: string): Promise<Seat> {
     const worker = await managers.node('worker');
     const { ID } = (
       await succeeds(
         api.post('/services/create', {
           ...serviceSpec('app', undefined, { Image }),
-          Mode: { Replicated: { Replicas: 0 } },
+          Mode: { Replicated: { Replicas: 1 } },
         }),
       )
     ).json;
