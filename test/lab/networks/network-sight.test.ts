@@ -283,9 +283,12 @@ describe('lab: network diagnostics', () => {
       boundMs,
       async () => (await value('shoal_network_reconcile_lag_seconds')) === 0,
     );
-    const own = await scrape(second);
     // Expects three tasks of `web` and three of `client`. A node that shares a network with `hidden` also counts that service's task.
-    assert.match(own.get('shoal_network_endpoints') ?? '', /^[67]$/);
+    // After the previous test's faults, the node may avoid another node's tasks until the self-test of that path passes again.
+    await waitFor('six or seven endpoints', boundMs, async () =>
+      [6, 7].includes(await value('shoal_network_endpoints')),
+    );
+    const own = await scrape(second);
     assert.match(own.get('shoal_network_networks') ?? '', /^[23]$/);
     assert.equal(own.get('shoal_network_problems'), '0');
     assert.ok(Number(own.get('shoal_network_programming_seconds_count')) > 0);
