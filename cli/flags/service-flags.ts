@@ -292,7 +292,7 @@ const optionFlags: ScalarFlag[] = optionDescriptions
 export const scalarFlags: readonly ScalarFlag[] = [
   {
     flags: '--replicas <count>',
-    description: 'number of tasks (for a job: number of completions, default: same as --max-concurrent)',
+    description: 'number of tasks (for a job: number of completions)',
     apply: replicas,
   },
   {
