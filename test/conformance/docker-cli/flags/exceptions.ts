@@ -53,14 +53,17 @@ const addedAndRemoved =
       isShared(keysOf(flags, new RegExp(`^${name}-add$`)), keysOf(flags, new RegExp(`^${name}-rm$`))),
     );
 
-/** Matches a line that gives the same key twice to flags that match `name`. */
+/** Matches a line in which `read` finds the same entry twice. */
 const givenTwice =
-  (name: RegExp): Test =>
+  (read: (line: Flags) => readonly string[]): Test =>
   (flags, before) =>
-    [flags, before].some((line) => {
-      const keys = keysOf(line, name);
-      return new Set(keys).size < keys.length;
-    });
+    [flags, before].map(read).some((entries) => new Set(entries).size < entries.length);
+
+/** Returns the flags that add a secret or config, with one spelling for the same source. */
+const fileFlags = (line: Flags): string[] =>
+  line
+    .filter((flag) => /^--(?:secret|config)(?:-add)?=/.test(flag))
+    .map((flag) => flag.replace(/=(?:source|src)=/, '=').replace(/,target=$/, ''));
 
 /** Matches the repeatable flags of create and update. */
 const lists =
@@ -206,13 +209,13 @@ export const exceptions: readonly Exception[] = [
     flags: '`--network` or `--generic-resource` twice for the same one',
     docker: 'refused; `service create` attaches to a network twice',
     shoal: 'the last one counts',
-    explains: givenTwice(/^(?:network|generic-resource)(?:-add)?$/),
+    explains: givenTwice((line) => keysOf(line, /^(?:network|generic-resource)(?:-add)?$/)),
   },
   {
     flags: 'the same `--secret` or `--config` twice',
     docker: 'refused',
     shoal: 'counts once',
-    explains: givenTwice(/^(?:secret|config)(?:-add)?$/),
+    explains: givenTwice(fileFlags),
   },
   {
     flags: '`--placement-pref spread=` without a label',
