@@ -12,8 +12,8 @@ import type { View } from '../model/view.ts';
 import { hasShortClusterKey } from '../model/volumes/backup-credentials.ts';
 import { refusalOfCheck } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { unsavedData } from '../model/volumes/mount-warnings.ts';
 import { refusalOfSource } from '../model/volumes/operations.ts';
+import { unsavedData } from '../model/volumes/unsaved-data.ts';
 
 /** Workers get the password of the repositories, so only this key keeps them from reading the cluster's backups. */
 export function backupKeyProblems(view: View, sinceMs: number): Problem[] {

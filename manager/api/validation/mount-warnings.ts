@@ -10,7 +10,8 @@ import { scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
 import { claimsOfSlot, volumeNamed } from '../../model/volumes/claims.ts';
 import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { lastUses } from '../../model/volumes/last-use.ts';
-import { backupLabel, mountWarnings, unsavedData } from '../../model/volumes/mount-warnings.ts';
+import { mountWarnings } from '../../model/volumes/mount-warnings.ts';
+import { backupLabel, unsavedData } from '../../model/volumes/unsaved-data.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 import { leftVolumeWarnings } from './left-volumes.ts';
 

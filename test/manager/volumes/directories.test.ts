@@ -8,8 +8,8 @@ import {
   reasonToStay,
   refusalOfNewDirectories,
 } from '../../../manager/model/volumes/directories.ts';
-import { unsavedData } from '../../../manager/model/volumes/mount-warnings.ts';
 import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
+import { unsavedData } from '../../../manager/model/volumes/unsaved-data.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel } from '../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
