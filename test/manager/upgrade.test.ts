@@ -171,3 +171,4 @@ function everyKindTests(version: string, featureVersion: number): void {
 describe('data of 0.3.0, with objects of every kind', () => everyKindTests('0.3.0', 2));
 describe('data of 0.4.0, with objects of every kind', () => everyKindTests('0.4.0', 3));
 describe('data of 0.5.0, with objects of every kind', () => everyKindTests('0.5.0', 4));
+describe('data of 0.6.0, with objects of every kind', () => everyKindTests('0.6.0', 4));
