@@ -1,5 +1,5 @@
 /**
- * Measures what an idle node costs beyond the previous release. Each node has a task on an overlay network, because most self-tests need one.
+ * Measures what an idle node costs beyond the last release without self-tests. Each node has a task on an overlay network, because most self-tests need one.
  * All of a host's processes count, also those that shoald and the engine start for a moment.
  */
 import { realClock } from '../../../cli/runtime.ts';
@@ -7,7 +7,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import { formCluster } from '../../lab/cluster.ts';
 import type { LabHost } from '../../lab/lab.ts';
 import { create, idle, waitForRunning } from '../../lab/requests.ts';
-import { buildRelease, previousVersion } from '../../lab/upgrade/previous-release.ts';
+import { buildRelease } from '../../lab/upgrade/previous-release.ts';
 import { type BenchOptions, sized } from '../bench-options.ts';
 import { cpuMsOfHost } from '../host-usage.ts';
 import { labUp } from '../measured-cluster.ts';
@@ -18,15 +18,16 @@ const roles = ['leader', 'follower', 'worker'] as const;
 const settleMs = sized(60_000, 0);
 const measureMs = sized(300_000, 500);
 const mostGrowthPercent = 0.2;
+const versionWithoutSelfTests = '0.5.0';
 
 export async function measureGrowth({ progress }: BenchOptions): Promise<Metric[]> {
-  const release = await buildRelease(previousVersion);
+  const release = await buildRelease(versionWithoutSelfTests);
   const lab = await labUp(2 * roles.length);
   try {
     const [ours, previous] = [lab.hosts.slice(0, roles.length), lab.hosts.slice(roles.length)];
     for (const host of previous) host.release = release;
     await Promise.all([ours, previous].map(formWithTasks));
-    progress(`${previousVersion} runs too; the result follows in ${(settleMs + measureMs) / 1000} s`);
+    progress(`${versionWithoutSelfTests} runs too; the result follows in ${(settleMs + measureMs) / 1000} s`);
     await delay(realClock, settleMs);
     const indexBefore = await commitIndex(ours[0]!);
     const percents = await Promise.all(lab.hosts.map(percentOfCore));
@@ -35,7 +36,7 @@ export async function measureGrowth({ progress }: BenchOptions): Promise<Metric[
       const [now, before] = [percents[at]!, percents[roles.length + at]!];
       return [
         {
-          name: `${role}-with-a-task-beside-${previousVersion}`,
+          name: `${role}-with-a-task-beside-${versionWithoutSelfTests}`,
           unit: '% of a core',
           ours: [now],
           peer: [before],
