@@ -369,12 +369,13 @@ function mountOf(mount: Mount__Output, filled: (text: string) => string): Record
     };
   } else if (type === 'VOLUME' && volume) {
     const { name, options = {} } = volume.driver_config ?? {};
-    const driverOptions = () => Object.entries(options).map(([key, value]) => [key, filled(value)]);
+    const Options = Object.fromEntries(Object.entries(options).map(([key, value]) => [key, filled(value)]));
+    const hasDriver = name || Object.keys(Options).length > 0;
     request.VolumeOptions = {
       NoCopy: volume.nocopy === true,
       Labels: volume.labels ?? {},
       ...(volume.subpath ? { Subpath: volume.subpath } : {}),
-      ...(name ? { DriverConfig: { Name: name, Options: Object.fromEntries(driverOptions()) } } : {}),
+      ...(hasDriver ? { DriverConfig: { Name: name || 'local', Options } } : {}),
     };
   } else if (type === 'TMPFS' && tmpfs) {
     request.TmpfsOptions = {

@@ -132,7 +132,10 @@ function wireMount(mount: Mount): WireMount {
     volume_options: volume && {
       nocopy: volume.NoCopy,
       labels: { ...volume.Labels },
-      driver_config: wireDriver(volume.DriverConfig),
+      // Agents of 0.6.0 drop the options of a driver that has no name.
+      driver_config: wireDriver(
+        volume.DriverConfig && { ...volume.DriverConfig, Name: volume.DriverConfig.Name || 'local' },
+      ),
       subpath: volume.Subpath,
     },
     tmpfs_options: tmpfs && {

@@ -14,7 +14,7 @@ import {
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
-import { isExternal } from './copies.ts';
+import { isExternal, isStoredOnNodes, nodesWithData } from './copies.ts';
 
 const noNames: readonly string[] = [];
 
@@ -49,6 +49,7 @@ export function claimsOfSlot(
   // A host directory's record already keeps all slots on its node, so the slots need not be pinned separately.
   const isPinned = sticky === true && directories.length === 0 && volumeNamed(view, pin) !== undefined;
   const isClaimed = (mount: VolumeMount, name: string): boolean => {
+    if (!mount.isLocal) return lacksOptions(view, mount, name, isSingle(present));
     // With `sticky`, replicas that mount the same name each keep a separate copy on their own node.
     if (sticky && mount.scope === 'service' && (isPinned || Slot > 1)) return false;
     if (volumeNamed(view, name)) return true;
@@ -56,7 +57,7 @@ export function claimsOfSlot(
     if (mount.isWritable && (mount.scope === 'slot' || isSingle(present))) return true;
     return !(sticky && !isSingle(present)) && hasSingleWriter(view, name);
   };
-  const names = mounts.filter(mayBeRecorded).flatMap((mount) => {
+  const names = mounts.filter(hasFixedName).flatMap((mount) => {
     const name = mount.nameIn(Slot);
     return isClaimed(mount, name) ? [name] : [];
   });
@@ -80,12 +81,24 @@ export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
 
 /** Returns every volume name that a slot could claim, regardless of labels, replica count and existing records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
-  const mounts = volumeMountsOf(Spec, ID).filter((mount) => mayBeRecorded(mount) || mount.path);
+  const mounts = volumeMountsOf(Spec, ID).filter((mount) => hasFixedName(mount) || mount.path);
   return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];
 }
 
-export function mayBeRecorded({ isLocal, scope }: VolumeMount): boolean {
-  return isLocal && (scope === 'service' || scope === 'slot');
+export function mayBeRecorded(mount: VolumeMount): boolean {
+  return mount.isLocal && hasFixedName(mount);
+}
+
+/** Whether the mount is of an engine's volume whose name is known before the task is placed. */
+function hasFixedName({ isBind, path, scope }: VolumeMount): boolean {
+  return !isBind && path === undefined && (scope === 'service' || scope === 'slot');
+}
+
+/** Whether a volume that should be stored elsewhere has its data on a node. Replicas that have written to several copies can't have one record. */
+function lacksOptions(view: View, { scope }: VolumeMount, name: string, isOnlyTask: boolean): boolean {
+  if (!isStoredOnNodes(view, name)) return false;
+  if (isOnlyTask || scope === 'slot' || volumeNamed(view, name)) return true;
+  return nodesWithData(view, name).length === 1;
 }
 
 /** Whether a service runs one task at a time, or none. */

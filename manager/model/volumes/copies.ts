@@ -51,6 +51,15 @@ export function nodesWithData(view: View, name: string): ClusterNode[] {
     .filter((node) => mayHoldData(copyOn(node, name)) && !isRemovedCopy(view, node, name));
 }
 
+/**
+ * Whether the volume's data is in an engine's directory, whichever options a spec names. An engine ignores the options for a volume that exists, and
+ * 0.6.0 created volumes without their options. Once any node has the volume with options, tasks may have written newer data there.
+ */
+export function isStoredOnNodes(view: View, name: string): boolean {
+  if (isExternal(view, name)) return false;
+  return nodesWithData(view, name).length > 0 || view.find('volume', 'name', name)[0]?.Seen !== undefined;
+}
+
 /** Returns what a node reports about its copy of the volume's current generation. */
 export function evidenceOn(node: ClusterNode | undefined, volume: Volume): VolumeEvidence | undefined {
   const copy = copyOn(node, volume.Spec.Name);

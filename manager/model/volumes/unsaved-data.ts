@@ -16,7 +16,7 @@ import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { backupServiceOf, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
-import { isExternal, reportsCopiesOf } from './copies.ts';
+import { isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
 import { unrecordedPaths, writtenPaths } from './directories.ts';
 
 export const backupLabel = /^shoal\.backup(\.|$)/;
@@ -97,7 +97,7 @@ function faultOf(
   if (!named) return [`${path} is a bind mount that "shoal compose up" did not deploy`, useVolume];
   if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, now);
   const name = named.nameIn(1);
-  if (!named.path && (!named.isLocal || isExternal(view, name)))
+  if (!named.path && (named.isLocal ? isExternal(view, name) : !isStoredOnNodes(view, name)))
     return [
       `volume ${name} uses a volume driver or a network server`,
       'back it up on the system that stores its data',

@@ -235,7 +235,7 @@ describe('container spec', () => {
             volume_options: {
               nocopy: true,
               labels: { a: 'b' },
-              driver_config: { name: 'local', options: { o: 'x' } },
+              driver_config: { options: { o: 'x' } },
             },
           },
           { type: 'TMPFS', target: '/t', tmpfs_options: { size_bytes: '1048576', mode: 0o1777 } },
