@@ -48,7 +48,7 @@ import {
   storedCredentials,
   withCredentials,
 } from '../validation/registry-credentials.ts';
-import { checkRollbackTarget, readSafeguards } from '../validation/safeguards.ts';
+import { readSafeguards } from '../validation/safeguards.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
@@ -172,8 +172,6 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         check: stackObjectChecks(cluster.store, isPreview),
       },
     );
-    const stack = deployedBy(changes);
-    if (stack) checkRollbackTarget(cluster.store, caller, stack);
     const warnings = [
       ...named.warnings,
       ...mountWarningsAfter(cluster.store, changes, services),

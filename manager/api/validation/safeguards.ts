@@ -1,9 +1,9 @@
 /** Checks the parts of a deploy that ask for an automatic rollback, or name the backups that were made for it. */
 import type { Caller } from '../../../proto/objects/access.ts';
-import type { Stack } from '../../../proto/objects/objects.ts';
-import { firstReleaseWithOutcomes } from '../../../proto/objects/stack.ts';
+import { firstReleaseWithOutcomes, type StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { refusalOfSpec } from '../../model/access/change-rights.ts';
+import type { Change } from '../../model/change.ts';
 import { haveAllManagers } from '../../model/manager-releases.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
@@ -34,10 +34,21 @@ export function readSafeguards(
   return { rollsBack: RollbackOnFailure === true, backups };
 }
 
-/** The managers roll back without any check of rights, so the caller must be allowed to do that by hand. `stack` has the new deployment. */
-export function checkRollbackTarget(view: View, caller: Caller, stack: Stack): void {
-  const target = stack.Deployment?.RollsBack && lastGoodDeployment(stack);
-  if (!target) return;
+/**
+ * The managers roll back without any check of rights, so the caller must be allowed to do that by hand. `view` must be the whole store, because the
+ * caller's own view hides the very secrets for which a grant is missing.
+ */
+export function checkRollbackTargets(view: View, caller: Caller, changes: readonly Change[]): void {
+  for (const change of changes) {
+    if (change.kind !== 'stack' || !('object' in change)) continue;
+    const stack = change.object;
+    const isNewDeployment = stack.Deployment?.Number !== view.get('stack', stack.ID)?.Deployment?.Number;
+    const target = isNewDeployment && stack.Deployment?.RollsBack && lastGoodDeployment(stack);
+    if (target) checkRollbackTarget(view, caller, target);
+  }
+}
+
+function checkRollbackTarget(view: View, caller: Caller, target: StackDeployment): void {
   for (const id of target.Revisions ?? []) {
     const spec = view.get('revision', id)?.Spec;
     if (!spec) continue;

@@ -26,7 +26,14 @@ import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { lookupNode, lookupTask } from '../../http/lookup.ts';
-import { looseFlag, managedCluster, pathParameter, query, scopeOf } from '../../http/request.ts';
+import {
+  looseFlag,
+  managedCluster,
+  pathParameter,
+  query,
+  scopeOf,
+  unrestrictedCluster,
+} from '../../http/request.ts';
 import { type ProbeContext, probeFromOutside, probeFromTask } from './trace-probes.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
@@ -54,7 +61,10 @@ export function addNetworkTraceHandlers(router: Router, host: ApiHost): void {
     const task = lookupTask(store, pathParameter(request, 'id'));
     const to = readTraceTo(query(request, 'to'), looseFlag(request, 'ipv6'));
     const context = { view: store, dataPlanes, caller: scopeOf(request).caller };
-    response.json(await probeFromTask(context, await traceOf(context, task, to, host.clock.now()), task, to));
+    const trace = await traceOf(context, task, to, host.clock.now());
+    // The right to probe also depends on the task's secrets that the caller can't see.
+    const { store: wholeStore } = await unrestrictedCluster(host);
+    response.json(await probeFromTask({ ...context, view: wholeStore }, trace, task, to));
   });
   router.get('/nodes/:id/trace', async (request, response) => {
     const cluster = await managedCluster(host, request);
