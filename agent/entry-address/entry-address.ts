@@ -24,6 +24,8 @@ const checkMs = 1_000;
 const retryMs = 5_000;
 /** A session counts only after this time, by which a host that has returned has heard the other holder. */
 const steadySessionMs = 3_000;
+const uncheckedDaemon =
+  'keepalived does not run its check of shoald, so the address would stay here without shoald';
 
 export interface KeepalivedOptions {
   /** The candidate paths of the keepalived executable. */
@@ -96,7 +98,7 @@ export class EntryAddress {
     return {
       Held: addresses.filter((address) => listing.includes(` ${address}/`)),
       HasKeepalived: this.#program !== undefined,
-      Failure: this.#failure,
+      Failure: this.#failure ?? (this.#keepalived.ignoresHeartbeats ? uncheckedDaemon : undefined),
     };
   }
 
@@ -134,6 +136,7 @@ export class EntryAddress {
       impairment: this.#options.impairment?.(),
       heldInSession: this.#heldInSession(),
       heartbeatFile: this.#keepalived.heartbeatFile,
+      rmProgram: this.#keepalived.rmProgram,
     });
     const running = await this.#keepalived.runningConfig();
     const { repairs } = this.#options;

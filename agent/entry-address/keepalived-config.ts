@@ -21,6 +21,7 @@ export interface Fitness {
   readonly heldInSession: readonly string[];
   /** shoald keeps creating this file, and keepalived's check removes it. Unlike a file's age, that doesn't depend on the clock. */
   readonly heartbeatFile: string;
+  readonly rmProgram: string;
 }
 
 const checkSeconds = 5;
@@ -31,7 +32,7 @@ const checkSeconds = 5;
 const toleratedSeconds = { silence: 15, restart: 60 };
 
 export function keepalivedConfig(setting: EntrySetting, fitness: Fitness): string {
-  const { lacksRoutes, impairment = 'none', heldInSession, heartbeatFile } = fitness;
+  const { lacksRoutes, impairment = 'none', heldInSession, heartbeatFile, rmProgram } = fitness;
   // An unfit node only lowers its priority, because it is better than no holder.
   const priority = 200 - (setting.is_drained ? 20 : 0) - (lacksRoutes ? 100 : 0) - penalties[impairment];
   const instances = (setting.addresses ?? []).map(({ address = '', device, source, peers = [] }) => {
@@ -76,7 +77,7 @@ export function keepalivedConfig(setting: EntrySetting, fitness: Fitness): strin
   vrrp_garp_master_refresh 30
 }
 vrrp_script shoald {
-  script "/bin/rm '${heartbeatFile}'"
+  script "${rmProgram} '${heartbeatFile}'"
   interval ${checkSeconds}
   fall ${toleratedSeconds.silence / checkSeconds}
   weight -50

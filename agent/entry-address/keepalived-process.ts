@@ -1,5 +1,5 @@
 /** Manages keepalived's processes and files. They are separate from those of the host's own keepalived, and keep running when shoald exits. */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
@@ -21,11 +21,15 @@ const mostUnreadHeartbeats = 15;
 
 export class KeepalivedProcess {
   readonly heartbeatFile: string;
+  /** keepalived 2.3 disables a check whose directory is a link. `rm` itself stays unresolved, because it may be a link to a program such as BusyBox. */
+  readonly rmProgram = join(realpathSync('/bin'), 'rm');
   readonly #folder: string;
   readonly #config: string;
   readonly #clock: Clock;
-  /** How often in a row the last heartbeat was still there. Undefined until this keepalived has removed one, because its check may never work. */
-  #unreadHeartbeats: number | undefined;
+  /** How often in a row the last heartbeat was still there. */
+  #unreadHeartbeats = 0;
+  /** Whether this keepalived has removed a heartbeat. If not, its check may never work, and a restart wouldn't help. */
+  #hasChecked = false;
 
   constructor(runDir: string, clock: Clock) {
     this.#folder = join(runDir, 'entry-address');
@@ -46,7 +50,8 @@ export class KeepalivedProcess {
 
   async start(program: string, config: string): Promise<void> {
     await this.#write(config);
-    this.#unreadHeartbeats = undefined;
+    this.#unreadHeartbeats = 0;
+    this.#hasChecked = false;
     const pidFiles = ['--pid', this.#pidFile('main'), '--vrrp_pid', this.#pidFile('vrrp')];
     // keepalived doesn't inherit the daemon's environment, which may contain secrets.
     const command = ['env', '-i', program, '--dont-fork', '--vrrp', '-f', this.#config, ...pidFiles];
@@ -61,15 +66,20 @@ export class KeepalivedProcess {
 
   async sendHeartbeat(): Promise<void> {
     if (existsSync(this.heartbeatFile)) {
-      if (this.#unreadHeartbeats !== undefined) this.#unreadHeartbeats += 1;
+      this.#unreadHeartbeats += 1;
       return;
     }
     this.#unreadHeartbeats = 0;
+    this.#hasChecked = true;
     await replaceFile(this.heartbeatFile, '', { flush: false });
   }
 
+  get ignoresHeartbeats(): boolean {
+    return this.#unreadHeartbeats >= mostUnreadHeartbeats;
+  }
+
   async isHung(): Promise<boolean> {
-    if ((this.#unreadHeartbeats ?? 0) < mostUnreadHeartbeats) return false;
+    if (!this.#hasChecked || !this.ignoresHeartbeats) return false;
     const pid = await this.#pid('vrrp');
     return pid !== undefined && !(await isBusy(pid, this.#clock));
   }
@@ -84,6 +94,7 @@ export class KeepalivedProcess {
   /** Stops keepalived, which hands its addresses over. Then removes the files, and the addresses that a killed keepalived has left. */
   async end(): Promise<void> {
     if (!this.isInUse) return;
+    this.#unreadHeartbeats = 0;
     const untilMs = this.#clock.monotonicMs() + stopTimeoutMs;
     for (const name of ['main', 'vrrp'] as const) {
       const pid = await this.#pid(name);

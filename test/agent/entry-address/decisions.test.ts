@@ -13,6 +13,7 @@ import { TestBed } from '../../manager/dispatcher/cluster.ts';
 import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.ts';
 
 const address = '192.0.2.10';
+const check = { heartbeatFile: '/run/heartbeat', rmProgram: '/usr/bin/rm' };
 
 function node(name: string, Addr: string, capabilities = 'entry-address'): ClusterNode {
   const Labels = { 'shoal.engine.id': name, 'shoal.dataplane': 'vxlan', [capabilitiesLabel]: capabilities };
@@ -89,10 +90,7 @@ describe('entry addresses', () => {
   it('prefers a drained node that answers routes to an active node that does not', () => {
     const setting = settingsOf([a, b]).get(a.ID)!;
     const config = (is_drained: boolean, lacksRoutes: boolean) =>
-      keepalivedConfig(
-        { ...setting, is_drained },
-        { lacksRoutes, heldInSession: [], heartbeatFile: '/run/heartbeat' },
-      );
+      keepalivedConfig({ ...setting, is_drained }, { lacksRoutes, heldInSession: [], ...check });
     const configs = [config(false, false), config(true, false), config(false, true), config(true, true)];
     assert.deepEqual(
       configs.map((text) => /priority (\d+)/.exec(text)![1]),
@@ -104,7 +102,7 @@ describe('entry addresses', () => {
   it('prefers the holder that has a session, unless it is less fit', () => {
     const setting = settingsOf([a, b]).get(a.ID)!;
     const priority = (heldInSession: string[], is_drained = false) => {
-      const fitness = { lacksRoutes: false, heldInSession, heartbeatFile: '/run/heartbeat' };
+      const fitness = { lacksRoutes: false, heldInSession, ...check };
       return Number(/priority (\d+)/.exec(keepalivedConfig({ ...setting, is_drained }, fitness))![1]);
     };
     assert.ok(priority([address]) > priority([]));

@@ -1,10 +1,11 @@
-/** Three managers behind their default firewalls hold an entry address with the real keepalived. The tests build on each other. */
+/** Three managers behind their default firewalls hold an entry address with the keepalived of Debian 13, or else this machine's. The tests build on each other. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { ownAddresses } from '../../../proto/networks/nat.ts';
 import { healthPath } from '../../../proto/routes/settings.ts';
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { canRunNewerKeepalived, launcherCommands } from '../../agent/entry-address/newer-keepalived.ts';
 import { formCluster, isReady, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, waitForRunning, webServer } from '../requests.ts';
@@ -61,6 +62,11 @@ describe('lab: an entry address', () => {
     await lab.allow(80, 443);
     await onSwitch('ip', 'address', 'add', 'fd77::1/64', 'dev', 'br0', 'nodad');
     await Promise.all(lab.hosts.map(addIpv6));
+    for (const host of canRunNewerKeepalived ? lab.hosts : [])
+      await sh(
+        host,
+        `mkdir /run/newer; ${launcherCommands('/run/newer')}; mount --bind /run/newer/launcher /usr/sbin/keepalived`,
+      );
     await formCluster(lab, 3);
     await create(first, 'web', '--mode', 'global', '--publish', '8080:80', ...webServer());
     await waitForRunning(first, 'web', 3);
