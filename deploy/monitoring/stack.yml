@@ -1,4 +1,4 @@
-# Prometheus and Grafana on the cluster: shoal stack deploy -c stack.yml monitoring. See docs/guides/monitoring.md.
+# Prometheus and Grafana on the cluster: GRAFANA_PASSWORD=... shoal stack deploy -c stack.yml monitoring. See docs/guides/monitoring.md.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -21,7 +21,9 @@ services:
       labels: { shoal.volume.sticky: "true" }
   grafana:
     image: grafana/grafana:12.1.0
-    ports: ["3000:3000"]
+    # No port is published. To open Grafana: shoal service forward monitoring_grafana 3000
+    environment:
+      GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:?set it to a password for the user admin of Grafana}
     configs:
       - { source: datasource, target: /etc/grafana/provisioning/datasources/shoal.yml }
       - { source: dashboards, target: /etc/grafana/provisioning/dashboards/shoal.yml }
