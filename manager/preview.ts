@@ -39,8 +39,12 @@ export function preview(
       ? [{ service: change.object, op: change.op }]
       : [],
   );
+  // A deploy may only mark a service whose spec it leaves alone.
+  const withNewSpec = changed.filter(
+    ({ service }) => service.Spec !== store.get('service', service.ID)?.Spec,
+  );
   return [
-    ...changed.map(({ service, op }) => previewer.service(service, op)),
+    ...withNewSpec.map(({ service, op }) => previewer.service(service, op)),
     ...removed.map((service): ServicePreview => {
       const stopped = activeTasks(store, service);
       return {

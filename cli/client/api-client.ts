@@ -9,6 +9,7 @@ import {
 import { request as httpsRequest } from 'node:https';
 import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
+import { clientHeader } from '../../proto/api/client-header.ts';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -325,7 +326,8 @@ export class ApiClient {
 
   /** Begins a request that ends with an error if the daemon dies, even if its host can no longer close the connection. */
   #watched(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
-    const request = this.#request(options, (response) => {
+    const headers = { ...options.headers, [clientHeader]: '1' };
+    const request = this.#request({ ...options, headers }, (response) => {
       if (response.statusCode === 503) this.#hasFailed = true;
       // Node's own error for a response that ends early is just "aborted".
       const { socket } = response;

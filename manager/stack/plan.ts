@@ -33,7 +33,11 @@ import {
 } from '../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../model/services/dependencies.ts';
 import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
-import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
+import {
+  createServiceChanges,
+  deployedByShoal,
+  updateServiceChanges,
+} from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
 import {
   emptySummary,
@@ -94,6 +98,7 @@ export function planStack(
   if (options.prune) plan.prune();
   plan.rotateOthers(compiled.services);
   plan.stack(source);
+  for (const { Name } of compiled.services) plan.markDeployed(Name);
   return plan.finish();
 }
 
@@ -279,6 +284,18 @@ class Plan {
       const object = withDeployment(this.#view, existing, source, deployment);
       this.#changes.push({ op: 'update', kind: 'stack', object });
     }
+  }
+
+  /** An unchanged service gets the mark too. That alone is no new deployment, so this comes after `stack`. */
+  markDeployed(name: string): void {
+    const existing = this.#view.find('service', 'name', name)[0];
+    if (existing?.Private.IsDeployedByShoal) return;
+    const at = this.#changes.findIndex(
+      (change) => change.kind === 'service' && 'object' in change && change.object.Spec.Name === name,
+    );
+    if (at >= 0) this.#changes[at] = deployedByShoal(this.#changes[at]!);
+    else if (existing)
+      this.#changes.push(deployedByShoal({ op: 'update', kind: 'service', object: existing }));
   }
 
   /** A short description of this deployment. */

@@ -27,6 +27,7 @@ import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import {
   createServiceChanges,
+  deployedByShoal,
   type ServiceChanges,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
@@ -155,7 +156,7 @@ function restoreService(
   return {
     service,
     changes: next.changes.map((change) =>
-      isOfService(change) ? ({ ...change, object: service } as Change) : change,
+      isOfService(change) ? deployedByShoal({ ...change, object: service } as Change) : change,
     ),
   };
 }

@@ -37,6 +37,8 @@ export interface Service extends Meta<ServiceId> {
     RevisionID: RevisionId;
     /** The previous revision, to which a rollback returns. */
     PreviousRevisionID?: RevisionId;
+    /** Set for good once `shoal` has created, updated or deployed the service. Its tasks then get safer defaults than Swarm's. */
+    IsDeployedByShoal?: true;
     /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
     History?: ServiceChangeRecord[];
     /** The task whose failure last paused an update or a rollback. */

@@ -12,6 +12,7 @@ import type { Random } from '../../../proto/runtime/runtime.ts';
 import type { Change } from '../../model/change.ts';
 import {
   createServiceChanges,
+  deployedByShoal,
   type ServiceUpdate,
   updateServiceChanges,
 } from '../../model/services/service-changes.ts';
@@ -37,6 +38,7 @@ import {
   authorOf,
   commit,
   idMaker,
+  isFromShoal,
   looseFlag,
   managedCluster,
   pathParameter,
@@ -207,7 +209,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
     by: authorOf(request, cluster),
   });
   const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
-  await commit(cluster, changes);
+  await commit(cluster, withOrigin(request, changes));
   const Warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   Warnings.push(...expiringLoginWarnings([spec]));
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
@@ -240,7 +242,11 @@ async function planUpdate(host: ApiHost, request: Request) {
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
   const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   if (registryAuthOf(request)) warnings.push(...expiringLoginWarnings(specs));
-  return { cluster, changes, warnings };
+  return { cluster, changes: withOrigin(request, changes), warnings };
+}
+
+function withOrigin(request: Request, changes: Change[]): Change[] {
+  return isFromShoal(request) ? changes.map(deployedByShoal) : changes;
 }
 
 function updateChanges(host: ApiHost, view: View, service: Service, update: ServiceUpdate, by: string) {

@@ -6,7 +6,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
-import { updateServiceChanges } from '../../model/services/service-changes.ts';
+import { deployedByShoal, updateServiceChanges } from '../../model/services/service-changes.ts';
 import type { View } from '../../model/view.ts';
 import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
@@ -117,7 +117,7 @@ async function planServiceRollback(host: ApiHost, request: Request) {
   const author = { by: authorOf(request, cluster), what: `rollback to ${number}` };
   const update = { rollbackTo: revision.ID };
   const { changes } = updateServiceChanges(store, service, update, host.clock.now(), idMaker(host), author);
-  return { cluster, changes };
+  return { cluster, changes: changes.map(deployedByShoal) };
 }
 
 function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => StackChanges {

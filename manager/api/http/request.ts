@@ -3,6 +3,7 @@
 import type { IncomingMessage } from 'node:http';
 import { TLSSocket } from 'node:tls';
 import type { Request } from 'express';
+import { clientHeader } from '../../../proto/api/client-header.ts';
 import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
@@ -228,4 +229,9 @@ function decode(bytes: Uint8Array): string {
 export function authorOf(request: Request, cluster: ManagedCluster): string {
   if (request.socket instanceof TLSSocket) return scopeOf(request).caller.Name;
   return `local socket of node ${nodeNameById(cluster.store, cluster.nodeId)}`;
+}
+
+/** Whether `shoal` or its dashboard has sent the request, and not another client of Docker's API. */
+export function isFromShoal(request: Request): boolean {
+  return request.headers[clientHeader] !== undefined;
 }

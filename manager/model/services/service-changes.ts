@@ -134,6 +134,13 @@ export function updateServiceChanges(
   return { service: next, changes: [...target.changes, { op: 'update', kind: 'service', object: next }] };
 }
 
+/** Marks the service of a change as deployed by `shoal`. The mark is no part of the spec, so it restarts no task. Other changes stay as they are. */
+export function deployedByShoal(change: Change): Change {
+  if (change.kind !== 'service' || (change.op !== 'create' && change.op !== 'update')) return change;
+  const { object } = change;
+  return { ...change, object: { ...object, Private: { ...object.Private, IsDeployedByShoal: true } } };
+}
+
 /** A job has no rolling update that would end its rollback. */
 function rollbackStatus({ JobStatus }: Service, now: number): UpdateStatus {
   const status = { StartedAt: timestamp(now), Message: 'manually requested rollback' };

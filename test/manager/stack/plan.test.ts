@@ -56,6 +56,18 @@ function told(objects: readonly StackObjectName[]): string[] {
 }
 
 describe('stack: deploy', () => {
+  it('marks an unchanged service as deployed by shoal, without a new revision or deployment', () => {
+    const cluster = new Cluster();
+    cluster.deploy(compile(web()));
+    const service = cluster.store.list('service')[0]!;
+    const { IsDeployedByShoal, ...Private } = service.Private;
+    assert.equal(IsDeployedByShoal, true);
+    cluster.apply([{ op: 'update', kind: 'service', object: { ...service, Private } }]);
+    const done = cluster.deploy(compile(web()));
+    assert.deepEqual([done.count, done.updated], [1, []]);
+    assert.deepEqual(cluster.store.list('service')[0]!.Private, service.Private);
+  });
+
   it('creates all objects in one log entry, and resolves names to ids', () => {
     const cluster = new Cluster();
     const done = cluster.deploy(compile(full, files));
