@@ -4,6 +4,7 @@ import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { backupHandlers } from './backup/backup.ts';
 import { loadHandlers } from './backup/load.ts';
+import { examineTarget } from './backup-target.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
 import { mayMark } from './start-rules.ts';
@@ -40,6 +41,7 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
       await volumes.mirrors.follow(request);
       return {};
     },
+    'examine-target': ({ path, nodeId }) => examineTarget(path, nodeId, context.clock),
     paths: (request) => hostReport(context, request),
     async 'image-volumes'({ image, pull }, { signal }) {
       if (pull) await engine.pull(image, pull.registryAuth, signal, { isForCommand: true });

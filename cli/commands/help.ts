@@ -28,7 +28,7 @@ const swarmFlags: Groups = {
   'Common options': 'advertise-addr listen-addr availability autolock force-new-cluster dry-run help',
   Networking: 'encrypt entry-address default-addr-* data-path-*',
   'Routes and their certificates': 'acme-* route-*',
-  Backups: 'backup-*',
+  Backups: 'backup-* force',
   'Services and cleanup': 'allow-privileges max-replicas limit task-history-limit log-* cleanup-*',
   Nodes:
     'return-within restart-grace self-healing cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',

@@ -60,6 +60,10 @@ interface VersionAnswer {
   Services: { ID: string; Name: string; Rotation: 'restart' | 'signal' | 'none' | 'next-run' }[];
 }
 
+interface VersionFlags extends WaitFlags {
+  readonly force?: true;
+}
+
 const rotationWords: Record<VersionAnswer['Services'][number]['Rotation'], string> = {
   restart: 'its tasks are replaced in a rolling update',
   signal: 'its running tasks get the new files and a signal',
@@ -69,28 +73,37 @@ const rotationWords: Record<VersionAnswer['Services'][number]['Rotation'], strin
 
 /** Adds `update`, which creates a new version from a file, and `rollback`, which restores the previous version. */
 function addVersions(noun: Command, context: Context, kind: 'secret' | 'config'): void {
-  const change = async (name: string, verb: 'versions' | 'rollback', body: unknown, flags: WaitFlags) => {
+  const change = async (name: string, verb: 'versions' | 'rollback', body: unknown, flags: VersionFlags) => {
     const path = `/${kind}s/${encodeURIComponent(name)}/${verb}`;
-    const { ID, Services } = await context.client().post<VersionAnswer>(path, body);
+    const { ID, Services } = await context
+      .client()
+      .post<VersionAnswer>(path, body, { force: flags.force && 'true' });
     print(ID);
     for (const { Name, Rotation } of Services) print(`${Name}: ${rotationWords[Rotation]}`);
     for (const service of Services) {
       if (service.Rotation === 'restart') await waitForConvergence(context, service.ID, flags);
     }
   };
-  waitOptions(
+  const withOptions = (command: Command) =>
+    kind === 'secret'
+      ? waitOptions(command).option(
+          '--force',
+          "change the password for backups even if it doesn't open the existing snapshots",
+        )
+      : waitOptions(command);
+  withOptions(
     noun
       .command('update')
       .description(`create a new version of a ${kind} and update the services that use it`)
       .argument('<name>')
       .argument('<file>', 'file to read, or - for standard input'),
-  ).action(async (name: string, file: string, flags: WaitFlags) => {
+  ).action(async (name: string, file: string, flags: VersionFlags) => {
     const Data = (await readData(kind, file)).toString('base64');
     await change(name, 'versions', { Data }, flags);
   });
-  waitOptions(
+  withOptions(
     noun.command('rollback').description(`revert to the previous version of a ${kind}`).argument('<name>'),
-  ).action((name: string, flags: WaitFlags) => change(name, 'rollback', {}, flags));
+  ).action((name: string, flags: VersionFlags) => change(name, 'rollback', {}, flags));
 }
 
 async function readData(kind: string, path: string): Promise<Buffer> {

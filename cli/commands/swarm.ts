@@ -420,7 +420,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const changes = specOf(flags);
   const routeSettings = readRouteSettings(await withPinnedDnsHook(flags, context.client()));
   if (routeSettings) await context.client().requireShoal();
-  const before = await updateSwarm(context, (spec) => ({
+  const change = (spec: Cluster['Spec']) => ({
     ...spec,
     Labels: {
       ...spec.Labels,
@@ -436,7 +436,8 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     Raft: { ...spec.Raft, ...changes.Raft },
     TaskDefaults: taskDefaultsOf(spec, flags),
     ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
-  }));
+  });
+  const before = await updateSwarm(context, change, flags.force && { force: 'true' });
   print('Swarm updated.');
   if (routeSettings) print(agreementNote(flags, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
   if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);

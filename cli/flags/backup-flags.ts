@@ -14,6 +14,7 @@ export interface BackupFlags {
   backupTimezone?: string;
   backupKeep?: string;
   backupCheck?: string;
+  force?: true;
 }
 
 export const backupKeysNote = `
@@ -25,7 +26,7 @@ export function addBackupFlags(command: Command): void {
   command
     .option(
       '--backup-target <target>',
-      'where backups go: s3:https://HOST/BUCKET, or a directory on each node (empty: none)',
+      'where backups go: s3:https://HOST/BUCKET, or a directory that all nodes share (empty: none)',
     )
     .option(
       '--backup-secret <secret>',
@@ -43,6 +44,10 @@ export function addBackupFlags(command: Command): void {
     .option(
       '--backup-keep <rules>',
       `which backups of the cluster's own state are kept (default ${defaultRetentionText})`,
+    )
+    .option(
+      '--force',
+      "accept a directory that the nodes don't share, or a password that doesn't open the existing snapshots",
     );
 }
 

@@ -45,8 +45,9 @@ export const extensions: Record<string, Record<string, string>> = {
       'Starts that command on a WebSocket. Binary messages carry its output, and a text message is an error.',
   },
   'Secrets and configs': {
-    'POST /secrets/:id/versions': 'Creates a new version from the body `{"Data": BASE64}`.',
-    'POST /secrets/:id/rollback': 'Returns to the previous version.',
+    'POST /secrets/:id/versions':
+      'Creates a new version from the body `{"Data": BASE64}`. Takes `?force=true`.',
+    'POST /secrets/:id/rollback': 'Returns to the previous version. Takes `?force=true`.',
     'POST /secrets/:id/remove/plan': 'Plans the removal of a secret.',
     'POST /configs/:id/versions': 'Creates a new version from the body `{"Data": BASE64}`.',
     'POST /configs/:id/rollback': 'Returns to the previous version.',

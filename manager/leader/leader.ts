@@ -40,6 +40,7 @@ import { UsageCollector } from '../usage/usage-collector.ts';
 import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
 import { type ClusterBackupOptions, ClusterBackups } from '../volumes/backups/cluster-backups.ts';
 import { RepositoryChecks } from '../volumes/backups/repository-checks.ts';
+import { TargetTests } from '../volumes/backups/target-tests.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
@@ -156,6 +157,7 @@ export class Leader {
     this.#add(new VolumeOperations(operations, runners));
     this.#add(new VolumeCleanup(operations));
     this.#add(new RepositoryChecks(operations));
+    this.#add(new TargetTests(operations));
     this.#add(new ImageKeeper(operations));
     this.#add(new PairOrders(operations));
     if (clockReader)

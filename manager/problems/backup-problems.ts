@@ -18,7 +18,7 @@ import { unsavedData } from '../model/volumes/unsaved-data.ts';
 /** Workers get the password of the repositories, so only this key keeps them from reading the cluster's backups. */
 export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
-  if (!settings || !hasShortClusterKey(view, settings)) return [];
+  if (!settings || !hasShortClusterKey(view)) return [];
   const Text = `put the output of "openssl rand -hex 24" into that variable, and run "shoal secret update ${settings.secret} FILE" and "shoal backup upload". The existing backups keep the old key until the retention removes them`;
   return [
     problemOf(theCluster, 'configuration', {

@@ -24,6 +24,7 @@ import {
   scheduleProblems,
   volumeObject,
 } from './backup-problems.ts';
+import { backupTargetProblems } from './backup-target-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { routeProblems } from './route-problems.ts';
@@ -68,6 +69,7 @@ export function problemsOf(
     ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),
     ...routeProblems(view, now),
     ...backupKeyProblems(view, now),
+    ...backupTargetProblems(view, now),
     ...backupStatuses(view, now).flatMap((status) => [
       ...backupProblems(status),
       ...repositoryProblems(view, status),

@@ -176,6 +176,10 @@ export const replyForms: Record<VolumeRequestKind, z.ZodType> = {
   'describe-source': source,
   'digest-source': digest,
   'digest-staging': digest,
+  'examine-target': z.union([
+    z.object({ kind: z.enum(['missing', 'network']) }),
+    z.object({ kind: z.literal('local'), marks: z.string().array() }),
+  ]),
   'flush-staging': nothing,
   'follow-pair': nothing,
   'hash-files': nothing,

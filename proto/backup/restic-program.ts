@@ -3,6 +3,7 @@
  * restic's result, or an error with the cause. A call that makes no progress is stopped.
  */
 import { readFile } from 'node:fs/promises';
+import { isS3Target } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { type ProgramOptions, type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import type { Clock, Timer } from '../runtime/runtime.ts';
@@ -44,6 +45,7 @@ export interface CallOptions
 export class ResticProgram {
   readonly location: string;
   readonly options: ResticOptions;
+  #hasCreated = false;
 
   constructor(options: ResticOptions) {
     this.options = options;
@@ -62,6 +64,11 @@ export class ResticProgram {
     };
     const cache = cacheDirectory ? ['--cache-dir', cacheDirectory, '--cleanup-cache'] : ['--no-cache'];
     return this.#watched([...wrapper, 'restic', ...cache, ...args], { ...call, environment });
+  }
+
+  async createRepository(): Promise<void> {
+    this.outputOf(await this.run(['init']));
+    this.#hasCreated = true;
   }
 
   /** Runs a shell script for a repository in a local directory. The script gets the directory's path as $0. */
@@ -101,10 +108,8 @@ export class ResticProgram {
 
   failureOf(result: Omit<ProgramResult, 'stdout'>): ShoalError {
     const { location } = this;
-    if (/wrong password/.test(result.stderr)) {
-      const message = `RESTIC_PASSWORD does not open ${location}: use the password with which it was created`;
-      return new ShoalError('failed-precondition', message);
-    }
+    if (/wrong password/.test(result.stderr))
+      return new ShoalError('failed-precondition', this.#missingKey());
     const holder = /already locked (?:exclusively )?by (PID \d+ on \S+)/.exec(result.stderr)?.[1];
     if (holder) {
       const message = `${location} is already locked by a restic process with ${holder}: try again when that process has finished. If it was killed, its lock expires within 30 minutes`;
@@ -115,6 +120,18 @@ export class ResticProgram {
       ? '. The repository is damaged: make a backup with --repair'
       : '';
     return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}${advice}`);
+  }
+
+  /** With the bucket in the host name, restic can write files, but its listings are empty. It reports that like a wrong password. */
+  #missingKey(): string {
+    const { location } = this;
+    const wrongPassword = `RESTIC_PASSWORD does not open ${location}: use the password with which it was created`;
+    if (!isS3Target(location)) return wrongPassword;
+    const form =
+      'the bucket belongs in the path of the target, and not in its host name: s3:https://REGION.PROVIDER/BUCKET';
+    return this.#hasCreated
+      ? `restic has created ${location}, but can't list its files: ${form}`
+      : `${wrongPassword}. If the password is right, check the address: ${form}`;
   }
 
   /** Returns restic's last error lines, without stack traces, retries or credentials. A server may echo a key in its error. */

@@ -92,7 +92,7 @@ export class Restic {
   /** Like `snapshots`, but creates a missing repository. */
   async open(): Promise<Snapshot[]> {
     const snapshots = await this.snapshots();
-    if (!snapshots) this.#program.outputOf(await this.#program.run(['init']));
+    if (!snapshots) await this.#program.createRepository();
     if (!isS3Target(this.location)) await this.#program.shell(makeReserve);
     return snapshots ?? [];
   }

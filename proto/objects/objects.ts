@@ -10,7 +10,7 @@ import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Driver, Labels, Platform } from './service-spec.ts';
 import type { DeployBackup, StackDeployment } from './stack.ts';
-import type { BackupState, RequestedCheck } from './volume.ts';
+import type { BackupState, RequestedCheck, TargetFault } from './volume.ts';
 
 export type * from './image.ts';
 export type * from './meta.ts';
@@ -65,6 +65,8 @@ export interface Cluster extends Meta<ClusterId> {
   FeatureVersion?: number;
   /** Status of the cluster's own backups in the backup target. */
   Backup?: BackupState;
+  /** What was wrong with the directory `Path` when it was last tested as the backup target. */
+  BackupTarget?: { Path: string; Faults: TargetFault[] };
   /** When a user last requested a cluster backup, and the time of the last request that the leader served. Both are in ms since the epoch. */
   BackupRequested?: number;
   BackupServed?: number;

@@ -103,6 +103,12 @@ export interface BackupState {
   };
 }
 
+/** A node on which the backup target's directory is missing, or is one that no other node has. */
+export interface TargetFault {
+  NodeID: NodeId;
+  Kind: 'missing' | 'own-disk';
+}
+
 /** The response to POST /swarm/backups. */
 export type UploadedBackup = NonNullable<BackupState['LastSuccess']> & Pick<BackupState, 'Check'>;
 

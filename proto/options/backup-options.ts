@@ -108,7 +108,7 @@ function firstFault(labels: Labels): string | undefined {
 }
 
 export const targetForm =
-  's3:https://HOST[:PORT]/BUCKET[/PREFIX] without credentials, or the absolute path of a directory';
+  's3:https://HOST[:PORT]/BUCKET[/PREFIX] without credentials and with the bucket in the path, or the absolute path of a directory';
 
 export function isBackupTarget(target: string): boolean {
   const s3 = /^s3:(https?:\/\/)?([\w.-]+|\[[\da-f:.]+\])(:\d{1,5})?(\/[\w.=+-]+)+\/?$/i;

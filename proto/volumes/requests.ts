@@ -20,6 +20,12 @@ export interface VolumeSize {
 }
 
 /** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
+/** What a backup target's directory is on a node. `marks` are the IDs of the nodes that have seen the same directory as a local one. */
+export type TargetDirectory =
+  | { readonly kind: 'missing' }
+  | { readonly kind: 'network' }
+  | { readonly kind: 'local'; readonly marks: readonly string[] };
+
 export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRequests, MirrorRequests {
   /** Measures volumes. The response omits volumes that are missing or whose data the agent can't see. */
   measure: {
@@ -54,6 +60,11 @@ export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRe
   };
   /** Reports which data of a Compose project the host has. */
   paths: { request: HostPathsRequest; response: HostReport };
+  /** Examines the directory of a backup target, and leaves the node's mark in it unless it is on a network share. */
+  'examine-target': {
+    request: { readonly path: string; readonly nodeId: string };
+    response: TargetDirectory;
+  };
   /** Returns the paths that an image declares with `VOLUME`. They are absent when the node lacks the image and may not pull it. */
   'image-volumes': {
     request: {

@@ -5,11 +5,6 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
-import {
-  backupSettingLabels,
-  backupSettingsOf,
-  checkBackupSettings,
-} from '../../../proto/options/backup-options.ts';
 import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
@@ -23,8 +18,6 @@ import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
 import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { chosenRouteServers } from '../../model/routes/route-servers.ts';
-import type { View } from '../../model/view.ts';
-import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
 import { initForVersion } from '../http/api-versions.ts';
 import { clusterObject } from '../http/lookup.ts';
@@ -41,6 +34,7 @@ import {
   versionParameter,
   warningInLog,
 } from '../http/request.ts';
+import { checkBackupLabels } from '../validation/backup-settings.ts';
 import {
   readInit,
   readJoin,
@@ -192,7 +186,11 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   checkLimits(change, 'Spec', () => [cluster.Spec]);
   const Spec = mergedSpec(cluster.Spec, change);
   checkSwarmSpec(cluster.Spec, Spec);
-  checkBackupTarget(managed.store, cluster.Spec.Labels, Spec.Labels);
+  await checkBackupLabels(managed, host.clock, {
+    before: cluster.Spec.Labels,
+    after: Spec.Labels,
+    isForced: strictFlag(request, 'force'),
+  });
   if (encryptsTraffic({ Spec }) && !encryptsTraffic(cluster)) {
     requireFeatureVersion(managed.store, 3, 'encrypting all traffic');
     requireEncryptingNodes(managed.store.list('node'));
@@ -257,13 +255,6 @@ function nonZero<T extends object>(value: T | undefined): Partial<T> {
 /** Returns the labels that are new or have a different value than in `before`. */
 function newLabels(after: Labels, before: Labels): Labels {
   return Object.fromEntries(Object.entries(after).filter(([label, value]) => before[label] !== value));
-}
-
-function checkBackupTarget(view: View, before: Labels, after: Labels): void {
-  if (Object.values(backupSettingLabels).every((label) => before[label] === after[label])) return;
-  checkBackupSettings(after);
-  const settings = backupSettingsOf(after);
-  if (settings) backupCredentials(view, settings);
 }
 
 /** Checks the heartbeat period; 0 selects the default. An unchanged period is always accepted, so that it can't block other changes. */

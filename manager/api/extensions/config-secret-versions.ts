@@ -15,7 +15,8 @@ import {
 import { checkBackupSecret } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { idMaker, jsonBody, managedCluster, pathParameter } from '../http/request.ts';
+import { idMaker, jsonBody, managedCluster, pathParameter, strictFlag } from '../http/request.ts';
+import { checkPassword } from '../validation/backup-settings.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 /** The maximum number of attempts for a rotation that conflicts with a concurrent change of a service. */
@@ -58,8 +59,10 @@ async function rotate(host: ApiHost, kind: DataKind, request: Request, Data?: st
           ? previousVersion(cluster.store, kind, current, now, idMaker(host))
           : newVersion(cluster.store, kind, current, Data, now, idMaker(host));
       for (const change of rotation.changes) {
-        if (change.kind === 'secret' && 'object' in change)
-          checkBackupSecret(cluster.store, change.object.Spec);
+        if (change.kind !== 'secret' || !('object' in change)) continue;
+        const credentials = checkBackupSecret(cluster.store, change.object.Spec);
+        if (credentials && !strictFlag(request, 'force'))
+          await checkPassword(cluster, host.clock, credentials.access);
       }
       if (rotation.changes.length > 0) await cluster.propose(rotation.changes);
       return rotationResponse(rotation);

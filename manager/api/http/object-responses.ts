@@ -32,6 +32,7 @@ export function clusterResponse(cluster: Cluster, options: { tokens: boolean }):
     Private: _private,
     Users: _users,
     Backup: _backup,
+    BackupTarget: _target,
     BackupRequested: _requested,
     BackupServed: _served,
     RecoveredAt: _recovered,

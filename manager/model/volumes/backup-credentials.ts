@@ -30,20 +30,23 @@ export function backupCredentials(view: View, settings = backupSettings(view)): 
   );
 }
 
-export function hasShortClusterKey(view: View, settings: BackupSettings): boolean {
+/** Like `backupCredentials`, but returns undefined in place of an error, which the next backup reports. */
+export function validCredentials(view: View): BackupCredentials | undefined {
   try {
-    const { clusterKey } = backupCredentials(view, settings);
-    return clusterKey !== undefined && clusterKey.length < leastKeyLength;
+    return backupCredentials(view);
   } catch {
-    // The next backup reports what is wrong with the secret.
-    return false;
+    return undefined;
   }
 }
 
-/** Throws if the secret holds the backup credentials and would become invalid with this spec. */
-export function checkBackupSecret(view: View, spec: SecretSpec): void {
+export function hasShortClusterKey(view: View): boolean {
+  return (validCredentials(view)?.clusterKey?.length ?? Infinity) < leastKeyLength;
+}
+
+/** If `spec` is that of the secret for backups, returns the credentials in it. Throws if they are invalid. */
+export function checkBackupSecret(view: View, spec: SecretSpec): BackupCredentials | undefined {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
-  if (settings?.secret === spec.Name) credentialsOf(spec, settings);
+  return settings?.secret === spec.Name ? credentialsOf(spec, settings) : undefined;
 }
 
 export function refuseBackupSecretRemoval(view: View, name: string): void {

@@ -120,6 +120,18 @@ describe('backups of the cluster in a backup target', function () {
     assert.doesNotMatch((await first.shoal('doctor')).stdout, /backup/);
   });
 
+  it('a password that does not open the existing snapshots needs --force or a new target', async () => {
+    const otherKeys = keys.replace('restic-hunter2', 'another-hunter2');
+    const closed = /existing snapshots can't be opened with the new password .*does not open .*--force/;
+    await first.shoalWith(otherKeys, 'secret', 'create', 'other', '-');
+    await refused(first.shoalWith(otherKeys, 'secret', 'update', 'backup', '-'), closed);
+    await refused(first.shoal('swarm', 'update', '--backup-secret', 'other'), closed);
+    await first.out('swarm', 'update', '--backup-secret', 'other', '--backup-target', `${target}-new`);
+    await first.out('swarm', 'update', '--backup-secret', 'backup', '--backup-target', target);
+    assert.equal((await first.shoalWith(otherKeys, 'secret', 'update', '--force', 'backup', '-')).status, 0);
+    await first.out('secret', 'rollback', 'backup');
+  });
+
   it('a backup can be fetched without a cluster, and restored with the same file of keys', async () => {
     await first.end();
     const file = join(second.folder, 'cluster.backup');

@@ -1,7 +1,8 @@
 /**
- * Follows steps 3 and 4 of docs/getting-started.md on two nodes, as the page describes them without a public name and without a bucket.
+ * Follows steps 3 and 4 of docs/getting-started.md on two nodes, as the page describes them without a public name. A shared directory stands for the bucket.
  * ../setup/setup.test.ts has the first two steps, and ../debian/debian-13.test.ts and ../power/tutorial.test.ts have the rest.
  */
+import assert from 'node:assert/strict';
 import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { Workstation, workstationMissing } from '../clients/workstation.ts';
@@ -22,14 +23,18 @@ describe('lab: the tutorial’s application', function () {
   const shell = async (script: string) =>
     (await laptop.run('clone', 'env', `SHOAL_HOST=${sshHost}`, 'bash', '-ec', script)).stdout;
 
-  /** Runs the commands below `heading`. The comment after each request is its expected answer. */
-  async function follow(heading: string): Promise<void> {
+  /** Runs the commands below `heading`. The comment after each request is its expected answer, apart from `earlierVisits`. */
+  async function follow(heading: string, earlierVisits = 0): Promise<void> {
     for (const { script } of blocksIn('docs/getting-started.md', heading)) {
       const inLab = script.replace(/.*--acme-agree\n/, '').replace(documentedTarget, backups);
       for (const part of inLab.split(/^(curl .*)\n/m).filter(Boolean)) {
-        const [, request, expected] = /^(curl .*?) +# (.*)/.exec(part.replace('https:', 'http:')) ?? [];
+        const [, request, visit] = /^(curl .*?) +# Visit (\d+)/.exec(part.replace('https:', 'http:')) ?? [];
         if (!request) await shell(part);
-        else safety.equal(await waitFor('a visit', 60_000, () => shell(`${request} -f`)), `${expected}\n`);
+        else
+          safety.equal(
+            await waitFor('a visit', 60_000, () => shell(`${request} -f`)),
+            `Visit ${Number(visit) + earlierVisits}\n`,
+          );
       }
     }
   }
@@ -58,4 +63,10 @@ describe('lab: the tutorial’s application', function () {
   it('is built and deployed, and counts a visit', () => follow('3. Deploy the application'));
 
   it('forgets a visit when its backup is restored', () => follow('4. Back up and restore'));
+
+  it('does so on another node, from a backup on the user’s machine', async () => {
+    await shell('shoal volume move shop_db h2');
+    await follow('Without a bucket', 1);
+    assert.match(await shell('shoal volume ls'), /^shop_db +h1 /m);
+  });
 });

@@ -142,7 +142,7 @@ function tutorialTests(): void {
 
   before(async () => {
     await lab.setName('shop.example.com', ...lab.hosts.map(({ address }) => address));
-    await onAllHosts('mkdir /srv/backups');
+    await h1.shell('mkdir /srv/nfs/backups');
     // The lab has no Alpine image, so its PostgreSQL image supplies the programs that apk would install.
     await workstation.shell(`mkdir -p deploy/examples; cp -r $(npm root --global)/shoal/deploy/examples/shop deploy/examples
       docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'

@@ -82,6 +82,6 @@ export class Reader {
       .replace('--acme-agree', `$& ${this.#acmeFlags}`)
       .replace('cd ~/shop', `$& && ${useLabImages}`)
       .replace(/shoal (compose up|stack plan|stack deploy)/g, '$& --with-registry-auth')
-      .replace(documentedTarget, '/srv/backups');
+      .replace(documentedTarget, '/srv/nfs/backups');
   }
 }

@@ -1,6 +1,6 @@
 /** Tests the alerts with a Prometheus that watches three managers and a worker. Each alert must fire during its fault, and clear after the repair. */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { queries, rules } from '../../deploy/monitoring-files.ts';
 import { formCluster, leaderHost } from '../cluster.ts';
 import { clockFile, library, ownClock } from '../fault-run/daemons.ts';
@@ -78,13 +78,15 @@ const faults: Readonly<Record<string, Fault>> = {
       return () => onWorker('umount /usr/sbin/nft');
     },
   },
-  'a backup target that is not mounted': {
+  'a backup target with a file in place of a repository': {
     alerts: {
       ShoalBackupFailed: /^The last backup of the cluster failed/,
       ShoalBackupOverdue: /^The scheduled backup of the cluster is overdue/,
     },
     async cause() {
       const target = `/var/lib/${lab.name}/backups`;
+      mkdirSync(target);
+      writeFileSync(`${target}/cluster`, '');
       await lab
         .host(1)
         .shoalWithInput(
@@ -105,7 +107,7 @@ const faults: Readonly<Record<string, Fault>> = {
         '* * * * * *',
       );
       return async () => {
-        mkdirSync(target);
+        rmSync(`${target}/cluster`);
         await shoal('swarm', 'update', '--backup-schedule', '');
         await shoal('backup', 'upload');
       };

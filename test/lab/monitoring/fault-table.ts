@@ -1,5 +1,5 @@
 /** Faults of real programs and hosts, each with the problem that should be reported. h1 to h3 are managers, and h4 is a worker. */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import type { ProblemKind } from '../../../proto/api/problems.ts';
 import { type Lab, waitFor } from '../lab.ts';
 import { containerdDirectory, fillDisk } from '../maintenance/host-faults.ts';
@@ -198,6 +198,8 @@ export function faultsOfHosts(lab: Lab): Fault[] {
           'backup',
           '-',
         );
+        mkdirSync(target);
+        writeFileSync(`${target}/cluster`, '');
         const flags = [
           '--backup-target',
           target,
@@ -209,7 +211,7 @@ export function faultsOfHosts(lab: Lab): Fault[] {
         await h1.shoal('swarm', 'update', ...flags);
       },
       async repair() {
-        mkdirSync(target);
+        rmSync(`${target}/cluster`);
         await h1.shoal('swarm', 'update', '--backup-schedule', '');
         await h1.shoal('backup', 'upload');
       },

@@ -108,7 +108,15 @@ describe('lab: a replicated volume after a crash of the engine', function () {
       /runs without the data/,
     );
     await host.shoalWithInput('RESTIC_PASSWORD=lab', 'secret', 'create', 'backup', '-');
-    await host.shoal('swarm', 'update', '--backup-target', '/var/repository', '--backup-secret', 'backup');
+    await host.shoal(
+      'swarm',
+      'update',
+      '--backup-target',
+      '/var/repository',
+      '--backup-secret',
+      'backup',
+      '--force',
+    );
     await assert.rejects(host.shoal('volume', 'backup', dataVolume), /runs without the data/);
 
     await followAdvice(/runs without the volume's data/);

@@ -64,7 +64,15 @@ describe('lab: real power cuts', function () {
     await manager.shoalWithInput('RESTIC_PASSWORD=lab', 'secret', 'create', 'backup', '-');
     // The repository is on a disk that loses power too. Each host has its own, so only the manager's has backups of the volume.
     await Promise.all(lab.hosts.map((host) => host.exec('mkdir', '/var/repository')));
-    await shoal('swarm', 'update', '--backup-target', '/var/repository', '--backup-secret', 'backup');
+    await shoal(
+      'swarm',
+      'update',
+      '--backup-target',
+      '/var/repository',
+      '--backup-secret',
+      'backup',
+      '--force',
+    );
     await create(
       manager,
       'db',

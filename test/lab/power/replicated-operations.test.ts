@@ -230,7 +230,15 @@ describe('lab: operations on a replicated volume', function () {
 
   it('backs up, restores, exports and imports, and has two copies afterwards', async () => {
     await shop.manager.shoalWithInput('RESTIC_PASSWORD=lab', 'secret', 'create', 'backup', '-');
-    await shoal('swarm', 'update', '--backup-target', '/var/repository', '--backup-secret', 'backup');
+    await shoal(
+      'swarm',
+      'update',
+      '--backup-target',
+      '/var/repository',
+      '--backup-secret',
+      'backup',
+      '--force',
+    );
     await shoal('volume', 'backup', dataVolume);
     await shop.sql('insert into rows values (-1)');
     await shoal('volume', 'restore', '--force', dataVolume);

@@ -386,6 +386,28 @@ describe('lab: backups of volumes', () => {
     }
   });
 
+  it('a directory that the nodes do not share is refused as a new target, and is a problem as the present one', async () => {
+    const [own, shared] = ['/run/backups', join(folder, 'target')];
+    const problem = async () =>
+      (await clientOf(manager).get<Problem[]>('/swarm/problems')).find(
+        ({ ID }) => ID === 'cluster/backup-target',
+      );
+    await manager.exec('mkdir', own);
+    await assert.rejects(shoal('swarm', 'update', '--backup-target', own), /is missing .* on node h2/);
+    await worker.exec('mkdir', own);
+    await assert.rejects(shoal('swarm', 'update', '--backup-target', own), /own disk of nodes h1.* h2/);
+    await shoal('swarm', 'update', '--backup-target', own, '--force');
+    assert.match((await waitFor('the problem', patienceMs, problem)).Cause, /own disk of nodes h1.* h2/);
+    assert.match(await shoal('volume', 'backup', 'files'), /Volume files is saved/);
+    await shoal('swarm', 'update', '--backup-target', shared);
+    assert.equal(await problem(), undefined);
+  });
+
+  it('a new password is refused if it does not open a volume’s snapshots', async () => {
+    const update = manager.shoalWithInput('RESTIC_PASSWORD=another', 'secret', 'update', 'backup', '-');
+    await assert.rejects(update, /can't be opened with the new password/);
+  });
+
   it('the backup password appears in none of the worker’s files and in no log', async () => {
     const search = `grep -rl ${password} ${worker.dataDir} ${worker.logPath} ${manager.logPath} ${folder} || true`;
     safety.equal((await worker.exec('sh', '-c', search)).stdout, '');

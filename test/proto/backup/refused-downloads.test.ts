@@ -7,6 +7,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
+import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import type { Restic } from '../../../proto/backup/restic.ts';
 import { checkAndPrune } from '../../../proto/backup/upkeep.ts';
 import { describeReleases, facts } from './test-repository.ts';
@@ -24,6 +25,8 @@ class Bucket {
   readonly objects = new Map<string, Buffer>();
   readonly refused = new Set<string>();
   exists = true;
+  /** At an address with the bucket in its host name, the whole path is the key, and restic's listings name the wrong prefix. */
+  isInHostName = false;
   readonly server = createServer((request, response) =>
     this.#answer(request, response).catch(() => response.destroy()),
   );
@@ -40,7 +43,7 @@ class Bucket {
     if (!this.exists) return fail(404, 'NoSuchBucket', 'The specified bucket does not exist');
     if (key === '') {
       const listed = [...this.objects]
-        .filter(([name]) => name.startsWith(searchParams.get('prefix') ?? ''))
+        .filter(([name]) => !this.isInHostName && name.startsWith(searchParams.get('prefix') ?? ''))
         .map(([name, { length }]) => `<Contents><Key>${name}</Key><Size>${length}</Size></Contents>`);
       return response.end(`<ListBucketResult>${listed.join('')}</ListBucketResult>`);
     }
@@ -64,6 +67,7 @@ class Bucket {
 describeReleases('a repository on S3', (current) => {
   const fileBytes = 100_000;
   let bucket: Bucket;
+  let access: RepositoryAccess;
   let restic: Restic;
   let first: string;
   let pack: string;
@@ -91,7 +95,8 @@ describeReleases('a repository on S3', (current) => {
       AWS_SECRET_ACCESS_KEY: 'made-up',
       AWS_DEFAULT_REGION: 'test',
     };
-    restic = current().restic({ access: { target, environment } });
+    access = { target, environment };
+    restic = current().restic({ access });
     first = await save();
     [pack] = [...bucket.objects].find(([, { length }]) => length > fileBytes)!;
   });
@@ -101,6 +106,15 @@ describeReleases('a repository on S3', (current) => {
     bucket.objects.clear();
     bucket.exists = false;
     assert.deepEqual([await restic.open(), bucket.exists], [[], true]);
+  });
+
+  it('names the form of the address if the bucket is in its host name', async () => {
+    bucket.objects.clear();
+    bucket.isInHostName = true;
+    await restic.open();
+    await assert.rejects(save(), /has created .* the bucket belongs in the path of the target/);
+    const later = current().restic({ access });
+    await assert.rejects(later.open(), /If the password is right, .* the bucket belongs in the path/);
   });
 
   it('reports a refused download as an error of the check, with the provider’s answer', async () => {
