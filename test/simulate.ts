@@ -21,6 +21,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --varied           jobs, scheduled jobs and autoscaled services
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
   --volumes          services with volumes in every run instead of every eighth
+  --restores         managers return from older snapshots of their disks
   --scarce           too few addresses, ports and memory in every run instead of every twelfth
   --replicated       only a database on volumes with two copies, with failed disks and restored backups
   --what-if          only compares the answer of "node what-if" with the loss of that node, in random clusters
@@ -43,6 +44,7 @@ const subjects = [
   'overload',
   'volumes',
   'scarce',
+  'restores',
   'replicated',
   'what-if',
 ] as const;
@@ -82,6 +84,7 @@ async function main(): Promise<number> {
       overload: { type: 'boolean', default: false },
       volumes: { type: 'boolean', default: false },
       replicated: { type: 'boolean', default: false },
+      restores: { type: 'boolean', default: false },
       scarce: { type: 'boolean', default: false },
       'what-if': { type: 'boolean', default: false },
     },

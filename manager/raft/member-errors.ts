@@ -24,6 +24,9 @@ export function notLeader(leader: Member | undefined): ShoalError {
   });
 }
 
+export const outdatedLog =
+  "this manager's Raft log differs from what the leader knows, as after a disk was restored from a snapshot: the manager fetches the cluster's state from the others";
+
 export function shuttingDown(): ShoalError {
   return new ShoalError('unavailable', 'this manager is shutting down', { details: notAppended });
 }

@@ -18,6 +18,7 @@ import {
   noTransferTarget,
   notAppliedYet,
   notLeader,
+  outdatedLog,
   shuttingDown,
   stoppedError,
   tooLarge,
@@ -271,11 +272,9 @@ export class RaftMember implements RaftNode {
 
   receive(message: Message): void {
     if (this.#isStopped || this.#isRemoved || message.to !== this.#self.raftId) return;
-    const { directory } = this.#loop;
-    const removed = directory.removed.get(message.from);
+    const removed = this.#loop.directory.removed.get(message.from);
     if (removed !== undefined) {
-      const notice = removalNotice(this.#self.raftId, message.from, this.#loop.term);
-      this.#settings.transport.send(removed, [notice]);
+      this.#notifyOfRemoval(removed);
       return;
     }
     if (isRemovalNotice(message)) {
@@ -364,6 +363,7 @@ export class RaftMember implements RaftNode {
       readStates: (states) => this.#reads.answered(states),
       stateChanged: () => this.#stateChanged(),
       blocked: (error) => this.#blocked(error),
+      outdated: () => this.#markRemoved(outdatedLog),
       failed: (error) => {
         this.#failure = error;
         this.#ticker?.cancel();
@@ -380,12 +380,14 @@ export class RaftMember implements RaftNode {
     for (const [raftId, removed] of this.#loop.directory.removed) {
       if (!before.members.has(raftId) || raftId === this.#self.raftId) continue;
       // Notify the removed member, because it gets no more log entries and may never see its removal committed.
-      if (this.#isLeading) {
-        const notice = removalNotice(this.#self.raftId, raftId, this.#loop.term);
-        this.#settings.transport.send(removed, [notice]);
-      }
+      if (this.#isLeading) this.#notifyOfRemoval(removed);
     }
     this.#membersChanged();
+  }
+
+  #notifyOfRemoval(removed: Member): void {
+    const notice = removalNotice(this.#self.raftId, removed.raftId, this.#loop.term);
+    this.#settings.transport.send(removed, [notice]);
   }
 
   #membersChanged(): void {
@@ -412,20 +414,18 @@ export class RaftMember implements RaftNode {
     if (error !== undefined) {
       this.#failAll(() => withUnknownOutcome(error));
       const to = this.#loop.role === 'leader' ? this.#transferTarget() : undefined;
-      if (to !== undefined) {
-        const { term } = this.#loop;
-        this.#send(to, [{ type: 'MsgTimeoutNow', to, from: this.#self.raftId, term }]);
-      }
+      const { term } = this.#loop;
+      if (to !== undefined) this.#send(to, [{ type: 'MsgTimeoutNow', to, from: this.#self.raftId, term }]);
     }
     this.#wakeWaiting();
     this.#listeners.notify(() => this.status());
   }
 
-  #markRemoved(): void {
+  #markRemoved(reason = 'this manager was removed from the cluster by the other managers'): void {
     if (this.#isRemoved) return;
     this.#isRemoved = true;
     this.#ticker?.cancel();
-    this.#settings.log.warn({}, 'this manager was removed from the cluster by the other managers');
+    this.#settings.log.warn({}, reason);
     this.#failAll(() => withUnknownOutcome(stoppedError(this.#isRemoved, this.#failure)));
     this.#settings.transport.setMembers([]);
     this.#wakeWaiting();

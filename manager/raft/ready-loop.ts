@@ -31,6 +31,7 @@ import {
   decodeSnapshotData,
   snapshotDataPieces,
 } from './membership/member-directory.ts';
+import { OlderLogGuard } from './membership/older-log-guard.ts';
 import { payloadOf } from './proposals.ts';
 import type { StatePieces } from './raft-node.ts';
 import type { Recovered } from './recovery.ts';
@@ -55,6 +56,8 @@ export interface LoopEvents {
   stateChanged(): void;
   /** Called with an error when the disk is full, and with undefined when it has space again. */
   blocked(error: ShoalError | undefined): void;
+  /** The log contradicts a leader that has a quorum without this member, which must therefore join again. */
+  outdated(): void;
   /** The loop has failed and stopped permanently. */
   failed(error: unknown): void;
 }
@@ -82,6 +85,7 @@ export class ReadyLoop {
   readonly #options: LoopOptions;
   readonly #compaction: Compaction;
   readonly #outbox: Outbox;
+  readonly #guard: OlderLogGuard;
   role: RoleName = 'follower';
   lead: MemberId = 0;
   applied: number;
@@ -105,6 +109,8 @@ export class ReadyLoop {
     const { core, recovered } = options;
     this.core = core;
     this.#options = options;
+    const otherVoters = () => this.confState.voters.filter((voter) => voter !== recovered.self.raftId);
+    this.#guard = new OlderLogGuard(options, core, otherVoters);
     this.#outbox = new Outbox({ ...options, status: () => core.status() });
     this.confState = recovered.confState;
     this.directory = recovered.directory;
@@ -167,6 +173,9 @@ export class ReadyLoop {
 
   /** Handles a message from another member. */
   step(message: Message): void {
+    const verdict = this.#guard.judge(message);
+    if (verdict === 'join-again') this.#options.events.outdated();
+    if (verdict !== 'accept') return;
     this.#outbox.heard(message);
     this.#input(() => this.core.step(message));
   }
@@ -236,6 +245,7 @@ export class ReadyLoop {
   /** Returns undefined when the Ready was handled without waiting. */
   #handle(ready: Ready): Promise<void> | undefined {
     this.#observe(ready);
+    for (const message of ready.messages) this.#guard.sent(message);
     if (ready.entries.length > 0) this.#options.events.appended(ready.entries);
     const batch = this.#batchOf(ready);
     let unsent = ready.messages;

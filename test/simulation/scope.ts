@@ -47,6 +47,8 @@ export interface Scope {
   readonly isReplicated?: true;
   /** Whether the only fault is the loss of a node, after `node what-if` was asked about it. */
   readonly isWhatIf?: true;
+  /** Whether managers return from older snapshots of their disks. */
+  readonly hasRestores?: true;
   /** The run's only sequence of faults. By default, the seed chooses one, and other faults come at random. */
   readonly story?: string | undefined;
   /** Settings for runs with late processes, slow starts, clocks that are wrong by years, and large services. */
@@ -90,6 +92,8 @@ export interface ScopeOptions {
   /** Whether all runs are about replicated volumes. */
   readonly replicated?: boolean | undefined;
   readonly story?: string | undefined;
+  /** Whether managers return from older snapshots of their disks in all runs. */
+  readonly restores?: boolean | undefined;
   /** Whether all runs compare `node what-if` with a real loss. */
   readonly whatIf?: boolean | undefined;
   /** Limits the runs that test overload to this kind of fault. */
@@ -126,6 +130,7 @@ export function scopeOf(options: ScopeOptions): Scope {
   if (options.whatIf) return whatIf(draw({ ...options, whole: true }), options);
   if (options.replicated) return replicated(draw({ ...options, whole: true }), options);
   const drawn = draw(options);
+  if (options.restores) return withRestores(drawn);
   const isPlain = !options.whole && !options.guarded && !options.varied;
   const { integer } = seededRandom(options.seed + 0x70000000);
   const isOverloaded = integer(overloadedOneIn) === 0 && isPlain;
@@ -187,6 +192,20 @@ function replicated(drawn: Scope, { story, steps = 60 }: ScopeOptions): Scope {
     faultsMs: steps * 1000,
     meanGapMs: 3 * drawn.meanGapMs,
     has: (kind) => story === undefined && faultsOfReplicated.has(kind) && drawn.has(kind),
+  };
+}
+
+/** Faults are rarer and last longer than usual, so that a restored manager has the time to join again. */
+function withRestores(drawn: Scope): Scope {
+  const { managers, faultsMs, meanGapMs } = drawn;
+  const slower = { faultsMs: 4 * faultsMs, meanGapMs: 2 * meanGapMs };
+  return {
+    ...drawn,
+    ...slower,
+    managers: Math.max(3, managers),
+    certificates: {},
+    oldFormat: undefined,
+    hasRestores: true,
   };
 }
 

@@ -20,6 +20,7 @@ const campaigns = [
   { what: 'seeds of overload and wrong clocks', count: 20, flag: ' --overload', options: { overload: true } },
   { what: 'seeds of services with volumes', count: 20, flag: ' --volumes', options: { volumes: true } },
   { what: 'seeds of scarce resources', count: 8, flag: ' --scarce', options: { scarce: true } },
+  { what: 'seeds of restored managers', count: 15, flag: ' --restores', options: { restores: true } },
 ] as const;
 
 function explain({ seed, violation, lastLines }: RunReport, flag: string): string {

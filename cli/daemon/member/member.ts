@@ -146,7 +146,7 @@ export class Member {
   async #changeRoleOnce(): Promise<boolean> {
     const { role } = this.#node.held().certificate;
     const { manager } = this;
-    // A removed manager that still has a manager certificate rejoins as a new member, if the other managers allow it.
+    // A removed manager that still has a manager certificate rejoins as a new member, if the other managers allow it. So does one with an outdated log.
     if (manager && (role === 'worker' || manager.manager.raft.status().role === 'removed')) {
       this.manager = undefined;
       await stopManager(this.#node, manager, true);

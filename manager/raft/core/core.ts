@@ -12,7 +12,7 @@ import { encodeConfChange } from './conf-change-codec.ts';
 import { startElection, tickElection } from './election.ts';
 import { StepError } from './errors.ts';
 import { tickLeader } from './leader.ts';
-import { entriesSizeBytes } from './log.ts';
+import { entriesSizeBytes, type RaftLog } from './log.ts';
 import { reconfigure } from './reconfigure.ts';
 import { CoreState } from './state.ts';
 import { applied, step, stepRole, type Written, written } from './step.ts';
@@ -72,6 +72,14 @@ export class Core {
     this.#state = new CoreState(config);
     this.#softState = { lead: this.#state.lead, role: this.#state.role };
     this.#hardState = this.#currentHardState();
+  }
+
+  get term(): number {
+    return this.#state.term;
+  }
+
+  get log(): Readonly<Pick<RaftLog, 'committed' | 'lastIndex' | 'lastTerm' | 'term' | 'isUpToDate'>> {
+    return this.#state.log;
   }
 
   tick(): void {

@@ -35,6 +35,8 @@ describe('a Raft member', () => {
     assert.notEqual((await ask(3)).reject, true);
     cluster.kill(2);
     await cluster.restart(2);
+    // A restarted member first waits to hear the other voters.
+    await cluster.clock.run(3_000);
     assert.equal((await ask(1)).reject, true);
     assert.notEqual((await ask(3)).reject, true, 'the same one is told the same');
   });

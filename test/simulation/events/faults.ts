@@ -61,6 +61,7 @@ export class Faults {
       'remove-node': [2, (machine) => this.#removeNode(machine)],
       replace: [3, (machine) => this.#replaceManager(machine)],
       'slow-engine': [4, (machine) => this.#slowEngine(machine)],
+      ...(cluster.scope.hasRestores && { 'older-disk': [40, (machine) => this.#restoreDisk(machine)] }),
       ...(cluster.scope.overload ? overloadFaults(this.#tools()) : {}),
     };
     const { has, hasServices, oldFormat } = cluster.scope;
@@ -308,8 +309,8 @@ export class Faults {
     });
   }
 
-  /** Damages the disk of a stopped manager. Only one manager is damaged at a time, and only when the other managers have a quorum. */
-  #flipBit(machine: Machine): void {
+  /** Only one manager is damaged at a time, and only when the other managers have a quorum. */
+  #mayDamage(machine: Machine): boolean {
     const leader = this.#cluster.leader()?.manager;
     const voters = (leader?.raft.status().members ?? []).filter((member) => !member.isLearner);
     // A manager that is being demoted does not count. With two managers left, damaging one would leave the other without a
@@ -319,24 +320,49 @@ export class Faults {
         leader?.store.get('node', asId<NodeId>(nodeId))?.Spec.Role === 'manager' &&
         !this.#demoted.has(nodeId),
     );
-    if (!machine.isManagerRunning || staying.length < 3 || this.#isRepairing()) return;
+    return machine.isManagerRunning && staying.length >= 3 && !this.#isRepairing();
+  }
+
+  #flipBit(machine: Machine): void {
+    if (!this.#mayDamage(machine)) return;
     this.#note(machine, 'the manager is killed, and a bit of its disk flips');
-    this.#damaged.add(machine);
+    this.#damaged.set(machine, 0);
     machine.killManager();
     void machine.flipBit(this.#random.float(), this.#random.float());
     this.#later(300, 4_000, () => this.#cluster.startManager(machine));
   }
 
+  /** Takes a snapshot of a manager's disk, and puts it back later. */
+  #restoreDisk(machine: Machine): void {
+    if (machine.manager === undefined || machine.damage !== undefined) return;
+    const files = machine.disk.durableFiles();
+    this.#later(100, 6_000, () => {
+      const own = machine.manager?.manager.raft.status();
+      if (!own || !this.#cluster.hasOneHistory || !this.#mayDamage(machine)) return;
+      // An entry that only one other manager has would be lost with that manager's next fault, whatever the restored one does.
+      const isCurrent = (nodeId: string) => {
+        const other = this.#cluster.machineOfNode(asId<NodeId>(nodeId))?.manager?.manager.raft.status();
+        return other?.term === own.term && other.commitIndex >= own.lastIndex;
+      };
+      if (!own.members.every(({ nodeId }) => isCurrent(nodeId))) return;
+      this.#powerCut(machine);
+      this.#note(machine, 'the disk is restored from a snapshot');
+      machine.disk.restore(files);
+      this.#damaged.set(machine, own.lastIndex);
+    });
+  }
+
   /** Nodes whose demotion was requested. The entry may not be applied yet. */
   readonly #demoted = new Set<string>();
 
-  /** Machines whose manager was damaged, and may have to join again. */
-  readonly #damaged = new Set<Machine>();
+  /** Machines whose manager was damaged, and may have to join again, with the index that it has to reach. */
+  readonly #damaged = new Map<Machine, number>();
 
   /** Whether a damaged manager has yet to become a voter again. No other manager may be lost until then. */
   #isRepairing(): boolean {
-    for (const machine of this.#damaged) {
-      if (machine.damage === undefined && isVoter(machine)) this.#damaged.delete(machine);
+    for (const [machine, index] of this.#damaged) {
+      const hasCaughtUp = (machine.manager?.manager.raft.status().appliedIndex ?? 0) >= index;
+      if (machine.damage === undefined && isVoter(machine) && hasCaughtUp) this.#damaged.delete(machine);
     }
     return this.#damaged.size > 0;
   }
