@@ -10,10 +10,13 @@ import { stringify } from 'yaml';
 import { type CompiledStack, checkStackName } from '../../proto/api/stacks.ts';
 import type { SecretSpec } from '../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+
 import { firstItems } from '../../proto/syntax/wording.ts';
 import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env-files.ts';
 import { canonicalTree, mergeTrees } from './merge.ts';
 import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
+import { withOptionsUnderDeploy } from './option-labels.ts';
+import { mapValues } from './project/project.ts';
 import { clusterOf } from './project-cluster.ts';
 import { safeguardsOf } from './safeguards.ts';
 import { checkSchema } from './schema-check.ts';
@@ -100,8 +103,16 @@ export function compileTree(
 }
 
 function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: string): CompiledStack {
-  const scope = new Scope(stackName, parsed, { ...input, resolve: (name) => resolvePath(input, name) });
-  const entries = Object.entries(parsed.file.services ?? {});
+  const file = {
+    ...parsed.file,
+    services: mapValues(parsed.file.services ?? {}, (service) => withOptionsUnderDeploy(service)),
+  };
+  const scope = new Scope(
+    stackName,
+    { ...parsed, file },
+    { ...input, resolve: (name) => resolvePath(input, name) },
+  );
+  const entries = Object.entries(file.services);
   if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');
   if (parsed.file.name !== undefined && parsed.file.name !== stackName) {
     scope.warn(['name'], `ignored: the stack is deployed as ${stackName}`);

@@ -6,6 +6,7 @@ import { delimiter, dirname, join, resolve } from 'node:path';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
+import { withOptionsUnderDeploy } from '../../compose/option-labels.ts';
 import {
   mapValues,
   type Project,
@@ -225,7 +226,13 @@ export class ComposePlugin {
       );
     }
     const project = JSON.parse(stdout) as Project;
-    return { project: { ...project, services: project.services ?? {} }, warnings: lines };
+    return {
+      project: {
+        ...project,
+        services: mapValues(project.services ?? {}, (service) => withOptionsUnderDeploy(service)),
+      },
+      warnings: lines,
+    };
   }
 }
 
