@@ -18,6 +18,8 @@ export interface EngineVolume {
   readonly mountPoint?: string;
   /** The host directory that is registered under this volume name. `directory` is absent while the host directory is missing. */
   readonly hostPath?: string;
+  /** Set when `hostPath`, and so `directory`, is a single file. */
+  readonly isFile?: true;
   /** The folder of the mirror that has the data. `directory` is absent while the mirror is not mounted. */
   readonly mirrorFolder?: string;
 }

@@ -1,5 +1,5 @@
 /**
- * Manages the host directories that the cluster treats as volumes, including their staging directories and old copies. In: the leader's requests. Out: a
+ * Manages the host directories and single files that the cluster treats as volumes, including their staging directories and old copies. In: the leader's requests. Out: a
  * file with the directories' names, paths and markers. LocalVolumes lists these directories together with the engine's volumes. This file never deletes
  * a directory that holds a user's data.
  */
@@ -16,6 +16,7 @@ import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type ClockAndLog, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
 import { directoryName, hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
 import { oldCopyLabel, oldCopyName, stagingLabel, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
+import type { PathState } from '../../proto/volumes/host-paths.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
 import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
@@ -30,6 +31,8 @@ interface Entry {
   readonly path: string;
   readonly labels: Labels;
   readonly marker?: VolumeMarker | undefined;
+  /** Set when the path is a single file. For a staging volume, it is set when the only file in `_data` is the staged data. */
+  readonly isFile?: true | undefined;
   /** Whether a file system was mounted on the directory when it last had data. */
   readonly isMountPoint?: boolean;
   /** Set only for a staging volume. `folder` contains the staged `_data`, and `replaces` is the sibling directory that this data will replace. */
@@ -101,7 +104,7 @@ export class HostDirectories {
 
   /** Records whether the directory is missing. An empty mount point counts as missing when its disk is not mounted. */
   async #examine(name: string, entry: Entry): Promise<string | undefined> {
-    const found = await this.#resolve(entry.path);
+    const found = await (entry.isFile ? this.#resolveFile(entry.path) : this.#resolve(entry.path));
     const isMountPoint = found !== undefined && (await mountPoints()).includes(found);
     const lacksDisk =
       found && entry.isMountPoint && !isMountPoint && (await pathState(found)).Kind === 'empty';
@@ -118,19 +121,20 @@ export class HostDirectories {
     return directory;
   }
 
-  async add({ name, path, labels, contents }: VolumeRequestOf<'add-directory'>): Promise<void> {
+  async add({ name, path, labels, contents, mayBeFile }: VolumeRequestOf<'add-directory'>): Promise<void> {
     await this.#requireHostFiles();
-    if (contents === 'none' && !(await this.#resolve(path)))
+    const isFile = mayBeFile && (await this.#resolveFile(path)) ? true : undefined;
+    if (contents === 'none' && !isFile && !(await this.#resolve(path)))
       await mkdir(path, { recursive: true }).catch((error) => refuse(messageOf(error)));
     const directory = await this.#resolve(path);
-    const hasData = contents && directory && (await pathState(directory)).Kind === 'directory';
-    if (contents === 'data' && !hasData)
+    const holdsData = isFile || (contents && directory && (await pathState(directory)).Kind === 'directory');
+    if (contents === 'data' && !holdsData)
       refuse(`${path} is missing or empty. Copy the data there, or add --empty to start without data`);
-    if (contents === 'none' && hasData)
+    if (contents === 'none' && holdsData)
       refuse(`${path} holds data. Leave out --empty to use that data, or move it away first`);
-    if (!directory) refuse(`${path} is not a directory`);
+    if (!directory && !isFile) refuse(`${path} is neither a directory nor a regular file`);
     await this.#change(name, (entry) => {
-      if (entry?.path !== path) return { path, labels };
+      if (entry?.path !== path || entry.isFile !== isFile) return { path, labels, isFile };
       return contents ? { ...entry, isMountPoint: false } : entry;
     });
     await this.inspect(name);
@@ -179,7 +183,8 @@ export class HostDirectories {
   ) {
     await this.#requireHostFiles();
     const entries = this.#entries;
-    const replaces = (await this.#resolve(path)) ?? (await this.#placeOfMissing(path));
+    const replaces =
+      (await this.#resolve(path)) ?? (await this.#resolveFile(path)) ?? (await this.#placeOfMissing(path));
     if (isOfSystem(replaces) || isWithin(replaces, this.#options.dataDir))
       refuse(
         `${replaces} belongs to the system, so it can't be replaced: restore with --as NAME, and copy the files`,
@@ -190,7 +195,7 @@ export class HostDirectories {
         `${mountPoint} is a mount point, so ${path} can't be replaced. Change the service to mount a directory below the mount point, or copy the files by hand (docs/directories.md)`,
       );
     const isKnown = entries.get(labels[stagingLabel] ?? '')?.path === path;
-    if (!isForced && !isKnown && (await pathState(replaces)).Kind === 'directory')
+    if (!isForced && !isKnown && hasData(await pathState(replaces)))
       refuse(`${path} holds other data. With --force, that data is kept as ${replaces}.old-DATE-TIME`);
     const folder = join(dirname(replaces), `.${staging}`);
     // Save the entry first, so that the leader can still request the folder's removal after a crash.
@@ -200,21 +205,42 @@ export class HostDirectories {
     await flushDirectory(dirname(folder));
   }
 
+  /** Says what the data of a staging volume is. Throws if a file would replace a directory with data, or the reverse. */
+  async setStagedKind(name: string, kind: 'file' | 'directory'): Promise<void> {
+    const { path, staging } = this.#entries.get(name) ?? {};
+    if (!staging) return;
+    const present = await pathState(staging.replaces);
+    if (hasData(present) && present.Kind !== kind)
+      refuse(
+        `${path} is a ${present.Kind}, and the new data is a ${kind}. To replace it, move it away first`,
+      );
+    await this.#change(name, (entry) => entry && { ...entry, isFile: kind === 'file' || undefined });
+  }
+
+  /** Returns the directory or file that will replace the host path. Returns undefined once a file has done that. */
+  async stagedPath(name: string): Promise<string | undefined> {
+    const { staging, isFile } = this.#entries.get(name) ?? {};
+    if (!staging) return undefined;
+    const data = join(staging.folder, '_data');
+    return isFile ? (await readdir(data)).map((file) => join(data, file))[0] : data;
+  }
+
   /** Moves the directory aside, and renames the staged directory into its place. It can resume after a crash at any point. */
   async activate(name: string, stagingName: string, marker: VolumeMarker): Promise<void> {
-    const { path, labels: stagedLabels = {}, staging } = this.#entries.get(stagingName) ?? {};
+    const { path, labels: stagedLabels = {}, staging, isFile } = this.#entries.get(stagingName) ?? {};
     const { [stagingLabel]: _, ...labels } = stagedLabels;
     if (!path || !staging || !(await exists(staging.folder)))
       throw new ShoalError('not-found', `the staging directory of ${name} was removed`);
-    const { folder, replaces } = staging;
-    // If `_data` is missing, it was already renamed before a crash.
-    if (await exists(join(folder, '_data'))) {
+    const { replaces } = staging;
+    const staged = await this.stagedPath(stagingName);
+    // If the staged data is missing, it was already renamed before a crash.
+    if (staged && (await exists(staged))) {
       await this.#keepAsOld(replaces);
-      await renameDurably(join(folder, '_data'), replaces);
+      await renameDurably(staged, replaces);
     }
     await flushDirectory(dirname(replaces));
     await this.#addOldCopies(replaces, name, labels);
-    await this.#change(name, () => ({ path, labels, marker }));
+    await this.#change(name, () => ({ path, labels, marker, isFile }));
     this.#missing.delete(name);
   }
 
@@ -232,7 +258,9 @@ export class HostDirectories {
     for (const file of await readdir(dirname(directory))) {
       const timeMs = timeOfOldCopy(file);
       if (timeMs === undefined || file !== oldCopyName(basename(directory), timeMs)) continue;
-      const old = { path: join(dirname(directory), file), labels: { ...labels, [oldCopyLabel]: name } };
+      const path = join(dirname(directory), file);
+      const isFile = (await this.#resolveFile(path)) ? true : undefined;
+      const old: Entry = { path, isFile, labels: { ...labels, [oldCopyLabel]: name } };
       await this.#change(directoryName(labels[stackLabel] ?? 'host', old.path), (entry) => entry ?? old);
     }
   }
@@ -240,7 +268,7 @@ export class HostDirectories {
   async #placeOfMissing(path: string): Promise<string> {
     const command = ['sh', '-c', '[ ! -e "$1" ] && [ ! -L "$1" ]', 'sh', path];
     const { status } = await runProgram(command, this.#options);
-    if (status !== 0) refuse(`${path} is not a directory: move it away`);
+    if (status !== 0) refuse(`${path} is neither a directory nor a regular file: move it away`);
     await mkdir(dirname(path), { recursive: true }).catch((error) => refuse(messageOf(error)));
     return join((await this.#resolve(dirname(path))) ?? dirname(path), basename(path));
   }
@@ -249,9 +277,17 @@ export class HostDirectories {
    * Resolves symlinks as a bind mount does. This runs in a shell before this process accesses the path, so that a hung file server blocks only the
    * shell. `stat -f` contacts the file server even when the directory is cached.
    */
-  async #resolve(path: string): Promise<string | undefined> {
+  #resolve(path: string): Promise<string | undefined> {
+    return this.#printedPath('cd -P -- "$1" && { stat -f . >/dev/null; pwd -P; }', path);
+  }
+
+  #resolveFile(path: string): Promise<string | undefined> {
+    return this.#printedPath('[ -f "$1" ] && { stat -f -- "$1" >/dev/null; readlink -f -- "$1"; }', path);
+  }
+
+  async #printedPath(script: string, path: string): Promise<string | undefined> {
     const { clock } = this.#options;
-    const command = ['sh', '-c', 'cd -P -- "$1" && { stat -f . >/dev/null; pwd -P; }', 'sh', path];
+    const command = ['sh', '-c', script, 'sh', path];
     const silence = `the file system of ${path} does not answer: check its server`;
     const { status, stdout } = await withTimeout({ clock }, answerTimeoutMs, silence, (signal) =>
       runProgram(command, { clock, signal }),
@@ -292,15 +328,20 @@ function storedEntries(file: string, log: Log): Map<string, Entry> {
   }
 }
 
-function volumeOf(name: string, { path, labels, marker, staging }: Entry): EngineVolume {
+function volumeOf(name: string, { path, labels, marker, staging, isFile }: Entry): EngineVolume {
   if (staging) return { name, labels, isExternal: false };
   return {
     name,
     labels: { ...labels, [hostPathLabel]: path },
     isExternal: false,
     hostPath: path,
+    ...(isFile && { isFile }),
     ...(marker && { marker }),
   };
+}
+
+function hasData({ Kind }: PathState): boolean {
+  return Kind === 'directory' || Kind === 'file';
 }
 
 function exists(path: string): Promise<boolean> {

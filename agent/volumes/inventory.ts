@@ -149,7 +149,7 @@ export class Inventory {
   }
 }
 
-export function copyOf({ name, labels, isExternal, marker, hostPath }: EngineVolume): VolumeCopy {
+export function copyOf({ name, labels, isExternal, marker, hostPath, isFile }: EngineVolume): VolumeCopy {
   const [Stack, FormerMarker] = [labels[stackLabel], formerMarkerOf(labels)];
   return {
     Name: name,
@@ -158,5 +158,6 @@ export function copyOf({ name, labels, isExternal, marker, hostPath }: EngineVol
     ...(marker && { Marker: marker }),
     ...(FormerMarker && { FormerMarker }),
     ...(hostPath && { Path: hostPath }),
+    ...(isFile && { IsFile: true }),
   };
 }

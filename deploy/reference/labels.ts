@@ -97,7 +97,7 @@ export function labelsPage(): string {
     'Labels',
     "Shoal stores the settings that Docker's API has no field for as labels.",
     '## Services',
-    'Set these labels under `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples and limits.',
+    'Set these labels under `labels` or `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples and limits.',
     table(['label', 'flag', 'default', 'description'], services),
     '## Cluster',
     'The flags of `shoal swarm update` set these labels. The value of `shoal.acme.agreed` is the URL of the directory whose terms you have accepted.',

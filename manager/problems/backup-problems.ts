@@ -10,10 +10,10 @@ import { featureVersionOf } from '../model/feature-version.ts';
 import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { hasShortClusterKey } from '../model/volumes/backup-credentials.ts';
-import { refusalOfCheck } from '../model/volumes/backup-policy.ts';
+import { disagreementsOf, refusalOfCheck } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { refusalOfSource } from '../model/volumes/operations.ts';
-import { unsavedData } from '../model/volumes/unsaved-data.ts';
+import { describeDisagreement, unsavedData } from '../model/volumes/unsaved-data.ts';
 
 /** Workers get the password of the repositories, so only this key keeps them from reading the cluster's backups. */
 export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
@@ -32,7 +32,17 @@ export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
 }
 
 export function scheduleProblems(view: View, service: Service, sinceMs: number): Problem[] {
-  return unsavedData(view, service, sinceMs).map(({ Message, Remedy: Text }) =>
+  const ignored = disagreementsOf(view, service)
+    .filter(({ ignored }) => ignored.ID === service.ID)
+    .map(describeDisagreement)
+    .map(({ Message, Remedy: Text }) =>
+      problemOf(serviceObject(service), 'backup', {
+        Cause: `its backup labels are ignored, because ${Message}`,
+        Advice: [{ Text }],
+        sinceMs,
+      }),
+    );
+  const unsaved = unsavedData(view, service, sinceMs).map(({ Message, Remedy: Text }) =>
     problemOf(serviceObject(service), 'backup', {
       Cause: `it has a backup schedule, but ${Message}`,
       Advice: [
@@ -42,6 +52,7 @@ export function scheduleProblems(view: View, service: Service, sinceMs: number):
       sinceMs,
     }),
   );
+  return [...ignored, ...unsaved];
 }
 
 /** Returns a function that reports a problem with the backups of a volume or of the cluster, and the command for such a backup. */

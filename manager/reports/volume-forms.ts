@@ -69,6 +69,7 @@ const copy = message<VolumeInventoryEntry>({
   marker_generation: anyValue,
   stack: text(maxWordLength),
   path,
+  is_file: anyValue,
   former_marker_id: word,
   former_marker_generation: anyValue,
   mirror: json(mirror, 16_384),
@@ -170,7 +171,10 @@ export const progressForm = z.object({
 export const replyForms: Record<VolumeRequestKind, z.ZodType> = {
   activate: nothing,
   'add-directory': nothing,
-  backup: z.object({ saved: savedVolume.array() }),
+  backup: z.object({
+    saved: savedVolume.array(),
+    failed: z.object({ name, error: sentence }).array().optional(),
+  }),
   'check-repository': checkResult,
   'create-staging': nothing,
   'describe-source': source,

@@ -15,6 +15,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
       Name: name,
       ...(mirror && { Mirror: JSON.parse(mirror) }),
       ...(path ? { Path: path } : is_external && { IsExternal: true }),
+      ...(path && entry.is_file && { IsFile: true }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id && { Marker: { ID: asId<VolumeId>(id), Generation } }),
       ...(formerId && { FormerMarker: { ID: asId<VolumeId>(formerId), Generation: formerGeneration } }),

@@ -15,7 +15,7 @@ import { featureVersionOf } from '../model/feature-version.ts';
 import { namedNodes, startRemedy } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
-import { backupServiceOf, volumesSavedWith } from '../model/volumes/backup-policy.ts';
+import { backupServiceOf, isDumped, volumesSavedWith } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
 import { reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
@@ -259,8 +259,10 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
 
 /** Returns what must be done before `node` can load the volume's dumps; undefined if nothing, or if the backups are not dumps. */
 function dumpObstacle(view: View, volume: Volume, node: ClusterNode): string | undefined {
-  const service = backupServiceOf(view, volume)?.Spec;
-  if (!service || serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
+  const saver = backupServiceOf(view, volume);
+  if (!saver || !isDumped(view, saver, volume.Spec.Name)) return undefined;
+  const service = saver.Spec;
+  if (serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
   if (featureVersionOf(view) < 3 || !hasCapability(node.Description.Engine.Labels, 'dump-loading'))
     return `upgrade the managers and ${nodeName(node)} to Shoal 0.4.0 or newer`;
   if (serviceOption(service.Labels, 'backup.load') !== undefined) return undefined;

@@ -184,7 +184,7 @@ export class VolumeHosts {
     for (const task of this.#options.store.find('task', 'node', nodeId)) this.#addDirectories(task);
   }
 
-  /** Only the node knows whether a task's host path is a directory. The node reports each directory as a copy, which then gets a record. */
+  /** Only the node knows what a task's host path is. The node reports each directory and regular file as a copy, which then gets a record. */
   #addDirectories(task: Task): void {
     const { store, log } = this.#options;
     for (const { path = '', nameIn } of unrecordedPaths(store, task)) {
@@ -192,8 +192,9 @@ export class VolumeHosts {
       if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
       const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
       const labels = stack ? { [stackLabel]: stack } : {};
-      this.request(node.ID, 'add-directory', { name, path, labels }).catch((error: unknown) =>
-        log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
+      this.request(node.ID, 'add-directory', { name, path, labels, mayBeFile: true }).catch(
+        (error: unknown) =>
+          log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
       );
     }
   }

@@ -34,7 +34,7 @@ export interface RestoreVolumeRequest {
   readonly Force?: boolean;
   /** Whether to restore only NAME, without the volumes that were saved together with it. */
   readonly Alone?: boolean;
-  /** The host directories to restore together with NAME. Each must be listed explicitly. */
+  /** The host directories to restore together with NAME, each of which must be listed, and further volumes into which a dump is loaded. */
   readonly With?: readonly string[];
 }
 
@@ -42,6 +42,8 @@ export interface RestoreVolumeRequest {
 export interface RestoreVolumeResponse extends StartedOperation {
   /** The snapshot from which the volume NAME is restored. */
   readonly Snapshot: ListedSnapshot;
+  /** Set when a service loads a dump. Otherwise a dump is restored as a file. */
+  readonly IsLoaded?: true;
   /** The volumes that were saved together with NAME, and are not restored. */
   readonly LeftOut: readonly string[];
 }

@@ -7,7 +7,7 @@ import type { Labels } from './service-spec.ts';
 export interface Volume extends Meta<VolumeId> {
   /** `Name` is the volume's name in the engine, or the name of a pinned slot (slotPinName). `Labels` has the stack's label. */
   Spec: { Name: string; Labels: Labels };
-  /** The directory on the owner's host that holds the data. Absent when the data is in an engine volume. */
+  /** The directory or single file on the owner's host that holds the data. Absent when the data is in an engine volume. */
   Path?: string;
   /** The node that owns the volume. It may have been removed from the cluster. */
   NodeID: NodeId;
@@ -79,9 +79,18 @@ export interface RemovedVolume extends Meta<RemovedVolumeId> {
 export interface BackupState {
   /**
    * `At` is when the backup started, and `Snapshot` is restic's id. `PausedMs` is how long the writers were paused. `Warning`
-   * says why old snapshots could not be removed.
+   * says why old snapshots could not be removed. `OperationID` is absent for the cluster. `Dump` is a dump that was saved at the same
+   * time, in a repository of its own.
    */
-  LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number; Warning?: string };
+  LastSuccess?: {
+    At: string;
+    Snapshot: string;
+    Bytes: number;
+    PausedMs?: number;
+    Warning?: string;
+    OperationID?: string;
+    Dump?: { Name: string; Snapshot: string; Bytes: number };
+  };
   /**
    * The last failure, which the next success clears. `Attempts` counts the failures of the scheduled run that is due. `DueSince`
    * is the time of the first scheduled run that failed. `LostHost` is a node that became unreachable during a backup, and may
@@ -158,6 +167,8 @@ export interface VolumeCopy {
   IsExternal?: true;
   /** The host directory that the volume's name refers to. */
   Path?: string;
+  /** Set when `Path` is a single file. */
+  IsFile?: true;
   /** The stack named in the volume's label. Set only if the volume's name begins with that stack's name. */
   Stack?: string;
   /** The volume's marker. Absent if the cluster has not marked the volume, or the agent can't see the engine's directories. */

@@ -36,6 +36,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `route-wildcards`: serves wildcard and sticky routes
  * - `kept-hashes`: hashes the files of a moving volume while its tasks run
  * - `reserved-pairs`: stores the pairs of replicated volumes on a full disk
+ * - `dump-repositories`: saves a dump in a repository of its own
  * - `writable-files`: gives containers writable copies of configs, and gives files to a container's user
  */
 export const agentCapabilities = [
@@ -65,6 +66,7 @@ export const agentCapabilities = [
   'route-wildcards',
   'kept-hashes',
   'reserved-pairs',
+  'dump-repositories',
   'writable-files',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */

@@ -49,12 +49,13 @@ const listOptions = {
     'shoal.devices',
     'shoal.security-opt',
     'shoal.backup.exclude',
+    'shoal.backup.dump-of',
     'shoal.files.writable',
     'shoal.files.user-owned',
     'shoal.route.certificate',
     'shoal.routes.trusted-proxies',
   ),
-  what: '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.files.*`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`',
+  what: '`shoal.depends-on`, `shoal.devices`, `shoal.security-opt`, `shoal.backup.exclude`, `shoal.backup.dump-of`, `shoal.files.*`, `shoal.route.certificate`, `shoal.routes.trusted-proxies`',
 };
 
 /** The first row that matches a field applies, for each unit. Rows with Infinity name fields that have checks of their own. */

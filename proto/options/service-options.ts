@@ -305,7 +305,12 @@ const table = {
   'backup.dump': optional(
     '<command>',
     values.shellCommand('writes the dump to its standard output'),
-    'shell command that runs in the task; its output is backed up instead of the files',
+    'shell command that runs in the task; its output is backed up instead of the database’s files',
+  ),
+  'backup.dumpOf': list(
+    '<paths>',
+    values.parseMountTargets,
+    'mount targets that the dump stands for, separated by commas (default: the service’s only writable mount)',
   ),
   'backup.load': optional(
     '<command>',
@@ -423,9 +428,12 @@ export function checkBackupOptions(labels: Labels): void {
       `ServiceSpec.Labels: ${optionLabel(option)} has no effect ${why}`,
     );
   };
-  const pauses = !has('backup.dump') && serviceOption(labels, 'backup.mode') === 'pause';
-  if (has('backup.mode') && has('backup.dump'))
-    refuse('backup.mode', 'with a dump command (shoal.backup.dump)');
+  const pauses = serviceOption(labels, 'backup.mode') === 'pause';
+  // Otherwise the database's files would be read while they change.
+  if (!pauses && has('backup.dump') && !has('backup.dumpOf'))
+    refuse('backup.mode', 'with a dump command, unless shoal.backup.dump-of names the mount of the database');
+  if (has('backup.dumpOf') && !has('backup.dump') && !has('backup.load'))
+    refuse('backup.dumpOf', 'without a dump command (shoal.backup.dump)');
   if (has('backup.maxPause') && !pauses) refuse('backup.maxPause', 'on backups that don’t pause the tasks');
   if (has('backup.timezone') && !has('backup'))
     refuse('backup.timezone', 'without a schedule (shoal.backup)');

@@ -77,7 +77,7 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
     copies: [1, 2].find(
       (count) => mount.VolumeOptions?.Labels?.[optionLabel('volume.copies')] === String(count),
     ),
-    path: isDirectoryName(source) && hostPathOf(mount) === Options.device ? Options.device : undefined,
+    path: isDirectoryName(source) ? hostPathOf(mount) : undefined,
     // Most callers ask for the first slot, some of them for each pair of mounts.
     nameIn: (slot) => (slot === 1 ? firstName : nameIn(slot)),
   };
@@ -115,8 +115,13 @@ export function writableBinds(spec: ServiceSpec): string[] {
 
 /** Whether the mount at `target` is excluded from the service's backups. */
 export function isExcluded({ Labels }: ServiceSpec, target: string): boolean {
+  return includesTarget(serviceOption(Labels, 'backup.exclude'), target);
+}
+
+/** Compares paths in a container, which may end with a slash. */
+export function includesTarget(targets: readonly string[], target: string): boolean {
   const plain = (path: string) => path.replace(/(?<!\/)\/+$/, '');
-  return serviceOption(Labels, 'backup.exclude').some((one) => plain(one) === plain(target));
+  return targets.some((other) => plain(other) === plain(target));
 }
 
 /** Whether a service with these labels lets a slot's old and new containers write to the same volume at the same time. */

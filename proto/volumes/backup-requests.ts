@@ -25,6 +25,8 @@ export interface BackupRequest {
   readonly volumes: readonly (SourceVolume & {
     readonly stack: string;
     readonly series: string;
+    /** The name under which the snapshot is stored, if that is not the volume's name. */
+    readonly repository?: string | undefined;
     /** Managers of 0.3.0 don't send this field. */
     readonly upkeep?: Omit<Upkeep, 'retention'>;
   })[];
@@ -34,6 +36,10 @@ export interface BackupRequest {
   readonly retention: Retention;
   /** The hosts whose repository locks are removed. Managers of 0.3.0 don't send this field. */
   readonly lostHosts?: readonly string[];
+  /** The volumes that another request of the same run saves. */
+  readonly together?: readonly string[];
+  /** Allows `failed` in the response. A leader of 0.6.0 expects all volumes to be saved, or an error. */
+  readonly mayFailPartly?: true;
 }
 
 export interface SavedVolume extends UpkeepResult {
@@ -43,19 +49,27 @@ export interface SavedVolume extends UpkeepResult {
   readonly pausedMs?: number;
 }
 
+export interface FailedVolume {
+  readonly name: string;
+  readonly error: string;
+}
+
 export interface RestoreOperation extends ReplaceOperation {
   Kind: 'restore';
   /** One snapshot for each volume of the restore. `From` is the volume that was saved, and `To` is the volume that gets the data. */
   Snapshots: { From: string; To: string; ID: string; Bytes: number }[];
-  /** Set when the snapshots are a dump. The database server of this service and slot loads the dump. Needs feature version 3. */
-  Load?: { ServiceID: ServiceId; Slot: number };
+  /**
+   * Set when a dump is restored. The database server of this service and slot loads the dump into `Volumes`, and the other volumes get their files.
+   * 0.6.0 loads it into all volumes. Needs feature version 3.
+   */
+  Load?: { ServiceID: ServiceId; Slot: number; Volumes?: string[] };
 }
 
 export interface BackupRequests {
   /** Makes a backup, unless the snapshots of this run exist already. */
   backup: {
     request: BackupRequest;
-    response: { readonly saved: readonly SavedVolume[] };
+    response: { readonly saved: readonly SavedVolume[]; readonly failed?: readonly FailedVolume[] };
     progress: { readonly text: string };
   };
   /** Checks a repository without changing it. `check` is as in `Upkeep`, and `bytes` is the size of the last snapshot. */

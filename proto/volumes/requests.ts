@@ -55,6 +55,8 @@ export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRe
       readonly path: string;
       readonly labels: Labels;
       readonly contents?: 'data' | 'none';
+      /** Also accepts a regular file. A leader of 0.6.0 would treat the file as a directory. */
+      readonly mayBeFile?: true;
     };
     response: Record<string, never>;
   };

@@ -14,22 +14,32 @@ import {
   type Upkeep,
   uploadMakingRoom,
 } from '../../../proto/backup/upkeep.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, untilAborted, within, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
-import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
+import type {
+  BackupRequest,
+  BackupRequests,
+  FailedVolume,
+  SavedVolume,
+} from '../../../proto/volumes/backup-requests.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
 import { type BackupContext, Journal } from './journal.ts';
-import { stageWithPause } from './paused-copy.ts';
+import { completeWithPause, copyWhileRunning } from './paused-copy.ts';
 import { restoreSnapshot } from './restore.ts';
 
 /** How long one backup may block the queue. A backup of a directory on a hung file share may never finish. */
 const longestTurnMs = 30 * 60_000;
 const directoryTimeoutMs = 45_000;
 
-type Context = BackupContext & VolumeCall<'backup'> & { readonly queue: BackupQueue };
+interface Context extends BackupContext, VolumeCall<'backup'> {
+  readonly queue: BackupQueue;
+  /** Collects the volumes that can't be saved. Without it, the first such volume ends the backup. */
+  readonly failed: FailedVolume[] | undefined;
+}
 
 interface Source extends RecordedData {
   readonly restic: Restic;
@@ -45,9 +55,11 @@ export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof Bac
   const queue = new BackupQueue(context.clock);
   const inTurn = takingTurns();
   return {
-    backup: async (request, call) => ({
-      saved: await inTurn(request.run, () => save({ ...context, ...call, journal, queue }, request)),
-    }),
+    backup: async (request, call) => {
+      const failed: FailedVolume[] = [];
+      const ofRun = { ...context, ...call, journal, queue, failed: request.mayFailPartly && failed };
+      return { saved: await inTurn(request.run, () => save(ofRun, request)), failed };
+    },
     snapshots: async ({ access, name }, { signal }) => ({
       snapshots: (await resticFor(context, access, name, signal).snapshots()) ?? [],
     }),
@@ -75,10 +87,14 @@ function resticFor(
 
 async function save(context: Context, request: BackupRequest): Promise<SavedVolume[]> {
   const { queue, signal, progress } = context;
-  for (const volume of request.volumes) await dataOf(context, volume);
+  const readable = await eachVolume(context, request.volumes, (volume) =>
+    dataOf(context, volume).then(() => volume),
+  );
   if (queue.isBusy) progress({ text: 'waiting for another backup on the node' });
   // Open the repositories first, to detect a wrong password or an unreachable target before any container is paused.
-  const sources = await queue.run(() => open(context, request));
+  const sources = await queue.run(() =>
+    eachVolume(context, readable, (volume) => open(context, request, volume)),
+  );
   let saved = sources.flatMap(({ name, earlier }): SavedVolume[] =>
     earlier.slice(-1).map(({ id, bytes }) => ({ name, snapshot: shortId(id), bytes })),
   );
@@ -89,11 +105,11 @@ async function save(context: Context, request: BackupRequest): Promise<SavedVolu
     }
     saved = await stageAndUpload(context, request, sources);
   }
-  for (const [index, source] of sources.entries()) {
+  for (const [index, volume] of saved.entries()) {
+    const source = sources.find(({ name }) => name === volume.name)!;
     const { name, restic, upkeep } = source;
-    const volume = saved[index]!;
     if (upkeep.check !== undefined) progress({ text: `checking the repository of ${name}` });
-    const facts = factsOf(request, source, volume.bytes);
+    const facts = factsOf(context, request, source, volume.bytes);
     const result = await queue.run(() => checkAndPrune(restic, volume.snapshot, facts, upkeep));
     saved[index] = { ...volume, ...result };
   }
@@ -101,72 +117,111 @@ async function save(context: Context, request: BackupRequest): Promise<SavedVolu
   return saved;
 }
 
+/** Runs `work` for one volume after the other, and returns the results of those for which it succeeds. */
+async function eachVolume<Volume extends { readonly name: string }, Result>(
+  { failed, signal }: Context,
+  volumes: readonly Volume[],
+  work: (volume: Volume) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (const volume of volumes) {
+    try {
+      results.push(await work(volume));
+    } catch (error) {
+      // An engine or a target that doesn't answer would delay each of the other volumes too.
+      if (!failed || signal.aborted || isShoalError(error, 'unavailable') || isShoalError(error, 'timeout'))
+        throw error;
+      failed.push({ name: volume.name, error: messageOf(error) });
+    }
+  }
+  return results;
+}
+
 /** Finds a volume's data. This also runs before the backup is queued, so that a hung directory does not delay other backups. */
 function dataOf(context: Context, volume: SourceVolume): Promise<RecordedData> {
   const silence = `the directory of volume ${volume.name} did not answer within ${directoryTimeoutMs / 1000} s: check its file system`;
   return withTimeout(context, directoryTimeoutMs, silence, (late) =>
     untilAborted(recordedData(context.volumes, volume), late),
-  );
+  ).catch((cause: unknown) => {
+    throw isShoalError(cause, 'timeout')
+      ? new ShoalError('failed-precondition', cause.message, { cause })
+      : cause;
+  });
 }
 
-async function open(context: Context, request: BackupRequest): Promise<Source[]> {
-  const sources: Source[] = [];
-  for (const volume of request.volumes) {
-    const data = await dataOf(context, volume);
-    const restic = resticFor(context, request.access, volume.name, context.signal, request.lostHosts);
-    const earlier = (await restic.open()).filter(({ run }) => run === request.run);
-    const upkeep = { ...volume.upkeep, retention: request.retention };
-    if (upkeep.check === 'repair' && earlier.length === 0) {
-      context.progress({ text: `looking for damage in the repository of ${volume.name}` });
-      await restic.removeDamagedData();
-    }
-    sources.push({ ...data, restic, stack: volume.stack, series: volume.series, upkeep, earlier });
+async function open(
+  context: Context,
+  request: BackupRequest,
+  volume: BackupRequest['volumes'][number],
+): Promise<Source> {
+  const { name, repository = name, stack, series } = volume;
+  const data = await dataOf(context, volume);
+  const restic = resticFor(context, request.access, repository, context.signal, request.lostHosts);
+  const earlier = (await restic.open()).filter(({ run }) => run === request.run);
+  const upkeep = { ...volume.upkeep, retention: request.retention };
+  if (upkeep.check === 'repair' && earlier.length === 0) {
+    context.progress({ text: `looking for damage in the repository of ${repository}` });
+    await restic.removeDamagedData();
   }
-  return sources;
+  return { ...data, restic, stack, series, upkeep, earlier };
 }
 
 function stageAndUpload(context: Context, request: BackupRequest, sources: Source[]): Promise<SavedVolume[]> {
   const { queue, journal, signal, progress } = context;
   const { method, paused } = request;
-  const upload = async (directories: readonly string[], dumpBytes?: number): Promise<SavedVolume[]> => {
-    const saved: SavedVolume[] = [];
-    for (const [index, source] of sources.entries()) {
-      progress({ text: `uploading ${source.name}` });
-      const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
-      const facts = factsOf(request, source, bytes);
-      // restic can't rename an entry in a snapshot, so a live backup uses the directory's own name.
-      const entry = method.mode === 'live' ? basename(source.directory) : dataEntry;
-      const id = await uploadMakingRoom(source.restic, facts, source.upkeep, () =>
-        source.restic.backup(directories[index]!, entry, facts, method.mode !== 'live'),
-      );
-      saved.push({ name: source.name, snapshot: shortId(id), bytes });
-    }
-    return saved;
+  const upload = async (source: Source, folder: string, dumpBytes?: number): Promise<SavedVolume> => {
+    progress({ text: `uploading ${source.name}` });
+    const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
+    const facts = factsOf(context, request, source, bytes);
+    // restic can't rename an entry in a snapshot, so a live backup uses the directory's own name.
+    const hasOwnName = method.mode === 'live' || (method.mode === 'pause' && source.isFile);
+    const entry = hasOwnName ? basename(source.directory) : dataEntry;
+    const id = await uploadMakingRoom(source.restic, facts, source.upkeep, () =>
+      source.restic.backup(folder, entry, facts, method.mode !== 'live'),
+    );
+    return { name: source.name, snapshot: shortId(id), bytes };
   };
   if (method.mode === 'live')
-    return queue.run(() => upload(sources.map(({ directory }) => dirname(directory))));
+    return queue.run(() =>
+      eachVolume(context, sources, (source) => upload(source, dirname(source.directory))),
+    );
   if (method.mode === 'dump') {
     // The dump runs outside the queue, because a slow command must not delay the backups of other services.
     return journal.withDirectories(sources.slice(0, 1), async ([staging = '']) => {
       progress({ text: 'running the dump command' });
       const bytes = await stageDump(context, method, staging);
-      const directories = sources.map(() => staging);
-      return queue.run(() => upload(directories, bytes));
+      return queue.run(() => eachVolume(context, sources, (source) => upload(source, staging, bytes)));
     });
   }
   return queue.run(() =>
     journal.withDirectories(sources, async (stagings) => {
       progress({ text: 'making a local copy' });
-      const copies = sources.map((source, index) => ({ ...source, staging: stagings[index]! }));
-      const pausedMs = await stageWithPause(context, copies, paused, method.maxPauseMs);
-      return (await upload(stagings)).map((saved) => ({ ...saved, pausedMs }));
+      const planned = sources.map((source, index) => ({ ...source, staging: stagings[index]! }));
+      let spareBytes = 0;
+      const copies = await eachVolume(context, planned, async (copy) => {
+        spareBytes = await copyWhileRunning(context, copy, spareBytes);
+        return copy;
+      });
+      if (copies.length === 0) return [];
+      const pausedMs = await completeWithPause(context, copies, paused, method.maxPauseMs);
+      return eachVolume(context, copies, async (copy) => ({
+        ...(await upload(copy, copy.staging)),
+        pausedMs,
+      }));
     }),
   );
 }
 
-function factsOf(request: BackupRequest, { name, stack, series }: Source, bytes: number): SnapshotFacts {
-  const { cluster, run, node, method, volumes } = request;
-  const together = volumes.map((volume) => volume.name).filter((other) => other !== name);
+function factsOf(
+  { failed = [] }: Context,
+  request: BackupRequest,
+  { name, stack, series }: Source,
+  bytes: number,
+): SnapshotFacts {
+  const { cluster, run, node, method, volumes, together: others = [] } = request;
+  const together = [...volumes.map((volume) => volume.name), ...others].filter(
+    (other) => other !== name && !failed.some((volume) => volume.name === other),
+  );
   return { cluster, stack, series, run, mode: method.mode, node, bytes, together };
 }
 

@@ -19,6 +19,8 @@ export interface RecordedData {
   readonly directory: string;
   /** Whether this is a host directory. Such a directory is not named `_data`, and we must not write to its parent. */
   readonly isOfHost?: boolean;
+  /** Whether `directory` is a single file. In a snapshot, it has its own name. */
+  readonly isFile?: boolean | undefined;
   /** The folder of a mirror. Temporary copies belong there, where they are not replicated. */
   readonly mirrorFolder?: string | undefined;
 }
@@ -36,6 +38,7 @@ export async function recordedData(
       name,
       directory: directoryOf(volume),
       isOfHost: volume.hostPath !== undefined,
+      isFile: volume.isFile,
       mirrorFolder: volume.mirrorFolder,
     };
   }

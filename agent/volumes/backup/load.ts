@@ -5,6 +5,7 @@
 import { createReadStream } from 'node:fs';
 import { chmod, chown, lstat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { parseWithBytes } from '../../../proto/rpc/wire-values.ts';
@@ -13,7 +14,7 @@ import { runProgram } from '../../../proto/runtime/run-program.ts';
 import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
-import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
+import type { VolumeRequestOf, VolumeSize } from '../../../proto/volumes/requests.ts';
 import { containerOf, stopGraceMs } from '../../engine/container-spec.ts';
 import type { ContainerHealthCheck, ContainerState } from '../../engine/engine.ts';
 import { runHealthCheck } from '../../engine/health-check.ts';
@@ -67,11 +68,17 @@ async function load(context: Context, request: Request): Promise<void> {
   // An earlier attempt may have loaded a part of the dump, and its server may still run.
   await isolated.removeContainers(assignment.task.id ?? '');
   for (const volume of request.volumes) await makeEmpty(context, volume);
-  const task = await onStagingVolumes(context, assignment.task, request.volumes);
+  const task = await onStagingVolumes(context, assignment.task, [
+    ...request.volumes,
+    ...(request.restored ?? []),
+  ]);
   progress({ text: 'starting an empty server' });
+  const unloaded = new Map<string, VolumeSize | undefined>();
   await isolated.run({ ...assignment, task }, signal, async (id) => {
     try {
       await untilReady(context, id);
+      for (const { staging } of request.volumes)
+        unloaded.set(staging, await context.volumes.measure(staging, signal));
       await feed(context, id, request.command, path);
     } finally {
       // If the server has exited, report that, because it is the cause of any other error.
@@ -80,7 +87,7 @@ async function load(context: Context, request: Request): Promise<void> {
     progress({ text: 'stopping the server' });
     await engine.stop(id, stopGraceMs(task));
   });
-  await requireWritten(context, request.volumes);
+  await requireWritten(context, request.volumes, unloaded);
 }
 
 /**
@@ -89,6 +96,7 @@ async function load(context: Context, request: Request): Promise<void> {
  */
 async function makeEmpty(context: Context, { name, staging }: Request['volumes'][number]): Promise<void> {
   const directory = await stagingDirectory(context, staging);
+  await context.volumes.directories?.setStagedKind(staging, 'directory');
   const command = ['find', directory, '-xdev', '-mindepth', '1', '-delete'];
   const { status, stderr } = await runProgram(command, context, 'findutils');
   if (status !== 0) throw failure(`${directory} can't be emptied`, stderr);
@@ -111,7 +119,12 @@ async function onStagingVolumes(
     const { type, source, target = '', readonly, volume_options } = mount;
     const { staging } = staged.find(({ targets }) => targets.includes(target)) ?? {};
     if (staging && volumes.directories?.has(staging))
-      return { type: 'BIND' as const, source: await stagingDirectory(context, staging), target, readonly };
+      return {
+        type: 'BIND' as const,
+        source: await volumes.directories.stagedPath(staging),
+        target,
+        readonly,
+      };
     if (staging) return { ...mount, source: staging };
     if (!source) return mount;
     // The engine would create a missing volume, which would then count as a copy of the data.
@@ -205,17 +218,24 @@ async function feed(context: Context, containerId: string, command: string, path
 }
 
 /**
- * Throws if a staging volume is still empty after the load although the original volume has data. This can happen because a dump is saved for every
- * volume of its service, even for volumes that the dump does not cover, such as uploads.
+ * Throws if the load has not changed a staging volume although the original volume has data. The dump then doesn't stand for that
+ * volume, which may have uploads.
  */
-async function requireWritten(context: Context, staged: Request['volumes']): Promise<void> {
+async function requireWritten(
+  context: Context,
+  staged: Request['volumes'],
+  unloaded: ReadonlyMap<string, VolumeSize | undefined>,
+): Promise<void> {
   for (const { name, staging } of staged) {
     const present = (await context.volumes.inspect(name))?.directory;
     if (present === undefined || (await isEmpty(present))) continue;
-    if (!(await isEmpty(await stagingDirectory(context, staging)))) continue;
-    const remedy = staged.length > 1 ? ': restore only the volume of the database, with --alone' : '';
+    const isChanged = !isDeepStrictEqual(
+      unloaded.get(staging),
+      await context.volumes.measure(staging, context.signal),
+    );
+    if (isChanged && !(await isEmpty(await stagingDirectory(context, staging)))) continue;
     throw failure(
-      `loading the dump wrote nothing to volume ${name}, so the restore would erase the volume's files${remedy}`,
+      `loading the dump wrote nothing to volume ${name}, so the restore would erase the volume's files`,
     );
   }
 }

@@ -22,33 +22,36 @@ const startWaitMs = 60_000;
 const startPollMs = 500;
 
 interface Copy extends RecordedData {
-  /** An empty directory, in which the copy is created as `_data`. */
+  /** An empty directory, in which the copy is created as `_data`. A single file keeps its name. */
   readonly staging: string;
 }
 
-/** Copies the volumes, and pauses the writers of the volumes in `paused` for the last pass. Returns the length of the pause. */
-export async function stageWithPause(
+/**
+ * The first pass for one volume. It leaves room for the second pass, which writes the new version of a file beside the old version. Returns that room,
+ * which is at least `spareBytes`.
+ */
+export async function copyWhileRunning(context: BackupContext, copy: Copy, spareBytes = 0): Promise<number> {
+  const { volumes, signal } = context;
+  const bytes = (await volumes.measure(copy.name, signal))?.diskBytes ?? 0;
+  const spare = await largestFileBytes(context, copy, Math.max(spareBytes, bytes * growth));
+  const remedy = ', or use the label shoal.backup.dump';
+  await requireSpace(copy.staging, bytes + spare, `the local copy of volume ${copy.name}`, remedy);
+  // Flush first, so that the disk has little to write back during the pause.
+  await flushFileSystem(copy.directory, signal);
+  await copyOnce(context, copy, 'first');
+  return spare;
+}
+
+/** The second pass, for which the writers of the volumes in `paused` are paused. Returns the length of the pause. */
+export async function completeWithPause(
   context: BackupContext,
   copies: readonly Copy[],
   paused: readonly string[],
   maxPauseMs: number,
 ): Promise<number> {
-  const { volumes, engine, journal, signal } = context;
+  const { engine, journal, signal } = context;
   const { pauses } = engine;
   if (!pauses) throw new ShoalError('not-supported', 'the engine of this node can’t pause containers');
-  let bytes = 0;
-  for (const { name } of copies) bytes += (await volumes.measure(name, signal))?.diskBytes ?? 0;
-  // Reserve extra space, because the second pass writes the new version of a file beside the old version.
-  const needed = bytes + (await largestFileBytes(context, copies, bytes * growth));
-  for (const copy of copies) {
-    const remedy = ', or use the label shoal.backup.dump';
-    await requireSpace(copy.staging, needed, `the local copy of volume ${copy.name}`, remedy);
-  }
-  for (const copy of copies) {
-    // Flush first, so that the disk has little to write back during the pause.
-    await flushFileSystem(copy.directory, signal);
-    await copyOnce(context, copy, 'first');
-  }
   const writers = await startedWriters(context, paused);
   const running: string[] = [];
   for (const { id, phase } of writers) {
@@ -66,11 +69,11 @@ export async function stageWithPause(
 /** Returns the disk space that the largest file uses, but at least `minimum`. */
 async function largestFileBytes(
   { clock, signal }: BackupContext,
-  copies: readonly Copy[],
+  { directory }: Copy,
   minimum: number,
 ): Promise<number> {
   const tests = ['-xdev', '-ignore_readdir_race', '-type', 'f', '-size', `+${Math.floor(minimum)}c`];
-  const command = ['find', '-H', ...copies.map(({ directory }) => directory), ...tests, '-printf', '%k\\n'];
+  const command = ['find', '-H', directory, ...tests, '-printf', '%k\\n'];
   const { stdout } = await runProgram(command, { clock, signal }, 'findutils');
   return stdout
     .split('\n')
@@ -105,7 +108,10 @@ async function whilePaused(
 async function copyOnce({ clock, signal }: BackupContext, copy: Copy, pass: 'first' | 'last'): Promise<void> {
   // The last pass compares checksums, because a write through mmap may change neither a file's size nor its mtime.
   const comparison = pass === 'last' ? ['--checksum'] : [];
-  const command = [...rsync, ...comparison, `${copy.directory}/`, join(copy.staging, dataEntry)];
+  const paths = copy.isFile
+    ? [copy.directory, copy.staging]
+    : [`${copy.directory}/`, join(copy.staging, dataEntry)];
+  const command = [...rsync, ...comparison, ...paths];
   // A running task could replace a directory with a link to the host's files.
   const wrapper = pass === 'first' ? withoutLinksIn(copy.directory) : [];
   const { status, stderr } = await runProgram(command, { clock, signal, wrapper });

@@ -21,14 +21,16 @@ export async function restoreSnapshot(
   if (!(await isEmpty(directory))) return;
   await context.journal.withDirectories([{ directory }], async ([temporary = '']) => {
     await restic.restore(snapshot, temporary);
-    // In a live backup of a host directory, the top-level entry has that directory's name.
+    // A single file, and a host directory in a live backup, have their own names.
     const [first = dataEntry, ...others] = isDirectoryName(name) ? await readdir(temporary) : [];
-    const restored = join(temporary, others.length === 0 ? first : dataEntry);
-    if (!(await lstat(restored).catch(() => undefined))?.isDirectory()) {
+    const entry = others.length === 0 ? first : dataEntry;
+    const found = await lstat(join(temporary, entry)).catch(() => undefined);
+    if (!found?.isDirectory() && !found?.isFile()) {
       const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not create it: restore it with restic, and use "shoal volume import"`;
       throw new ShoalError('failed-precondition', message);
     }
+    await context.volumes.directories?.setStagedKind(staging, found.isFile() ? 'file' : 'directory');
     await flushFileSystem(temporary, context.signal);
-    await rename(restored, directory);
+    await rename(join(temporary, entry), found.isFile() ? join(directory, entry) : directory);
   });
 }

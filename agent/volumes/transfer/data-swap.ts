@@ -14,14 +14,14 @@ import type { VolumeContext } from '../handler-types.ts';
 
 type Context = Pick<VolumeContext, 'volumes' | 'clock'>;
 
-export function directoryOf({ name, directory, hostPath, mirrorFolder }: EngineVolume): string {
+export function directoryOf({ name, directory, hostPath, isFile, mirrorFolder }: EngineVolume): string {
   if (directory !== undefined) return directory;
   if (mirrorFolder)
     throw new ShoalError('unavailable', `the copy of the replicated volume ${name} is not mounted`);
   if (hostPath)
     throw new ShoalError(
       'failed-precondition',
-      `the directory ${hostPath} is missing: put it back, or run "shoal volume restore ${name} --force"`,
+      `the ${isFile ? 'file' : 'directory'} ${hostPath} is missing: put it back, or run "shoal volume restore ${name} --force"`,
     );
   throw new ShoalError(
     'not-supported',

@@ -119,6 +119,11 @@ class Transfers {
     const volume = await this.#context.volumes.inspect(name);
     if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
     directoryOf(volume);
+    if (volume.isFile)
+      throw new ShoalError(
+        'failed-precondition',
+        `${volume.hostPath} is a single file, which can't be moved or exported. Back it up, and restore it with --node NODE or with --as NAME`,
+      );
     await requireOneFileSystem(volume);
     this.#context.volumes.mirrors?.requireAllWrites(name);
     if (!marker || isSameData(volume.marker, marker)) return volume;
@@ -148,6 +153,7 @@ class Transfers {
     }
     if (request.mirror || volumes.mirrors?.has(name)) await this.#requireOnlyTasks(name);
     const created = await volumes.createStaging(staging, { ...labels, [stagingLabel]: name }, request);
+    if (program) await volumes.directories?.setStagedKind(staging, 'directory');
     // A mirror has reserved its space.
     if (created.mirrorFolder) return;
     const { bavail, bsize } = await statfs(directoryOf({ ...created, name }));

@@ -28,7 +28,6 @@ import { print, printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
-import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 import { changeService, printWarnings, waitForConvergence } from './service-edit.ts';
 
 export type ServiceFlags = Record<string, unknown> & WaitFlags & { readonly withRegistryAuth?: boolean };
@@ -118,7 +117,6 @@ export function addCreate(service: Command, context: Context): void {
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
     printWarnings(answer.Warnings);
     print(answer.ID);
-    await warnOfUnsavedImageVolumes(client, [spec]);
     await waitForConvergence(context, answer.ID, flags);
     await printNewRoutes(context, newRoutes([], [spec]), flags);
   });

@@ -4,12 +4,10 @@ import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { stoppedText } from '../../../proto/objects/service.ts';
-import { optionLabel } from '../../../proto/options/service-options.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { type ProgressOptions, waitForService } from '../../output/convergence-progress.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
-import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 
 export function servicePath(name: string): string {
   return `/services/${encodeURIComponent(name)}`;
@@ -70,8 +68,7 @@ export function changeService(
     if (isDryRun) {
       printServices(answer.Services ?? [], showValues);
       print('Nothing was changed.');
-    } else if (spec.Labels?.[optionLabel('backup')] !== service.Spec.Labels[optionLabel('backup')])
-      await warnOfUnsavedImageVolumes(client, [spec]);
+    }
     return service;
   });
 }

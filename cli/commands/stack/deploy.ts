@@ -18,7 +18,6 @@ import { printServices } from '../../output/plan-summary.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings, waitForConvergence } from '../service/service-edit.ts';
-import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 import { backUpStack } from './backup-first.ts';
 import { awaitOutcome, withUndoAdvice } from './outcome.ts';
 
@@ -82,7 +81,6 @@ export async function deployStack(
     ...keepQuery(compiled),
   });
   printWarnings(done.Warnings);
-  await warnOfUnsavedImageVolumes(context.client(), compiled.services);
   if (flags.keepsStdoutFree) printChanges(done, printNote);
   else report(done);
   const guarded = flags.rollbackOnFailure ? done.Deployment : undefined;

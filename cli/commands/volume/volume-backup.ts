@@ -7,6 +7,7 @@ import type {
   RestoreVolumeResponse,
 } from '../../../proto/api/backups.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
@@ -21,7 +22,7 @@ import {
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
 import { type CheckFlags, checkOf, reportCheck, warnOfDamage, withCheckFlags } from './backup-checks.ts';
-import { followOperation } from './operation-progress.ts';
+import { followOperation, waitForOutcome } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
 import { getOtherCopies, getVolume, volumePath } from './volume-requests.ts';
 
@@ -74,14 +75,14 @@ export function addVolumeBackup(volume: Command, context: Context): void {
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
     .option(
       '--with <volume>',
-      'also restore this host directory, which was backed up together with the volume',
+      'also restore this host directory, or also load the dump into this volume',
       collect,
     )
     .option('--alone', 'restore only this volume, and not the volumes that were backed up with it')
     .action((name: string, snapshot: string, flags: RestoreFlags) => restore(context, name, snapshot, flags));
 }
 
-/** Returns the names of all volumes that are saved with this one. */
+/** Returns the names of all volumes that are saved with this one. If something is not saved, it prints what is, and throws. */
 export async function backUpVolume(
   context: Context,
   name: string,
@@ -95,15 +96,20 @@ export async function backUpVolume(
     print(`The backup of ${Volumes.join(', ')} has started.`);
     return Volumes;
   }
-  await followOperation(context, name, ID, progressLine(context, flags));
+  const { Error: error } = await waitForOutcome(context, name, ID, progressLine(context, flags));
   for (const one of Volumes) {
     const { Backup = {} } = await getVolume(client, one);
-    const { Snapshot, Bytes = 0, PausedMs, Warning } = Backup.LastSuccess ?? {};
+    const { Snapshot, Bytes = 0, PausedMs, Warning, OperationID, Dump } = Backup.LastSuccess ?? {};
+    if (error !== undefined && OperationID !== ID) continue;
+    if (Dump && one === name)
+      print(`The dump is saved in ${Dump.Name}, as snapshot ${Dump.Snapshot} (${binarySize(Dump.Bytes)}).`);
     const pause = PausedMs ? `; its tasks were paused for ${(PausedMs / 1000).toFixed(1)} s` : '';
     print(`Volume ${one} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
     if (Warning) printNote(`old snapshots of ${one} were not removed: ${Warning}`);
     reportCheck(Backup, flags, `volume ${one}`, `shoal volume backup ${one}`);
   }
+  if (error !== undefined)
+    throw new ShoalError('failed-precondition', `the backup of volume ${name} failed: ${error}`);
   return Volumes;
 }
 
@@ -123,18 +129,20 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       ({ Status, Path }) => Status === 'old' && Path,
     );
   const earlier = await oldDirectories();
-  const { ID, Volumes, Node, Snapshot, LeftOut } = await client.post<RestoreVolumeResponse>(
+  const { ID, Volumes, Node, Snapshot, LeftOut, IsLoaded } = await client.post<RestoreVolumeResponse>(
     `${volumePath(name)}/restore`,
     request,
   );
   const what = `${Volumes.join(', ')} on node ${Node} from snapshot ${shortId(Snapshot.ID)} of ${timeOf(Snapshot)}`;
   if (!flags.detach) await followOperation(context, Volumes[0] ?? name, ID, progressLine(context, flags));
   print(`${flags.detach ? 'Restoring' : 'Restored'} ${what}.`);
-  if (Snapshot.Mode === 'dump' && flags.as && flags.as !== name)
+  if (Snapshot.Mode === 'dump' && flags.as && flags.as !== name && !IsLoaded)
     printNote(`The output of the dump command is the file "${dumpFile}" in that volume.`);
   else if (LeftOut.length > 0) {
     const flagsToAdd =
-      flags.as || flags.alone ? [] : LeftOut.filter(isDirectoryName).map((one) => `--with ${one}`);
+      flags.as || flags.alone || Snapshot.Mode === 'dump'
+        ? []
+        : LeftOut.filter(isDirectoryName).map((one) => `--with ${one}`);
     const advice =
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);

@@ -1,23 +1,19 @@
 /** Notes about volumes that other commands print. A failure to produce a note doesn't fail the command. */
 
-import type { ListedImage } from '../../../proto/api/images.ts';
 import {
   type ListedVolume,
   type ListedVolumeUser,
   type MovePlan,
   userName,
 } from '../../../proto/api/volumes.ts';
-import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
-import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { pinOf } from '../../../proto/options/placement-constraint.ts';
-import { optionLabel } from '../../../proto/options/service-options.ts';
-import { isExcluded, isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
-import type { ImageAnswer } from '../../../proto/volumes/image-volumes.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
@@ -170,37 +166,4 @@ export async function printChoices(context: Context, service: string, slot?: num
     if (!volume?.Copies.some(({ Status }) => Status === 'unknown' || Status === 'outdated')) continue;
     print([`Copies of volume ${Name}:`, ...copyLines(volume.Copies, context.clock.now())].join('\n'));
   }
-}
-
-/**
- * Warns about an image's `VOLUME` paths that scheduled backups miss. The managers don't know these paths. `compose up` needs no warning, because it
- * creates volumes for the paths. Dumps need no warning, because they replace file backups.
- */
-export async function warnOfUnsavedImageVolumes(
-  client: ApiClient,
-  specs: readonly ServiceSpec[],
-): Promise<void> {
-  for (const spec of specs) {
-    const { Name, Labels = {}, TaskTemplate } = spec;
-    if (!Labels[optionLabel('backup')] || Labels[optionLabel('backup.dump')] || projectServiceLabel in Labels)
-      continue;
-    const plain = (path: string) => path.replace(/\/+$/, '');
-    const mounted = (TaskTemplate.ContainerSpec.Mounts ?? []).map(({ Target }) => plain(Target));
-    for (const path of (await imageVolumesOf(client, spec).catch(() => undefined)) ?? [])
-      if (!mounted.includes(plain(path)) && !isExcluded(spec, path))
-        printNote(
-          `service ${Name}: it has a backup schedule, but the VOLUME ${path} of its image has no name, so it is not backed up. Mount a named volume there, or add ${path} to the label shoal.backup.exclude if it needs no backup`,
-        );
-  }
-}
-
-async function imageVolumesOf(client: ApiClient, { Name, TaskTemplate }: ServiceSpec) {
-  const { Image } = TaskTemplate.ContainerSpec;
-  const digest = clusterDigestOf(Image);
-  if (digest)
-    return (await client.get<ListedImage[]>('/swarm/images')).find(({ Digest }) => Digest === digest)
-      ?.Volumes;
-  const { Constraints, Platforms } = TaskTemplate.Placement ?? {};
-  const Images = [{ Image, Service: Name, Constraints, Platforms }];
-  return (await client.post<ImageAnswer[]>('/swarm/volumes/of-images/pull', { Images }))[0]?.Volumes;
 }

@@ -1,5 +1,3 @@
-/** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
-import { optionLabel } from '../../../proto/options/service-options.ts';
 import { directoryName, isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { runsAnywhere } from '../project/project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
@@ -75,13 +73,9 @@ export function decideAbsolute(survey: Survey, source: Source): Decision | undef
   const note = hosts
     ? `is ${isMissing ? 'created ' : ''}on ${hostNames(hosts)}`
     : `does not exist on any node yet${creates ? ', and will be created' : ''}`;
-  const isFile = hosts?.some(({ report }) => report.Paths[path]?.Kind === 'file');
-  const isSaved = (key: string) => serviceOf(survey, key).deploy?.labels?.[optionLabel('backup')];
-  const unsaved =
-    isFile && servicesOf(writers).some(isSaved) ? '. It is a single file, so it is not backed up' : '';
   return {
     choice,
-    note: note + unsaved,
+    note,
     tie: search.isWritten || needsNode(search, hosts, creates) ? tie : undefined,
   };
 }

@@ -3,22 +3,23 @@
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { capital } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
-import { scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
+import { type Disagreement, disagreementsOf, scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
 import { claimsOfSlot, volumeNamed } from '../../model/volumes/claims.ts';
 import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { lastUses } from '../../model/volumes/last-use.ts';
 import { mountWarnings } from '../../model/volumes/mount-warnings.ts';
-import { backupLabel, unsavedData } from '../../model/volumes/unsaved-data.ts';
+import { backupLabel, describeDisagreement, unsavedData } from '../../model/volumes/unsaved-data.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 import { leftVolumeWarnings } from './left-volumes.ts';
 
 /** Only this many slots are checked, because a service may have any number of replicas and the check must not block the manager. */
 const checkedSlots = 100;
 
-/** Returns the warnings for the services that `specs` name, in their state after `changes`. */
+/** Returns the warnings for the services that `specs` name, in their state after `changes`. Throws if their backup labels come to disagree. */
 export function mountWarningsAfter(
   view: View,
   changes: readonly Change[],
@@ -32,8 +33,9 @@ export function mountWarningsAfter(
   const after = new SpeculativeView(view);
   // Changes that can't be applied are refused later, with their own error.
   if (!after.apply({ now: 0, changes }).ok) return [];
-  return mounting
-    .flatMap(({ Name }) => after.find('service', 'name', Name))
+  const services = mounting.flatMap(({ Name }) => after.find('service', 'name', Name));
+  for (const service of services) requireAgreement(view, after, service);
+  return services
     .flatMap((service) => [
       ...mountWarnings(after, service),
       ...unsavedData(after, service).map((one) => ({
@@ -45,6 +47,22 @@ export function mountWarningsAfter(
     ])
     .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capital(Remedy)}`)
     .concat(left);
+}
+
+/** A disagreement that 0.6.0 has stored doesn't block other changes. It is listed as a problem. */
+function requireAgreement(before: View, after: View, service: Service): void {
+  const keysOf = ({ volume, obeyed, ignored, labels }: Disagreement) =>
+    labels.map((label) =>
+      JSON.stringify([volume, label, ...[obeyed, ignored].map(({ ID, Spec }) => [ID, Spec.Labels[label]])]),
+    );
+  const former = before.get('service', service.ID);
+  const stored = former ? disagreementsOf(before, former).flatMap(keysOf) : [];
+  const added = disagreementsOf(after, service).find((found) =>
+    keysOf(found).some((key) => !stored.includes(key)),
+  );
+  if (!added) return;
+  const { Service, Message, Remedy } = describeDisagreement(added);
+  throw new ShoalError('invalid-argument', `service ${Service}: ${Message}. ${capital(Remedy)}`);
 }
 
 /**

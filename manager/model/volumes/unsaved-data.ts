@@ -2,20 +2,20 @@
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { Mount, Service } from '../../../proto/objects/objects.ts';
+import { type Mount, type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
   hostPathOf,
   isExcluded,
+  isLocalVolume,
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { backupServiceOf, scheduleOfLabels } from './backup-policy.ts';
-import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
+import { type Disagreement, dataMountsOf, scheduleOfLabels } from './backup-policy.ts';
+import { claimsOfSlot, directoryOf, isSingle, volumeNamed } from './claims.ts';
 import { isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
 import { unrecordedPaths, writtenPaths } from './directories.ts';
 
@@ -28,7 +28,7 @@ function describe({ Spec }: Service, [Message, Remedy]: Warning): MountWarning {
   return { Service: Spec.Name, Message, Remedy };
 }
 
-/** A compose file has three places for labels, and only the service's labels work as options. */
+/** Only the service's labels work as options. Shoal's compiler moves a container's labels there, but Docker's doesn't. */
 export function labelWarning({ Spec }: Service): Warning | undefined {
   const { Labels, Mounts = [] } = Spec.TaskTemplate.ContainerSpec;
   const misplaced = [Labels, ...Mounts.map(({ VolumeOptions }) => VolumeOptions?.Labels)]
@@ -52,64 +52,98 @@ const noNamedVolume: Warning = [
   'mount a named volume at each path where the service keeps data, including any VOLUME of its image',
 ];
 
-/**
- * Describes the data that a service's scheduled backups don't save. Each message completes "it has a backup schedule, but …". If
- * `now` is given, the result includes paths at which a running task's node has found no directory.
- */
+/** When the mounts are judged: in a backup that runs, or for later backups at the time `now`. Without either, a service is about to be deployed. */
+interface Moment {
+  readonly now?: number | undefined;
+  /** Set in a backup, which has asked the node for the paths that the image declares with VOLUME. */
+  readonly imageVolumes?: readonly string[];
+}
+
+/** Describes the data that a service's scheduled backups don't save. Each message completes "it has a backup schedule, but …". */
 export function unsavedData(view: View, service: Service, now?: number): MountWarning[] {
-  const { ID, Spec } = service;
+  const { Spec } = service;
   if (!scheduleOfLabels(Spec.Labels)) return [];
   if (!backupSettingsOf(view.cluster()?.Spec.Labels)) return [describe(service, noTarget)];
-  const places = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(
-    (mount) => mount.Type === 'volume' || hostPathOf(mount),
+  const mounts = dataMountsOf(Spec);
+  if (mounts.length === 0) return [describe(service, noNamedVolume)];
+  const wanted = mounts.filter(({ ReadOnly }) => !ReadOnly || mounts.length === 1);
+  return warningsOf(view, service, wanted, { now });
+}
+
+/** Describes the writable mounts with data on a node that a backup can't save. Each of them makes a backup of the service fail. */
+export function unsavedMounts(view: View, service: Service, moment: Moment = {}): MountWarning[] {
+  const written = dataMountsOf(service.Spec, moment.imageVolumes).filter(
+    (mount) => !mount.ReadOnly && !isOnServer(view, service, mount),
   );
-  const written = places.filter(
-    ({ ReadOnly, Target }) => (!ReadOnly || places.length === 1) && !isExcluded(Spec, Target),
-  );
-  if (places.length === 0) return [describe(service, noNamedVolume)];
-  const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
-  const unsaved = written.flatMap((mount): Warning[] => {
-    const named = volumeMountsOf(Spec, ID).find(({ target }) => target === mount.Target);
-    const [fault, remedy] = faultOf(view, service, mount, named, claims, now) ?? [];
+  return warningsOf(view, service, written, moment);
+}
+
+function warningsOf(view: View, service: Service, mounts: readonly Mount[], moment: Moment): MountWarning[] {
+  return mounts.flatMap((mount) => {
+    const [fault, remedy] =
+      (!isExcluded(service.Spec, mount.Target) && faultOf(view, service, mount, moment)) || [];
     const silence = `add ${mount.Target} to the label shoal.backup.exclude if it needs no backup`;
-    return fault ? [[`${fault}, so it is not backed up`, `${remedy}, or ${silence}`]] : [];
+    return fault ? describe(service, [`${fault}, so it is not backed up`, `${remedy}, or ${silence}`]) : [];
   });
-  // A dump replaces the backup of all files, so one recorded volume is enough.
-  const isDumped = serviceOption(Spec.Labels, 'backup.dump') !== undefined && unsaved.length < written.length;
-  return isDumped ? [] : unsaved.map((warning) => describe(service, warning));
+}
+
+export function describeDisagreement({ volume, obeyed, ignored, labels }: Disagreement): MountWarning {
+  return describe(ignored, [
+    `service ${obeyed.Spec.Name} also controls the backups of volume ${volume}, and has other values for ${labels.join(', ')}`,
+    'keep the labels shoal.backup* on one of the two services, give both the same values, or add the mount to the label shoal.backup.exclude of one service',
+  ]);
+}
+
+/** Returns what the cluster would record for a mount. */
+function volumeMountOf(view: View, { ID, Spec }: Service, { Target }: Mount): VolumeMount | undefined {
+  const mounts = volumeMountsOf(Spec, ID).filter(({ target }) => target === Target);
+  return mounts.find(({ nameIn }) => isStoredOnNodes(view, nameIn(1))) ?? mounts.at(-1);
+}
+
+/** Whether a volume driver or a file server has the mount's data, and no node. */
+function isOnServer(view: View, service: Service, mount: Mount): boolean {
+  const named = volumeMountOf(view, service, mount);
+  if (!named || volumeNamed(view, named.nameIn(1))) return false;
+  if (named.isLocal || named.isBind) return isExternal(view, named.nameIn(1));
+  const { Name: driver, Options: { device = '' } = {} } = mount.VolumeOptions?.DriverConfig ?? {};
+  // NFS has devices such as ":/data", and CIFS "//server/data".
+  const isOnDisk = isLocalVolume(driver, {}) && /^\/(?!\/)/.test(device);
+  return !isOnDisk && !isStoredOnNodes(view, named.nameIn(1));
 }
 
 const useVolume = 'mount a named volume instead, and fill it with "shoal volume import NAME PATH"';
-const useDirectory = 'mount the directory that contains it';
 
-function faultOf(
-  view: View,
-  service: Service,
-  mount: Mount,
-  named: VolumeMount | undefined,
-  claims: readonly string[],
-  now?: number,
-): Warning | undefined {
-  const { Spec } = service;
+function faultOf(view: View, service: Service, mount: Mount, moment: Moment): Warning | undefined {
+  const { ID, Spec } = service;
+  const named = volumeMountOf(view, service, mount);
   const path = hostPathOf(mount);
   if (!named && !path) return [`the volume at ${mount.Target} has no name`, useVolume];
-  if (path && mount.VolumeOptions?.Subpath) return [`${path} is a single file`, useDirectory];
-  if (!named) return [`${path} is a bind mount that "shoal compose up" did not deploy`, useVolume];
-  if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, now);
+  if (!named) return [`${path} is not tied to one node`, useVolume];
   const name = named.nameIn(1);
-  if (!named.path && (named.isLocal ? isExternal(view, name) : !isStoredOnNodes(view, name)))
+  if (isOnServer(view, service, mount))
     return [
-      `volume ${name} uses a volume driver or a network server`,
+      named.path
+        ? `${named.path} is on a file server`
+        : `volume ${name} uses a volume driver or a network server`,
       'back it up on the system that stores its data',
     ];
+  if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, moment);
+  if (!named.path && !named.isLocal && !isStoredOnNodes(view, name))
+    return [
+      `volume ${name} is stored in ${mount.VolumeOptions?.DriverConfig?.Options?.device} on its node`,
+      useVolume,
+    ];
   const isGlobal = Spec.Mode.Global ?? Spec.Mode.GlobalJob;
-  if (isGlobal || !claims.includes(name))
+  const isClaimed = (Slot: number) =>
+    claimsOfSlot(view, { ServiceID: ID, Slot }, Spec).includes(named.nameIn(Slot));
+  if (isGlobal || !isClaimed(1) || (!isSingle(Spec) && !isClaimed(2)))
     return [
       `volume ${name} is not recorded on one node`,
       'run one replica, or give each replica its own volume, without shoal.volume.sticky=false',
     ];
   const volume = volumeNamed(view, name);
-  if (volume && !backupServiceOf(view, volume))
+  const stack = volume?.Spec.Labels[stackLabel];
+  if (stack && stack !== Spec.Labels[stackLabel])
     return [`volume ${name} belongs to another stack`, 'set the schedule on a service of that stack'];
   const owner = view.get('node', volume?.NodeID);
   if (!volume || !owner || reportsCopiesOf(owner, volume)) return undefined;
@@ -124,7 +158,7 @@ function faultOfPath(
   view: View,
   { ID, Spec }: Service,
   mount: VolumeMount,
-  now?: number,
+  { now, imageVolumes }: Moment,
 ): Warning | undefined {
   const { path = '' } = mount;
   if (!mount.isWritable)
@@ -143,9 +177,9 @@ function faultOfPath(
     .find('task', 'service', ID)
     .filter(({ Private: { RunningSince } }) => now && RunningSince && RunningSince + recordingMs < now)
     .some((task) => unrecordedPaths(view, task).some((one) => one.path === path));
-  if (!isRefused) return undefined;
+  if (!isRefused && !imageVolumes) return undefined;
   return [
-    `${path} is a single file, or shoald runs in a container and can't see it`,
-    `${useDirectory}, run shoald directly on the host`,
+    `its node has not reported a directory or a regular file at ${path}`,
+    'start the service, on a node whose shoald is current and runs outside of a container',
   ];
 }

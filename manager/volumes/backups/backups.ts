@@ -4,59 +4,177 @@
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { BackupMethod, BackupRequest, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
+import type {
+  BackupMethod,
+  BackupRequest,
+  FailedVolume,
+  SavedVolume,
+} from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeRequestOf, VolumeResponseOf } from '../../../proto/volumes/requests.ts';
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
-import { type BackupOperation, backupServiceOf } from '../../model/volumes/backup-policy.ts';
-import { afterCheck, afterFailure, afterSuccess, planUpkeep } from '../../model/volumes/backup-schedule.ts';
+import {
+  type BackupOperation,
+  backupServiceOf,
+  isDumped,
+  servicesSavedWith,
+} from '../../model/volumes/backup-policy.ts';
+import { planUpkeep } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
-import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
+import { refusalOfHost, refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
-import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
+import { unsavedMounts } from '../../model/volumes/unsaved-data.ts';
+import { liveTasksOf, namesPlacedWith, usersOf } from '../../model/volumes/users.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
+import { type BackupResult, errorOf, stateAfter } from './backup-result.ts';
+import { withCheckedPipes } from './checked-pipes.ts';
 
-export async function runBackup(run: OperationRun<BackupOperation>): Promise<void> {
-  const { clock } = run.context;
-  const { StartedAt, IsScheduled = false } = run.operation;
+type Run = OperationRun<BackupOperation>;
+
+export async function runBackup(run: Run): Promise<void> {
   const { NodeID } = run.volumes()[0]!;
-  let saved: readonly SavedVolume[];
+  const result: BackupResult = { saved: [], failed: [], unsaved: [] };
+  let lostHost: string | undefined;
   try {
-    ({ saved } = await ask(run, NodeID, 'backup', () => backupRequest(run)));
+    await save(run, NodeID, result);
   } catch (thrown) {
     const reason: unknown = run.signal.aborted ? run.signal.reason : thrown;
     if (isShoalError(reason, 'not-leader')) throw reason;
-    const error = messageOf(reason);
-    const isLost =
-      isShoalError(reason, 'unavailable') || run.view.get('node', NodeID)?.Status.State === 'down';
-    const lostHost = isLost ? run.nodeName(NodeID) : undefined;
-    const change = (volume: Volume) => ({
-      ...volume,
-      Backup: afterFailure(volume.Backup, error, IsScheduled, clock.now(), lostHost),
-    });
-    await run.end({ error, change });
-    throw reason;
+    const ended = [...result.saved, ...result.failed].map(({ name }) => name);
+    const rest = run.volumes().filter(({ Spec }) => !ended.includes(Spec.Name));
+    result.failed.push(...failures(rest, reason));
+    if (isShoalError(reason, 'unavailable')) lostHost = run.nodeName(NodeID);
   }
+  if (run.view.get('node', NodeID)?.Status.State === 'down') lostHost = run.nodeName(NodeID);
+  const error = errorOf(result);
+  const { operation } = run;
   await run.end({
-    change(volume) {
-      const { snapshot, bytes, pausedMs, warning, check } = saved.find(
-        ({ name }) => name === volume.Spec.Name,
-      )!;
-      const success = {
-        At: StartedAt,
-        Snapshot: snapshot,
-        Bytes: bytes,
-        ...(pausedMs !== undefined && { PausedMs: pausedMs }),
-        ...(warning !== undefined && { Warning: warning }),
-      };
-      const state = afterSuccess(volume.Backup, success, clock.now());
-      return { ...volume, Backup: afterCheck(state, check, StartedAt) };
-    },
+    error,
+    change: (volume) => ({
+      ...volume,
+      Backup: stateAfter(volume, operation, result, run.context.clock.now(), lostHost),
+    }),
   });
+  if (error !== undefined) throw new ShoalError('failed-precondition', error);
+}
+
+function failures(volumes: readonly Volume[], reason: unknown): FailedVolume[] {
+  return volumes.map(({ Spec }) => ({ name: Spec.Name, error: messageOf(reason) }));
+}
+
+/** Saves what can be saved, and adds each outcome to `result`. Throws only if the run can't continue. */
+async function save(run: Run, nodeId: NodeId, result: BackupResult): Promise<void> {
+  const { view } = run;
+  const readable: Volume[] = [];
+  for (const volume of run.volumes().sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name))) {
+    const refusal = refusalOfSource(view, volume);
+    if (refusal) result.failed.push(...failures([volume], refusal));
+    else readable.push(volume);
+  }
+  if (!readable[0]) return;
+  const service = backupServiceOf(view, readable[0]);
+  const labels = service?.Spec.Labels ?? {};
+  const command = serviceOption(labels, 'backup.dump');
+  let dumped: Volume[] = [];
+  for (const user of servicesSavedWith(view, readable)) {
+    const image = user.Spec.TaskTemplate.ContainerSpec.Image;
+    const { paths = [] } = await run.request(nodeId, 'image-volumes', { image });
+    result.unsaved.push(...unsavedMounts(view, user, { imageVolumes: paths }));
+    if (command !== undefined) dumped = readable.filter(({ Spec }) => isDumped(view, user, Spec.Name, paths));
+  }
+  const files = readable.filter((volume) => !dumped.includes(volume));
+  const savePart = async (volumes: Volume[], method: () => BackupMethod, others: readonly string[]) => {
+    const { saved, failed = [] } = await attempt(run, volumes, () => ({
+      ...backupRequest(run, volumes, method()),
+      together: others,
+    }));
+    result.saved.push(...saved);
+    result.failed.push(...failed);
+  };
+  // The dump comes first, so that the files to which its rows refer are saved too.
+  if (service && command !== undefined) {
+    const method = () => dumpMethod(view, readable[0]!, service, command);
+    if (dumped.length > 0)
+      await savePart(
+        dumped,
+        method,
+        files.map(({ Spec }) => Spec.Name),
+      );
+    else result.dump = await saveDumpApart(run, readable[0], service, method);
+  }
+  const mode = serviceOption(labels, 'backup.mode');
+  const method = mode === 'live' ? { mode } : { mode, maxPauseMs: serviceOption(labels, 'backup.maxPause') };
+  if (files.length > 0)
+    await savePart(
+      files,
+      () => method,
+      result.saved.map(({ name }) => name),
+    );
+}
+
+/** Sends one request, whose failure doesn't keep the next request from being sent. */
+async function attempt(
+  run: Run,
+  volumes: readonly Volume[],
+  request: () => BackupRequest,
+): Promise<VolumeResponseOf<'backup'>> {
+  try {
+    const { NodeID } = volumes[0]!;
+    const { saved, failed } = await ask(run, NodeID, 'backup', request);
+    const reported = volumes.map(({ Spec: { Name: name } }) => {
+      const { error = 'the node did not report a snapshot' } =
+        failed?.find((other) => other.name === name) ?? {};
+      return (
+        saved.find((other) => other.name === name) ?? {
+          name,
+          error: `on node ${run.nodeName(NodeID)}: ${error}`,
+        }
+      );
+    });
+    return {
+      saved: reported.filter((volume) => 'snapshot' in volume),
+      failed: reported.filter((volume) => 'error' in volume),
+    };
+  } catch (error) {
+    if (run.signal.aborted || isShoalError(error, 'unavailable')) throw error;
+    return { saved: [], failed: failures(volumes, error) };
+  }
+}
+
+/** Saves a dump that stands for no volume in a repository of its own, where it displaces no files. The node stages it beside `volume`. */
+async function saveDumpApart(
+  run: Run,
+  volume: Volume,
+  service: Service,
+  method: () => BackupMethod,
+): Promise<SavedVolume | FailedVolume> {
+  const { slot } = usersOf(run.view, volume.Spec.Name).find((user) => user.service.ID === service.ID) ?? {};
+  const name = [service.Spec.Name, slot ?? [], 'dump'].flat().join('.');
+  // An older agent stores the dump in the volume's repository.
+  const isApart = hasCapability(
+    run.view.get('node', volume.NodeID)?.Description.Engine.Labels ?? {},
+    'dump-repositories',
+  );
+  const {
+    saved: [dump],
+    failed: [failure] = [],
+  } = await attempt(run, [volume], () => {
+    const request = backupRequest(run, [volume], method());
+    const source = request.volumes[0]!;
+    const upkeep = { check: source.upkeep?.check, lastGood: volume.Backup?.LastSuccess?.Dump?.Snapshot };
+    return {
+      ...request,
+      run: `${run.id}-dump`,
+      volumes: [isApart ? { ...source, repository: name, upkeep } : source],
+    };
+  });
+  const error = failure?.error ?? dump?.check?.damage;
+  return error === undefined ? { ...dump!, ...(isApart && { name }) } : { name, error };
 }
 
 /** Retries the request while the node is unreachable, but not when the node reports that a step timed out. */
@@ -76,13 +194,13 @@ export function ask<Kind extends 'backup' | 'restore'>(
   );
 }
 
-function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
+function backupRequest(run: Run, volumes: readonly Volume[], method: BackupMethod): BackupRequest {
   const { view } = run;
-  const volumes = run.volumes();
   const first = volumes[0]!;
-  const refusal = volumes.map((volume) => refusalOfSource(view, volume)).find(Boolean);
+  const node = view.get('node', first.NodeID);
+  const refusal = node && refusalOfHost(node);
   if (refusal) throw new ShoalError('failed-precondition', refusal);
-  const service = backupServiceOf(view, first);
+  const labels = backupServiceOf(view, first)?.Spec.Labels ?? {};
   const checks = checkScheduleOf(view.cluster()?.Spec.Labels);
   return {
     access: backupCredentials(view).access,
@@ -101,8 +219,10 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     paused: [...new Set(volumes.flatMap(({ Spec }) => namesPlacedWith(view, Spec.Name)))].filter(
       (name) => !isSlotPin(name),
     ),
-    method: methodOf(view, first, service),
-    retention: serviceOption(service?.Spec.Labels ?? {}, 'backup.keep'),
+    method,
+    // After `compose down`, nothing says how many snapshots the project wants to keep.
+    retention: usersOf(view, first.Spec.Name).length > 0 ? serviceOption(labels, 'backup.keep') : {},
+    mayFailPartly: true,
     lostHosts: lostHosts(view, first.Backup),
   };
 }
@@ -114,20 +234,14 @@ function keptSnapshots(view: View, { Spec }: Volume): { kept?: string[] } {
   return kept.length > 0 ? { kept } : {};
 }
 
-function methodOf(view: View, volume: Volume, service: Service | undefined): BackupMethod {
-  const labels = service?.Spec.Labels ?? {};
-  const command = serviceOption(labels, 'backup.dump');
-  if (command === undefined) {
-    const mode = serviceOption(labels, 'backup.mode');
-    return mode === 'live' ? { mode } : { mode, maxPauseMs: serviceOption(labels, 'backup.maxPause') };
-  }
+function dumpMethod(view: View, volume: Volume, service: Service, command: string): BackupMethod {
   const task = liveTasksOf(view, volume).find(
-    ({ ServiceID, Status }) => ServiceID === service?.ID && Status.State === 'running',
+    ({ ServiceID, Status }) => ServiceID === service.ID && Status.State === 'running',
   );
   const containerId = task?.Status.ContainerStatus?.ContainerID;
-  if (containerId) return { mode: 'dump', command, containerId };
+  if (containerId) return { mode: 'dump', command: withCheckedPipes(command), containerId };
   throw new ShoalError(
     'failed-precondition',
-    `service ${service?.Spec.Name} has no running task for its dump command`,
+    `service ${service.Spec.Name} has no running task for its dump command`,
   );
 }

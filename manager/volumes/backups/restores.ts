@@ -20,6 +20,7 @@ import { pullImage } from '../operations/move.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
 import { type DataSource, replaceData, targetOf } from '../operations/replace-data.ts';
 import { ask } from './backups.ts';
+import { withCheckedPipes } from './checked-pipes.ts';
 import { loadAssignment } from './load-assignment.ts';
 
 type Run = OperationRun<RestoreOperation>;
@@ -65,10 +66,14 @@ async function storeDamage({ view, context }: Run, name: string, damage: string)
   await context.propose(withBackupState(view, name, state));
 }
 
-/** All volumes of the operation are restored from the same dump, which is downloaded into a separate staging volume. */
-function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation['Load']>): DataSource {
+/** The dump is downloaded into a separate staging volume. The volumes that it doesn't stand for get their files first. */
+function loadedDump(
+  run: Run,
+  { ServiceID, Slot, Volumes }: NonNullable<RestoreOperation['Load']>,
+): DataSource {
   const { Target, Snapshots } = run.operation;
-  const { From, ID, Bytes } = Snapshots[0]!;
+  const isLoaded = (name: string) => Volumes?.includes(name) ?? true;
+  const { From, To, ID, Bytes } = Snapshots.find((snapshot) => isLoaded(snapshot.To))!;
   const dump = stagingName(run.id, asId<VolumeId>('dump'));
   const loader = () => {
     const service = run.view.get('service', ServiceID);
@@ -77,12 +82,13 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
     throw new ShoalError('failed-precondition', 'the service or its label shoal.backup.load was removed');
   };
   return {
-    async fill(volume) {
-      if (volume.Spec.Name !== From) return;
+    async fill(volume, staging) {
+      if (!isLoaded(volume.Spec.Name)) return download(run, volume, staging);
+      if (volume.Spec.Name !== To) return;
       await pullImage(run, Target, loader().service);
       // The loaded database needs at least as much disk space as the dump, so twice the dump's size must be free.
       await run.request(Target, 'create-staging', {
-        name: From,
+        name: To,
         staging: dump,
         labels: {},
         freeBytes: 2 * Bytes,
@@ -93,15 +99,17 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
       const { service, command } = loader();
       const target = targetOf(run);
       const mounts = volumeMountsOf(service.Spec, service.ID);
+      const staged = run.volumes().map(({ ID, Spec: { Name } }) => ({
+        name: Name,
+        staging: stagingName(run.id, ID),
+        targets: mounts.filter(({ nameIn }) => nameIn(Slot) === Name).map((mount) => mount.target),
+      }));
       const request = {
         assignment: loadAssignment(run.view, service, Slot, target, run.id),
-        command,
+        command: withCheckedPipes(command),
         dump,
-        volumes: run.volumes().map(({ ID, Spec: { Name } }) => ({
-          name: Name,
-          staging: stagingName(run.id, ID),
-          targets: mounts.filter(({ nameIn }) => nameIn(Slot) === Name).map((mount) => mount.target),
-        })),
+        volumes: staged.filter(({ name }) => isLoaded(name)),
+        restored: staged.filter(({ name }) => !isLoaded(name)),
       };
       try {
         await run.request(Target, 'load-dump', request, {
@@ -111,7 +119,14 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
       } catch (cause) {
         if (!isShoalError(cause) || run.signal.aborted) throw cause;
         const inspect = `shoal volume restore ${From} ${shortId(ID)} --as ${From}_dump`;
-        const message = `${cause.message}. Nothing was replaced. Correct the cause, which may be the label shoal.backup.load of service ${service.Spec.Name}, and restore again. To get the dump as a file, run "${inspect}"`;
+        const others = mounts
+          .filter(({ isWritable, nameIn }) => isWritable && !staged.some(({ name }) => name === nameIn(Slot)))
+          .flatMap(({ nameIn }) => volumeNamed(run.view, nameIn(Slot))?.Spec.Name ?? []);
+        const readOnly =
+          others.length > 0
+            ? ` During the load, ${others.join(', ')} was read-only; if it belongs to the database, add --with NAME.`
+            : '';
+        const message = `${cause.message}. Nothing was replaced.${readOnly} Correct the cause, which may be the label shoal.backup.load of service ${service.Spec.Name}, and restore again. To get the dump as a file, run "${inspect}"`;
         throw new ShoalError(cause.code, message, { cause });
       }
     },

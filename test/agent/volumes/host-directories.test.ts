@@ -180,10 +180,35 @@ describe('a host directory that is used as a volume', () => {
     assert.deepEqual([files(), fs.readdirSync(path)], [replaced, ['new']]);
   });
 
-  it('is refused when the path is a file or contains the daemon’s own directory', async () => {
+  it('can be a single file, which only a file replaces', async () => {
     path = join(path, 'old');
-    await assert.rejects(add(), /is not a directory/);
-    await assert.rejects(stage(true), /is not a directory/);
+    await assert.rejects(add(), /is neither a directory nor/);
+    await add({ mayBeFile: true });
+    await stage();
+    await assert.rejects(
+      daemon().directories.setStagedKind('staging', 'directory'),
+      /is a file, and the new data is a directory/,
+    );
+    await daemon().directories.setStagedKind('staging', 'file');
+    fs.writeFileSync((await daemon().directories.stagedPath('staging'))!, 'restored');
+    await activate(daemon(), name, 'staging', marker);
+    assert.deepEqual(
+      [files(), fs.readFileSync(path, 'utf8')],
+      [['data', 'data/old', 'data/old.old'], 'restored'],
+    );
+    assert.deepEqual(
+      daemon()
+        .directories.list()
+        .map(({ isFile }) => isFile),
+      [true, true],
+    );
+  });
+
+  it('is refused when the path is a pipe or contains the daemon’s own directory', async () => {
+    path = join(path, 'pipe');
+    execFileSync('mkfifo', [path]);
+    await assert.rejects(add({ mayBeFile: true }), /is neither a directory nor a regular file/);
+    await assert.rejects(stage(true), /is neither a directory nor a regular file/);
     path = folder;
     await assert.rejects(stage(true), /belongs to the system/);
   });

@@ -26,6 +26,7 @@ describe('loading a dump', () => {
   /** The results of the next probes. All later probes pass. */
   let probes: number[];
   let events: string[];
+  let onProbe: (() => void) | undefined;
 
   function load(command: string, names = ['data'], mounts: object[] = []) {
     const execs: { command: readonly string[]; stdin: boolean; exitCode?: number }[] = [];
@@ -47,6 +48,7 @@ describe('loading a dump', () => {
           const readable = new PassThrough();
           events.push(exec.stdin ? 'load' : exec.command[0] === 'healthy' ? 'health' : 'port');
           if (!exec.stdin) {
+            onProbe?.();
             exec.exitCode = probes.shift() ?? 0;
             return readable.end();
           }
@@ -105,7 +107,7 @@ describe('loading a dump', () => {
       exposesPorts: true,
       healthCheck: { command: ['healthy'], timeoutMs: 60_000 },
     };
-    [started, probes, events] = [undefined, [], []];
+    [started, probes, events, onProbe] = [undefined, [], [], undefined];
   });
   afterEach(() => rmSync(volumes.root, { recursive: true }));
 
@@ -156,7 +158,10 @@ describe('loading a dump', () => {
   it('fails when a volume would lose files that are not in the dump', async () => {
     await load('cat >table', ['data', 'uploads']);
     writeFileSync(volumes.path('uploads', 'photo'), '');
-    await assert.rejects(load('cat >table', ['data', 'uploads']), /wrote nothing to volume uploads.*--alone/);
+    await assert.rejects(load('cat >table', ['data', 'uploads']), /wrote nothing to volume uploads/);
+    // A server may put files there when it starts.
+    onProbe = () => writeFileSync(volumes.path('new-uploads', '.htaccess'), '');
+    await assert.rejects(load('cat >table', ['data', 'uploads']), /wrote nothing to volume uploads/);
   });
 
   it('does not follow a symlink in place of the dump file', async () => {

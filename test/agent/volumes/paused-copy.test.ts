@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { measureDirectory } from '../../../agent/engine/docker/volume-directory.ts';
-import { stageWithPause } from '../../../agent/volumes/backup/paused-copy.ts';
+import { copyWhileRunning } from '../../../agent/volumes/backup/paused-copy.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { TestRepository } from '../../proto/backup/test-repository.ts';
 
@@ -20,15 +20,14 @@ describe('the local copy of a volume, with 16 MiB free for 20 MB of data', () =>
   function copyOf(files: number): Promise<number> {
     for (let index = 0; index < files; index += 1)
       fs.writeFileSync(join(place.data, String(index)), Buffer.alloc(20e6 / files, 1));
-    const volumes = { measure: () => measureDirectory(place.data), containersUsing: async () => [] };
+    const volumes = { measure: () => measureDirectory(place.data) };
     const context = {
       volumes,
-      engine: { pauses: {} },
       clock: realClock,
       signal: new AbortController().signal,
     };
     const copy = { name: 'db', directory: place.data, staging: place.target };
-    return stageWithPause(context as unknown as Parameters<typeof stageWithPause>[0], [copy], ['db'], 1_000);
+    return copyWhileRunning(context as unknown as Parameters<typeof copyWhileRunning>[0], copy);
   }
 
   it('needs 20 % extra space when the data is in ten files', () =>

@@ -408,6 +408,53 @@ describe('lab: mounts of Compose projects', () => {
     safety.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
   });
 
+  it('single files are backed up by a schedule under `labels`, even while another mount fails, and come back as files', async () => {
+    const shoal = async (...words: string[]) => Object.values(await h1.shoal(...words)).join('');
+    const [notes, counter] = [`${own}/files/notes.db`, `${own}/counter`];
+    await h2.exec(
+      'sh',
+      '-c',
+      `mkdir -p ${own}/files; echo one | tee ${notes} > ${counter}; chown 7:8 ${counter}`,
+    );
+    const more = { restart: 'always', stop_grace_period: '0s', labels: { 'shoal.backup': '@yearly' } };
+    await up(project(`${own}/files`, { app: service(['./notes.db:/notes', `${counter}:/counter`], more) }));
+    const [relative = '', absolute = ''] = await waitFor('both records', 20_000, async () => {
+      const rows = await shoal('volume', 'ls', '--filter', 'stack=files');
+      const names = [notes, counter].map(
+        (path) => new RegExp(`^(\\S+) +h2 .* ${path}$`, 'm').exec(rows)?.[1],
+      );
+      return names.every(Boolean) && names;
+    });
+    assert.match(await shoal('volume', 'inspect', relative), /"Text": "@yearly"/);
+    assert.match(await shoal('volume', 'backup', relative), /is saved.*paused.*is saved/s);
+    await inTask('files_app', 'echo two | tee /notes /counter');
+    await shoal('volume', 'restore', '--force', relative, '--with', absolute);
+    safety.deepEqual(await inTasks('files_app', 'cat /notes /counter; stat -c %u:%g /counter'), [
+      'h2 one\none\n7:8',
+    ]);
+    await assert.rejects(
+      shoal('volume', 'move', relative, 'h1', '--with', absolute),
+      /is a single file, which can't be moved/,
+    );
+
+    await shoal('service', 'update', '-d', '--backup-mode', 'live', 'files_app');
+    await inTask('files_app', 'echo three > /counter');
+    await h2.exec('rm', notes);
+    await safety.rejects(
+      shoal('volume', 'backup', absolute),
+      ({ stdout, stderr }: Record<'stdout' | 'stderr', string>) =>
+        stdout.startsWith(`Volume ${absolute} is saved`) && stderr.includes(`${relative} could not be saved`),
+    );
+    await shoal('volume', 'restore', absolute, '--as', 'trial');
+    safety.equal(
+      fs.readFileSync(`${dirname(h2.dataDir)}/docker/volumes/trial/_data/counter`, 'utf8'),
+      'three\n',
+    );
+    await shoal('volume', 'restore', '--force', '--alone', relative);
+    safety.deepEqual(await inTasks('files_app', 'cat /notes'), ['h2 one']);
+    await down('files');
+  });
+
   it('a service that mounts an absolute path runs on the node that has or creates the path, and does not move while that node is down', async () => {
     await h2.exec('sh', '-c', `mkdir ${own}/media && echo film > ${own}/media/film`);
     const directory = project(`${own}/paths`, {

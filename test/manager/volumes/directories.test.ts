@@ -1,7 +1,6 @@
 /** Tests the host directories that Compose projects bind-mount: their records, services, drains, warnings and access rules. */
 
 import assert from 'node:assert/strict';
-import type { ManagedCluster } from '../../../manager/api/api-host.ts';
 import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
 import {
   evictionsFromMissing,
@@ -61,7 +60,7 @@ describe('host directories that a Compose project mounts in place', () => {
       assert.deepEqual(world.running('app'), [task]);
     });
 
-  it('recording a directory removes the service’s node pin, but a service that mounts a single file stays pinned', () => {
+  it('recording a directory removes the service’s node pin, but a service whose path is not reported stays pinned', () => {
     const world = worldWith([bind(Path)], sticky, 2);
     world.add('cron', [bind('/srv/app.db')], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') });
     const names = () =>
@@ -145,25 +144,30 @@ describe('host directories that a Compose project mounts in place', () => {
       assert.deepEqual([unsaved(other), backupServiceOf(other.store, other.volume(name)!)], [[], undefined]);
     });
 
+    it('a schedule backs up a single file', () => {
+      const world = worldWith([inPlace(name, '/srv', 'app.db')], daily);
+      world.has('n1', { Name: name, Path: '/srv/app.db', IsFile: true }).run();
+      assert.deepEqual(
+        [unsaved(world, world.now + 60_000), backupServiceOf(world.store, world.volume(name)!)?.Spec.Name],
+        [[], 'app'],
+      );
+    });
+
     it('each mount that a schedule does not back up is reported', () => {
       const nfs = mount('share', {
         VolumeOptions: { DriverConfig: { Name: 'local', Options: { type: 'nfs' } } },
       });
-      const mounts = [
-        inPlace(name, '/srv', 'app.db'),
-        nfs,
-        mount('', { Target: '/cache' }),
-        bind('/etc/localtime'),
-        bind('/srv/log'),
-      ];
+      const mounts = [nfs, mount('', { Target: '/cache' }), bind('/etc/localtime'), bind('/srv/log')];
       const world = worldWith(mounts, daily);
       const known = [
-        '/srv/app.db is a single file',
         'volume share uses a volume driver or a network server',
         'the volume at /cache has no name',
       ];
       assert.deepEqual(unsaved(world), known);
-      assert.match(unsaved(world, world.now + 60_000)[3]!, /^\/srv\/log is a single file, or/);
+      assert.match(
+        unsaved(world, world.now + 60_000)[2]!,
+        /has not reported a directory or a regular file at \/srv\/log$/,
+      );
     });
 
     it('a directory is reported when a manager or node is too old to back it up', () => {
@@ -251,7 +255,7 @@ describe('host directories that a Compose project mounts in place', () => {
     }
   });
 
-  it('a deploy warns about mounts that a backup schedule omits, including volumes that only the image declares', async () => {
+  it('a deploy warns about mounts that a backup schedule omits', async () => {
     const stacks = await TwoStacks.start();
     const api = stacks.local;
     try {
@@ -261,15 +265,13 @@ describe('host directories that a Compose project mounts in place', () => {
       host.apply([
         { op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } },
       ]);
-      const request = async () => ({ paths: ['/db', '/logs', '/cache'] });
-      Object.assign((host.membership() as { cluster: ManagedCluster }).cluster.volumeHosts, { request });
       const flags =
-        '--backup @daily --backup-exclude /cache --mount src=db,dst=/db --mount type=bind,src=/srv/a,dst=/a';
+        '--backup @daily --mount src=db,dst=/db --mount type=bind,src=/srv/a,dst=/a --volume-sticky false';
       const create = `service create -d --no-resolve-image --name db ${flags} db:1`.split(' ');
       const { stderr } = await runShoal(['-H', `unix://${api.socketPath}`, ...create]);
       assert.deepEqual(stderr.match(/(?<=backup schedule, but ).*?(?=, so it)/g), [
-        '/srv/a is a bind mount that "shoal compose up" did not deploy',
-        'the VOLUME /logs of its image has no name',
+        'volume db is not recorded on one node',
+        '/srv/a is not tied to one node',
       ]);
     } finally {
       await stacks.close();

@@ -69,6 +69,7 @@ describe('options for backups', () => {
     [{ 'shoal.backup.load': ' ' }, /must be a shell command that reads the dump/],
     [{ 'shoal.backup.dump': 'x', 'shoal.backup.mode': 'live' }, /mode has no effect with a dump command/],
     [{ 'shoal.backup.mode': 'live', 'shoal.backup.max-pause': '1s' }, /max-pause has no effect/],
+    [{ 'shoal.backup.dump-of': '/db' }, /dump-of has no effect without a dump command/],
     [{ 'shoal.backup.timezone': 'UTC' }, /timezone has no effect without a schedule/],
   ];
   for (const [labels, message] of wrongOptions) {

@@ -10,7 +10,7 @@ import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { volumeRepository } from '../../../../proto/backup/restic.ts';
 import type { Snapshot } from '../../../../proto/backup/snapshot-tags.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
-import type { ClusterNode } from '../../../../proto/objects/objects.ts';
+import { type ClusterNode, stackLabel } from '../../../../proto/objects/objects.ts';
 import { isS3Target } from '../../../../proto/options/backup-options.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
@@ -22,7 +22,7 @@ import {
   startBackup,
   volumesSavedWith,
 } from '../../../model/volumes/backup-policy.ts';
-import { refusalOfHost } from '../../../model/volumes/operations.ts';
+import { refusalOfHost, refusalOfSource } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
@@ -41,6 +41,7 @@ import { requireSources } from './moves.ts';
 import {
   chosenSnapshot,
   defaultTarget,
+  namesOfDump,
   namesRestoredWith,
   nodeForSnapshots,
   type Restored,
@@ -87,9 +88,12 @@ async function backUp(host: ApiHost, cluster: ManagedCluster, request: Request):
   const volume = lookupVolume(store, pathParameter(request, 'name'));
   volumeRepository(volume.Spec.Name);
   backupSettings(store);
-  const volumes = volumesSavedWith(store, volume);
+  const { caller } = scopeOf(request);
+  const volumes = volumesSavedWith(store, volume).filter(
+    ({ ID, Spec }) => ID === volume.ID || hasStack(caller, Spec.Labels[stackLabel]),
+  );
   for (const one of volumes) requireNoOperation(one);
-  requireSources(store, volumes);
+  if (volumes.every((other) => refusalOfSource(store, other))) requireSources(store, volumes);
   const check = requestedCheck(store, query(request, 'check'));
   const refusal = check && refusalOfCheck(store, volume);
   if (refusal) refuse(refusal);
@@ -145,10 +149,15 @@ async function prepareRestore(host: ApiHost, request: Request) {
   const snapshot = chosenSnapshot(from, saved.get(from)!, wanted.Snapshot, where);
   const restored: Restored[] = [{ from, to, snapshot }];
   const others = namesRestoredWith(store, from, snapshot, { target, named: wanted.With });
+  const dumped = namesOfDump(store, to, wanted.With);
   for (const name of wanted.Alone || to !== from ? [] : others) {
     saved.set(name, await snapshotsOf(host, request, name, target));
-    restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, saved.get(name)!, snapshot) });
+    const own = snapshotOfRun(name, saved.get(name)!, snapshot);
+    // 0.6.0 saved a dump for each volume of its service, even for a volume with uploads.
+    if (own.mode !== 'dump' || dumped.includes(name)) restored.push({ from: name, to: name, snapshot: own });
   }
+  if (snapshot.mode === 'dump' && to !== from && !wanted.Alone)
+    restored.push(...dumped.filter((name) => name !== to).map((name) => ({ from, to: name, snapshot })));
   const names = restored.map((one) => one.to);
   const otherwise = `, or add --alone to restore only ${to}`;
   requireNamedDirectories(store, request, { names, named: [to, ...wanted.With] }, otherwise);
@@ -167,17 +176,18 @@ async function prepareRestore(host: ApiHost, request: Request) {
 
 async function restore(host: ApiHost, request: Request): Promise<RestoreVolumeResponse> {
   const { cluster, target, snapshot, restored, start, intent } = await prepareRestore(host, request);
-  const ID = await retryOnConflict(async () => {
+  const { ID, Load } = await retryOnConflict(async () => {
     requireShownPlan(request, intent);
-    const { id, changes } = start();
+    const { operation, changes } = start();
     await commit(cluster, changes);
-    return id;
+    return operation;
   });
   return {
     ID,
     Node: nodeName(target),
     Volumes: restored.map((one) => one.to),
     Snapshot: listedSnapshot(snapshot),
+    ...(Load && { IsLoaded: true }),
     LeftOut: snapshot.together.filter((name) => !restored.some((one) => one.from === name)),
   };
 }

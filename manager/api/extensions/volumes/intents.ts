@@ -10,6 +10,7 @@ import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData, keptAs } from '../../../model/volumes/operations.ts';
 import { isMember, isSwap } from '../../../model/volumes/pairs.ts';
+import { usersOf } from '../../../model/volumes/users.ts';
 import { about, type Intent } from '../../http/plans.ts';
 
 function identityOf(volume: Volume | undefined) {
@@ -99,7 +100,8 @@ export function volumeRestore(
   const effects = [
     ...restored.map(({ from, to, snapshot }) => {
       const recorded = volumeNamed(view, to);
-      const dump = from === to ? 'the loaded dump of ' : `the file "${dumpFile}" from `;
+      const dump =
+        from === to || usersOf(view, to).length > 0 ? 'the loaded dump of ' : `the file "${dumpFile}" from `;
       const data = `${snapshot.mode === 'dump' ? dump : ''}snapshot ${shortId(snapshot.id)}`;
       if (!recorded && nodesWithData(view, to).length === 0)
         return `Creates volume ${to} on node ${node} with ${data}.`;

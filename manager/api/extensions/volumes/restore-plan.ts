@@ -3,7 +3,7 @@ import type { RestoreVolumeRequest } from '../../../../proto/api/backups.ts';
 import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/backup/snapshot-tags.ts';
 import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
-import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -13,12 +13,12 @@ import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
 import { requireFeatureVersion } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
-import { backupServiceOf } from '../../../model/volumes/backup-policy.ts';
+import { isDumped } from '../../../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, nodesWithData } from '../../../model/volumes/copies.ts';
 import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
 import { mountedPath, newVolume } from '../../../model/volumes/records.ts';
-import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith, usersOf, type VolumeUser } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
 import { refuse, requireNoOperation } from './volume-lookup.ts';
 
@@ -101,36 +101,64 @@ export function requireObviousChoice(
   );
 }
 
+/** Returns the service that would load a dump into the volume. A service of another stack never gets to read the dump. */
+function loadingUserOf(view: View, name: string): VolumeUser | undefined {
+  const stack = stackOfVolume(view, name);
+  const writers = boundUsersOf(view, name).filter(
+    ({ service, isWritable }) => isWritable && (!stack || service.Spec.Labels[stackLabel] === stack),
+  );
+  return (
+    writers.find(({ service }) => serviceOption(service.Spec.Labels, 'backup.load') !== undefined) ??
+    writers[0]
+  );
+}
+
+/** Returns the volumes beside `name` into which a dump may be loaded: those that the service's label or the user has named. */
+export function namesOfDump(view: View, name: string, named: readonly string[]): string[] {
+  return namesPlacedWith(view, name).filter((other) => {
+    const { service } = loadingUserOf(view, other) ?? {};
+    if (!service || !usersOf(view, name).some((user) => user.service.ID === service.ID)) return false;
+    return named.includes(other) || isDumped(view, service, other);
+  });
+}
+
 /**
- * Returns the service that loads the snapshot's dump into `volume`; undefined when the snapshot's files are restored. Replacing a
- * database's files with a dump file would leave the database without its data.
+ * Returns the service that loads the dump among `restored`; undefined when only files are restored. A dump becomes a file only in a volume without
+ * data and services, because that file must never take the place of a database.
  */
 function loaderOf(
   view: View,
-  { from, to, snapshot }: Restored,
-  volume: Volume,
+  restored: readonly Restored[],
+  replaced: readonly string[],
   target: ClusterNode,
 ): RestoreOperation['Load'] {
-  if (snapshot.mode !== 'dump' || from !== to) return undefined;
-  const users = boundUsersOf(view, to);
-  const service = backupServiceOf(view, volume) ?? users.find(({ isWritable }) => isWritable)?.service;
+  const dumps = restored.filter(({ snapshot }) => snapshot.mode === 'dump');
+  if (!dumps[0]) return undefined;
+  const { from, to, snapshot } = dumps[0];
+  if (from !== to && usersOf(view, to).length === 0 && !replaced.includes(to)) return undefined;
+  const { service, slot: Slot = 1 } = loadingUserOf(view, to) ?? {};
   const dump = `snapshot ${shortId(snapshot.id)} is the output of a dump command`;
   const asFile = `With "--as NAME", a new volume gets the dump as the file "${dumpFile}"`;
   if (!service)
     refuse(
-      `${dump}, and no service that could load it mounts volume ${to}. Deploy the database with the label shoal.backup.load and with 0 replicas, restore again, and then scale it up. ${asFile}`,
+      `${dump}, and no service that could load it mounts volume ${to}. Name the database's volume with --as, or deploy the database with the label shoal.backup.load and with 0 replicas, restore again, and then scale it up. ${asFile}`,
     );
   const { Name, Labels } = service.Spec;
-  if (service !== backupServiceOf(view, volume) || serviceOption(Labels, 'backup.load') === undefined)
+  if (serviceOption(Labels, 'backup.load') === undefined)
     refuse(
-      `${dump}, and service ${Name} has no label shoal.backup.load with the command that loads it from its standard input. Add the label under "deploy" in the compose file or with a flag, and restore again. For PostgreSQL: "shoal service update --detach --backup-load 'psql -v ON_ERROR_STOP=1 -U postgres' ${Name}". ${asFile}`,
+      `${dump}, and service ${Name} has no label shoal.backup.load with the command that loads it from its standard input. Add the label in the compose file or with a flag, and restore again. For PostgreSQL: "shoal service update --detach --backup-load 'psql -v ON_ERROR_STOP=1 -U postgres' ${Name}". ${asFile}`,
+    );
+  const dumpOf = serviceOption(Labels, 'backup.dumpOf');
+  if (dumpOf.length > 0 && !isDumped(view, service, to))
+    refuse(
+      `${dump}, which stands for ${dumpOf.join(', ')} of service ${Name}, and not for volume ${to}. ${asFile}`,
     );
   requireFeatureVersion(view, 3, 'loading a dump');
   if (!hasCapability(target.Description.Engine.Labels, 'dump-loading'))
     refuse(
       `the shoald of node ${nodeName(target)} can't load dumps: upgrade it to 0.4.0, or choose another node with --node`,
     );
-  return { ServiceID: service.ID, Slot: users.find((user) => user.service === service)?.slot ?? 1 };
+  return { ServiceID: service.ID, Slot, Volumes: dumps.map((volume) => volume.to) };
 }
 
 /**
@@ -165,7 +193,7 @@ export function restoreChanges(
   view: View,
   restored: readonly Restored[],
   { target, isForced, now, newId }: { target: ClusterNode; isForced: boolean; now: number; newId: NewId },
-): { readonly id: string; readonly changes: Change[] } {
+): { readonly operation: RestoreOperation; readonly changes: Change[] } {
   const volumes = restored.map(({ from, to, snapshot }) => {
     const recorded = volumeNamed(view, to);
     if (recorded) requireNoOperation(recorded);
@@ -178,10 +206,10 @@ export function restoreChanges(
     };
     return { volume, isNew: !recorded };
   });
-  const Load = loaderOf(view, restored[0]!, volumes[0]!.volume, target);
   const replaced = volumes
     .filter(({ volume }) => hasData(view, volume))
     .map(({ volume }) => volume.Spec.Name);
+  const Load = loaderOf(view, restored, replaced, target);
   if (replaced.length > 0 && !isForced) {
     const subject =
       replaced.length === 1
@@ -220,7 +248,7 @@ export function restoreChanges(
       object: { ...volume, Operation },
     }),
   );
-  return { id: Operation.ID, changes };
+  return { operation: Operation, changes };
 }
 
 /** A node that is down may still have data newer than the snapshot. A node that was removed or has lost the volume has no data. */

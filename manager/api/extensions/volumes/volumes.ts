@@ -142,7 +142,7 @@ async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, 
   if (refusal) refuse(refusal);
   const directory = { name, path: volume.Path, labels: volume.Spec.Labels };
   await volumeHosts
-    .request(node.ID, 'add-directory', { ...directory, contents: isEmpty ? 'none' : 'data' })
+    .request(node.ID, 'add-directory', { ...directory, contents: isEmpty ? 'none' : 'data', mayBeFile: true })
     .catch((cause: ShoalError) => {
       throw new ShoalError(cause.code, `on node ${nodeName(node)}: ${cause.message}`, { cause });
     });

@@ -12,7 +12,7 @@ import { capabilitiesLabel } from '../../../../../proto/options/agent-capabiliti
 import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
 import { base64, labelsOf, succeeds, TwoStacks } from '../../access/two-stacks.ts';
 import type { Answer, TestApi } from '../../host.ts';
-import { TestVolumes } from './test-volumes.ts';
+import { mountingSpec, TestVolumes, volumeMount } from './test-volumes.ts';
 
 function snapshot(id: string, stack: string, more: Partial<Snapshot> = {}): Snapshot {
   const facts = { series: '', cluster: 'c', run: id, mode: 'pause', node: 'h1', bytes: 1, together: [] };
@@ -202,6 +202,32 @@ describe('API: backups of volumes', () => {
       assert.equal(cluster.volume('pg').Operation?.Kind, 'backup');
       assert.deepEqual(cluster.volume('wal').Operation, cluster.volume('pg').Operation);
       assert.equal(cluster.volume('shop_data').Backup, undefined);
+    });
+
+    it('refuses services that disagree about a volume, but goes on with those that are stored', async () => {
+      const hourly = { 'shoal.backup': '@hourly' };
+      const longer = { ...hourly, 'shoal.backup.keep': '50' };
+      const create = (name: string, mounts: object[], Labels: object) =>
+        admin.post('/services/create', mountingSpec(name, mounts, { Labels }));
+      for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
+      await cluster.create('db', ['pg', 'wal'], { Labels: hourly });
+      const wal = volumeMount('wal');
+      await refused(
+        create('other', [wal], longer),
+        400,
+        /backups of volume wal, and has other values for shoal.backup.keep\./,
+      );
+      await succeeds(create('reader', [{ ...wal, ReadOnly: true }], longer));
+      await succeeds(create('excluding', [wal], { ...longer, 'shoal.backup.exclude': '/wal' }));
+      await succeeds(create('other', [wal], hourly));
+      const other = () => cluster.host.store.find('service', 'name', 'other')[0]!;
+      const Spec = { ...other().Spec, Labels: longer };
+      cluster.host.apply([{ op: 'update', kind: 'service', object: { ...other(), Spec } }]);
+      const changed = mountingSpec('other', [wal], { Labels: { ...longer, team: 'shop' } });
+      await succeeds(admin.post(`/services/other/update?version=${other().Version.Index}`, changed));
+      reconcile();
+      assert.equal(cluster.volume('wal').Backup?.Schedule?.Text, '@hourly');
+      assert.match((await report()).join(), /other: its backup labels are ignored, because service db also/);
     });
 
     it('does not back up another stack’s volume, and reports each schedule that backs up nothing', async () => {

@@ -145,16 +145,54 @@ describe('API: restores of volumes', () => {
       save('orders', 'aa', 1, { mode: 'dump' });
     });
 
-    it('lets the service load the dump, and writes the dump to a file only with --as', async () => {
+    it('lets the service load the dump, and writes the dump to a file only in a new volume', async () => {
       const { json } = await cluster.create('db', ['orders'], { Labels });
       assert.match(await refusal('orders'), /has data. Add --force/);
       await succeeds(restore('orders', { As: 'copy' }));
       await succeeds(restore('orders', { Force: true }));
       assert.deepEqual(
         [operation('copy').Load, operation('orders').Load],
-        [undefined, { ServiceID: json.ID, Slot: 1 }],
+        [undefined, { ServiceID: json.ID, Slot: 1, Volumes: ['orders'] }],
       );
     });
+
+    it('loads the dump with the service of the volume that --as names, and never replaces data by the dump file', async () => {
+      for (const name of ['staging', 'plain', 'unused']) cluster.record(name, 'h1');
+      const { json } = await cluster.create('staging-db', ['staging'], { Labels });
+      await cluster.create('plain-db', ['plain']);
+      assert.match(
+        await refusal('orders', { As: 'plain', Force: true }),
+        /service plain-db has no label shoal.backup.load/,
+      );
+      assert.match(
+        await refusal('orders', { As: 'unused', Force: true }),
+        /no service that could load it mounts volume unused/,
+      );
+      assert.equal((await succeeds(restore('orders', { As: 'staging', Force: true }))).json.IsLoaded, true);
+      assert.deepEqual(operation('staging').Load, { ServiceID: json.ID, Slot: 1, Volumes: ['staging'] });
+    });
+
+    const named = { 'shoal.backup.dump-of': '/orders' };
+    // 0.6.0 saved the dump for both volumes.
+    for (const [mode, labels, name, body, expected] of [
+      ['pause', named, 'orders', {}, 'orders uploads, loads orders'],
+      ['pause', named, 'uploads', {}, 'uploads orders, loads orders'],
+      ['pause', named, 'uploads', { Alone: true }, 'uploads, loads undefined'],
+      ['dump', {}, 'orders', {}, 'orders, loads orders'],
+      ['dump', named, 'orders', {}, 'orders, loads orders'],
+      ['dump', {}, 'orders', { With: ['uploads'] }, 'orders uploads, loads orders,uploads'],
+      ['dump', named, 'uploads', {}, /stands for \/orders of service db, and not for volume uploads/],
+    ] as const) {
+      it(`beside a second volume in the mode ${mode}: ${name} ${JSON.stringify({ ...labels, ...body })}`, async () => {
+        cluster.record('uploads', 'h1');
+        await cluster.create('db', ['orders', 'uploads'], { Labels: { ...Labels, ...labels } });
+        save('orders', 'bb', 0, { mode: 'dump', run: 'both', together: ['uploads'] });
+        save('uploads', 'cc', 0, { mode, run: 'both', together: ['orders'] });
+        if (expected instanceof RegExp) return assert.match(await refusal(name, { Force: true }), expected);
+        const { json } = await succeeds(restore(name, { Force: true, ...body }));
+        assert.equal(`${json.Volumes.join(' ')}, loads ${operation(name).Load?.Volumes}`, expected);
+      });
+    }
 
     it('allows pulling the service’s built image only on the node that loads the dump', async () => {
       await cluster.create('db', ['orders'], { Labels });

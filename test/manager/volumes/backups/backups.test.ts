@@ -1,0 +1,171 @@
+/** Tests what the leader asks a node to save, and how it reports what is not saved. The node's responses are simulated. */
+import assert from 'node:assert/strict';
+import type { Change } from '../../../../manager/model/change.ts';
+import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
+import { runners } from '../../../../manager/volumes/runners.ts';
+import type { Problem } from '../../../../proto/api/problems.ts';
+import type { BackupRequest } from '../../../../proto/volumes/backup-requests.ts';
+import { waitFor } from '../../../agent/wait.ts';
+import { base64, succeeds } from '../../api/access/two-stacks.ts';
+import { mountingSpec, TestVolumes, volumeMount } from '../../api/extensions/volumes/test-volumes.ts';
+import { TestApi, testTask } from '../../api/host.ts';
+
+const [db, uploads] = [volumeMount('db'), volumeMount('uploads')];
+const dump = { 'shoal.backup.dump': 'pg_dump' };
+const withOptions = (Options: object) =>
+  volumeMount('other', { VolumeOptions: { DriverConfig: { Name: 'local', Options } } });
+
+describe('a backup of a service’s volumes', () => {
+  let api: TestApi;
+  let cluster: TestVolumes;
+  let operations: VolumeOperations;
+  let requests: BackupRequest[];
+  let imageVolumes: string[];
+  /** The volume that the node can't save. */
+  let broken: string;
+
+  function answer(request: BackupRequest) {
+    requests.push(request);
+    const names = request.volumes.map(({ name }) => name);
+    return {
+      saved: names.filter((name) => name !== broken).map((name) => ({ name, snapshot: 'aa11', bytes: 1 })),
+      failed: [{ name: broken, error: 'the disk is full' }],
+    };
+  }
+
+  /** Returns the backup's error. */
+  async function backUp(): Promise<string | undefined> {
+    await succeeds(api.post('/swarm/volumes/db/backup'));
+    await waitFor(() => !cluster.volume('db').Operation, 10_000);
+    return cluster.volume('db').Outcome?.Error;
+  }
+
+  async function start(mounts: readonly object[], Labels: object = {}): Promise<void> {
+    const { json } = await succeeds(api.post('/services/create', mountingSpec('app', mounts, { Labels })));
+    const { host } = cluster;
+    const task = testTask(host, json.ID, { NodeID: cluster.node('h1').ID });
+    const Status = { ...task.Status, State: 'running', ContainerStatus: { ContainerID: 'c1' } };
+    host.apply([{ op: 'create', kind: 'task', object: { ...task, Status } } as Change]);
+  }
+
+  const asked = () =>
+    requests
+      .map(
+        ({ method, volumes }) =>
+          `${method.mode} ${volumes.map(({ name, repository }) => repository ?? name)}`,
+      )
+      .join('; ');
+
+  beforeEach(async () => {
+    api = await TestApi.start();
+    cluster = new TestVolumes(api);
+    [requests, imageVolumes, broken] = [[], [], ''];
+    const { host } = cluster;
+    const { store, clock, random, log, nodeId } = host;
+    await succeeds(api.post('/secrets/create', { Name: 'backup', Data: base64('RESTIC_PASSWORD=hunter2') }));
+    const object = store.cluster()!;
+    const Labels = { 'shoal.backup.target': '/mnt/backups', 'shoal.backup.secret': 'backup' };
+    host.apply([{ op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } }]);
+    for (const name of ['db', 'uploads']) cluster.record(name, 'h1');
+    const membership = host.membership();
+    assert(membership.kind === 'manager');
+    const request = async (_node: string, kind: string, body: BackupRequest) =>
+      kind === 'backup' ? answer(body) : { paths: imageVolumes };
+    const hosts = Object.assign(membership.cluster.volumeHosts, { request });
+    const propose = (changes: readonly Change[]) => membership.cluster.propose(changes);
+    const context = { store, propose, hosts, clock, random, log, selfNodeId: nodeId, members: () => [] };
+    operations = new VolumeOperations(context, runners);
+    store.onCommit((commit) => operations.onCommit(commit));
+  });
+  afterEach(() => {
+    operations.stop();
+    return api.close();
+  });
+
+  const cases: [what: string, mounts: object[], labels: object, asked: string, error?: RegExp][] = [
+    [
+      'a dump of the only volume',
+      [db, { ...uploads, ReadOnly: true }],
+      { ...dump, 'shoal.backup.exclude': '/uploads' },
+      'dump db',
+    ],
+    ['a dump and two volumes', [db, uploads], dump, 'dump app.dump; pause db,uploads'],
+    [
+      'a dump of a named mount',
+      [db, uploads],
+      { ...dump, 'shoal.backup.dump-of': '/db/' },
+      'dump db; pause uploads',
+    ],
+    [
+      'a dump and an excluded mount',
+      [db, uploads],
+      { ...dump, 'shoal.backup.exclude': '/uploads' },
+      'dump app.dump; pause db',
+    ],
+    ['a volume on NFS', [db, withOptions({ type: 'nfs', device: ':/data' })], {}, 'pause db'],
+    ['a volume in memory', [db, withOptions({ type: 'tmpfs', device: 'tmpfs' })], {}, 'pause db'],
+    [
+      'a volume on another disk',
+      [db, withOptions({ type: 'ext4', device: '/dev/sdb' })],
+      {},
+      'pause db',
+      /\/dev\/sdb .*not backed up/,
+    ],
+    [
+      'a bound volume without a record',
+      [db, withOptions({ o: 'bind', device: '/srv/a' })],
+      {},
+      'pause db',
+      /\/srv\/a.*not backed up/,
+    ],
+    [
+      'a path without a record',
+      [db, { Type: 'bind', Source: '/srv/a', Target: '/a' }],
+      {},
+      'pause db',
+      /\/srv\/a.*not backed up/,
+    ],
+    [
+      'an anonymous volume',
+      [db, { Type: 'volume', Target: '/a' }],
+      {},
+      'pause db',
+      /the volume at \/a has no name/,
+    ],
+    [
+      'an excluded anonymous volume',
+      [db, { Type: 'volume', Target: '/a' }],
+      { 'shoal.backup.exclude': '/a' },
+      'pause db',
+    ],
+  ];
+  for (const [what, mounts, labels, expected, error] of cases) {
+    it(`with ${what} asks for "${expected}", and ${error ? 'fails' : 'succeeds'}`, async () => {
+      await start(mounts, labels);
+      assert.match((await backUp()) ?? '', error ?? /^$/);
+      assert.equal(asked(), expected);
+    });
+  }
+
+  it('fails for an image’s VOLUME without a mount, which is then listed as a problem', async () => {
+    imageVolumes = ['/db', '/logs'];
+    await start([db]);
+    assert.match((await backUp()) ?? '', /^in service app, the volume at \/logs has no name/);
+    assert.equal(cluster.volume('db').Backup?.LastSuccess?.Snapshot, 'aa11');
+    const problems = (await api.get('/swarm/problems')).json as Problem[];
+    assert.match(problems.find(({ Kind }) => Kind === 'backup')?.Cause ?? '', /its backup failed.*\/logs/);
+  });
+
+  it('saves the other volumes when one can’t be saved, and names that one', async () => {
+    broken = 'uploads';
+    await start([db, uploads]);
+    assert.equal(await backUp(), 'volume uploads could not be saved: on node h1: the disk is full');
+    const states = ['db', 'uploads'].map((name) => Object.keys(cluster.volume(name).Backup ?? {}));
+    assert.deepEqual(states, [['LastSuccess'], ['LastError']]);
+  });
+
+  it('keeps all snapshots of a volume whose service was removed', async () => {
+    await backUp();
+    assert.deepEqual(requests[0]?.retention, {});
+  });
+});
