@@ -75,7 +75,11 @@ export class Pointers {
   async remove(entry: MirrorEntry): Promise<void> {
     await this.#check(entry);
     this.requireAllWrites(entry.name);
-    await removeEngineVolume(this.#options.engine, entry.name);
+    const { engine, mounts } = this.#options;
+    const { mountPoint, labels = {} } = (await engine.volumes.inspect(entry.name)) ?? {};
+    // After a forced unmount, the engine still unmounts the volume first, which fails without the mount point.
+    if (mountPoint && pointerLabel in labels) await mounts?.ensureMountPoint({ entry, mountPoint });
+    await removeEngineVolume(engine, entry.name);
   }
 
   /** Runs `start` while the engine's mount point shows the mirror, so that the container gets the data even if the engine mounts nothing. */

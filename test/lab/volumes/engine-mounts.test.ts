@@ -84,6 +84,15 @@ describe('lab: the engine’s mount of a replicated volume', function () {
     safety.equal(await sh(`ls ${folder}/mount/_data`), 'rows');
   });
 
+  it('removes the engine’s volume after a forced unmount has removed its mount point', async () => {
+    const holder = await loseMount();
+    await sh(`rm -r ${mountPoint}`);
+    await docker('rm', '-f', holder);
+    await agent('remove');
+    await assert.rejects(docker('volume', 'inspect', name), /no such volume/i);
+    safety.equal(await sh(`ls ${folder}/mount/_data`), 'rows');
+  });
+
   it('removes the second mount of an interrupted start', async () => {
     await agent('exit-in-start', await create());
     assert.equal(await countMounts(), 2);
