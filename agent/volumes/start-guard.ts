@@ -174,7 +174,9 @@ export class StartGuard {
     const { volumes, clock, node } = this.#options;
     const { mirrors } = volumes;
     for (const { name } of mirrors ? namedVolumes(task, node()) : []) {
-      for (let obstacle = await mirrors?.obstacle(name); obstacle; obstacle = await mirrors?.obstacle(name)) {
+      const { epoch } = recordedVolumes(task).find((record) => record.name === name) ?? {};
+      const findObstacle = () => mirrors?.obstacle(name, epoch);
+      for (let obstacle = await findObstacle(); obstacle; obstacle = await findObstacle()) {
         onWait(obstacle);
         await untilAborted(delay(clock, 2 * firstPollMs), signal);
       }

@@ -167,12 +167,14 @@ function volumesToCheck(view: View, task: Task, node: ClusterNode): TaskVolume[]
       const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
       const refusal = refusalOn(view, volume, task.NodeID);
       const mirror = expected ? undefined : newMirrorOn(view, node, volume);
+      const epoch = volume.Pair?.StoredEpochs?.[node.ID];
       return {
         name: Spec.Name,
         id,
         generation,
         ...(expected && { expected }),
         ...(mirror && { mirror }),
+        ...(epoch && { epoch }),
         ...(refusal && { refusal }),
       };
     });

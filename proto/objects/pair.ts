@@ -30,6 +30,14 @@ export interface Pair {
   readonly AddedIn?: number | undefined;
   /** The nodes that were replaced as the secondary since the pair was last current, the latest last. */
   readonly Replaced?: readonly NodeId[] | undefined;
+  /** For each member, the last epoch that it has reported. A member that returns with an earlier epoch was restored from a snapshot. */
+  readonly StoredEpochs?: Readonly<Record<string, number>> | undefined;
+  /** The primary's `Tick` when it began to write alone. */
+  readonly PartedAtTick?: number | undefined;
+  /** Set from a member's boot until DRBD has compared all blocks. With `first`, the pair becomes current only afterwards. */
+  readonly Verification?: 'first' | 'meanwhile' | undefined;
+  /** The former primary, if it gave up its role although the services can't run on the other node. It gets the role back when it is current. */
+  readonly ReturnsTo?: NodeId | undefined;
   /** The size of each mirror, and the free space that its file system keeps. */
   readonly Bytes: number;
   readonly Headroom: number;
@@ -71,6 +79,12 @@ export interface MirrorStatus {
   /** The progress of catching up. */
   readonly Percent?: number | undefined;
   readonly Key?: string | undefined;
+  /** The age of a disconnected mirror's data: a counter in its file system that rises every 2 s while there are writes. 0 means unknown. */
+  readonly Tick?: number | undefined;
+  /** Set when the mirror is known to have lost writes, as on a host that was restored from a snapshot. */
+  readonly IsStale?: true | undefined;
+  /** Set when the pair's `Verification` has found no difference. */
+  readonly IsVerified?: true | undefined;
   /** Why the node can't follow the pair. */
   readonly Error?: string | undefined;
   /** A risk that doesn't keep the node from following the pair. */

@@ -12,6 +12,8 @@ export interface TaskVolume {
   readonly expected?: VolumeEvidence;
   /** Set when a new volume is to be a mirror, which keeps this much space free. */
   readonly mirror?: { readonly headroom: number };
+  /** The node's mirror must have stored this epoch of its pair. Otherwise it is from a snapshot, and doesn't know that yet. */
+  readonly epoch?: number;
   /** Why the task must not start on this node at all. */
   readonly refusal?: string;
 }

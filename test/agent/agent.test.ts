@@ -218,6 +218,8 @@ describe('agent: the life cycle of a task', () => {
       look: async () => ({
         ...{ isPrimary: true, isMounted: true, isFrozen: false, disk: 'up-to-date', bytes: sizes.bytes },
         ...{ link: 'off', peerDisk: 'none', isPeerPrimary: false, unsyncedBytes: 0, key: '' },
+        isVerifying: false,
+        tick: 0,
       }),
       use: async () => ({ freeBytes: sizes.bytes, freeInodeShare: 1 }),
       save: async () => {},

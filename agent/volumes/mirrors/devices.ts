@@ -29,6 +29,8 @@ export interface MirrorEntry {
   readonly term?: number | undefined;
   /** Set when the mirror may have missed writes. After a failed disk, DRBD itself takes such a disk for consistent. */
   readonly isUnproven?: boolean | undefined;
+  /** Set when the mirror is known to have lost writes. It then neither serves nor connects, until it is replaced or a user chooses it. */
+  readonly isStale?: boolean | undefined;
   /** Set when the volume has continued with other data. */
   readonly isReleased?: boolean | undefined;
   /** Set when the mirror has left a pair, perhaps while it was catching up. */
@@ -46,7 +48,11 @@ export interface DeviceState {
   readonly peerDisk: DiskState;
   readonly isPeerPrimary: boolean;
   readonly bytes: number;
+  /** What a resynchronization has yet to copy, or a verification has found to differ. */
   readonly unsyncedBytes: number;
+  readonly isVerifying: boolean;
+  /** The counter of flusher.sh, as the disk has it. It is 0 while the mirror is connected, or if it can't be read. */
+  readonly tick: number;
   readonly isMounted: boolean;
   /** The node's public WireGuard key. */
   readonly key: string;
@@ -64,12 +70,14 @@ export interface FileSystemUse {
  * - `disconnect` freezes a primary only if its peer was up to date.
  * - `promote` needs a connected peer. `promote-alone` does not.
  * - `terminate` sends SIGTERM to the containers that mount the volume, and waits up to `stopGraceMs` for their end. It needs no engine.
+ * - `verify` begins to compare all blocks with the peer's.
  */
 export type DeviceStep =
   | 'create'
   | 'attach'
   | 'connect'
   | 'disconnect'
+  | 'verify'
   | 'promote'
   | 'promote-alone'
   | 'resume'

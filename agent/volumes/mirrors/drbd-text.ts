@@ -205,7 +205,9 @@ const diskStates: Readonly<Record<string, DiskState>> = {
 };
 
 /** Parses the output of `drbdsetup events2 --now --statistics RESOURCE`. Returns undefined when it lists no resource. */
-export function parseDevice(events: string): Omit<DeviceState, 'bytes' | 'isMounted' | 'key'> | undefined {
+export function parseDevice(
+  events: string,
+): Omit<DeviceState, 'bytes' | 'isMounted' | 'key' | 'tick'> | undefined {
   const field = (object: string, name: string) =>
     new RegExp(`^exists ${object} (?:.* )?${name}:(\\S+)`, 'm').exec(events)?.[1] ?? '';
   if (!field('resource', 'name')) return undefined;
@@ -217,7 +219,8 @@ export function parseDevice(events: string): Omit<DeviceState, 'bytes' | 'isMoun
     PausedSyncT: 'target',
   } as const;
   // A verification changes no data.
-  const isEstablished = ['Established', 'VerifyS', 'VerifyT'].includes(replication);
+  const isVerifying = ['VerifyS', 'VerifyT'].includes(replication);
+  const isEstablished = replication === 'Established' || isVerifying;
   const other = ['', 'StandAlone'].includes(connection)
     ? 'off'
     : isEstablished
@@ -231,5 +234,6 @@ export function parseDevice(events: string): Omit<DeviceState, 'bytes' | 'isMoun
     peerDisk: diskStates[field('peer-device', 'peer-disk')] ?? 'none',
     isPeerPrimary: field('connection', 'role') === 'Primary',
     unsyncedBytes: 1024 * Number(field('peer-device', 'out-of-sync')),
+    isVerifying,
   };
 }

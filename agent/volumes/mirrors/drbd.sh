@@ -213,6 +213,8 @@ step_disconnect() {
   sync -d data
 }
 
+step_verify() { drbdsetup verify "$MINOR" --start=0; }
+
 step_promote() { adm primary; }
 
 step_promote_alone() {
@@ -303,8 +305,14 @@ step_delete() {
 }
 
 step_look() {
-  drbdsetup events2 --now --statistics "$RESOURCE"
+  events=$(drbdsetup events2 --now --statistics "$RESOURCE")
+  echo "$events"
   echo "key $(wg show "$TUNNEL" public-key 2>/dev/null)"
+  case $events in
+    *' connection:Connected '* | *' disk:Diskless '*) ;;
+    # The file is overwritten in place, so it can be read without replaying the journal. Its text comes from the peer.
+    *) echo "tick $(debugfs -c -R 'cat /tick' "$FOLDER/data" 2>/dev/null | head -c 15 | tr -cd 0-9)" ;;
+  esac
 }
 
 # Prints the name of the folder's file system if it needs new space to overwrite the data. Not every `stat` knows these names.

@@ -66,7 +66,7 @@ export class Drbd implements MirrorDevices {
 
   async look(entry: MirrorEntry): Promise<DeviceState | undefined> {
     if (!this.#isLoaded()) return undefined;
-    const events = await this.#run('look', entry, namesOfMirror(entry));
+    const events = await this.#run('look', entry, { ...namesOfMirror(entry), FOLDER: entry.folder });
     const device = parseDevice(events);
     if (!device) return undefined;
     if (!this.#warnings.has(entry.id)) void this.#checkReservation(entry);
@@ -79,6 +79,7 @@ export class Drbd implements MirrorDevices {
       bytes: Number(sectors) * sectorBytes,
       isMounted: mounts.includes(` ${drbdMajor}:${minorOf(entry)} `),
       key: /^key (.*)/m.exec(events)?.[1] ?? '',
+      tick: Number(/^tick (\d+)$/m.exec(events)?.[1] ?? 0),
       warning: this.#warnings.get(entry.id),
     };
   }

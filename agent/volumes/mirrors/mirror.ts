@@ -6,6 +6,7 @@ import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type ClockAndLog, type Timer, within } from '../../../proto/runtime/runtime.ts';
 import type { DeviceState, DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
 import {
+  isPeerEqual,
   lacksDisk,
   type MirrorFacts,
   mayServe,
@@ -63,6 +64,7 @@ export class Mirror {
   #failure: { readonly step: Activity; readonly message: string } | undefined;
   /** The pair's epoch when `disconnect` last succeeded. */
   #disconnectedIn: number | undefined;
+  #hasBegunVerifying = false;
   #neededBytes = 0;
   #fileSystemBytes = 0;
   #attachedAtMs = Number.NEGATIVE_INFINITY;
@@ -175,6 +177,7 @@ export class Mirror {
         isEnding,
         wantedBytes,
         fileSystemBytes: this.#fileSystemBytes,
+        hasBegunVerifying: this.#hasBegunVerifying,
       };
       this.#facts = facts;
       const step = decide(facts);
@@ -199,8 +202,11 @@ export class Mirror {
       if (!step && !awaitsTerm) this.#failure = undefined;
       const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
       this.status = { ...status, Inquiry: inquiry, Error: this.error, Warning: device?.warning };
-      // DRBD has no events for the progress of catching up, or for a resize by the peer.
-      const isChanging = status.Percent !== undefined || (device?.isMounted && device.bytes < entry.bytes);
+      // DRBD has no events for the progress of catching up or verifying, or for a resize by the peer.
+      const isChanging =
+        status.Percent !== undefined ||
+        device?.isVerifying ||
+        (device?.isMounted && device.bytes < entry.bytes);
       this.#lookAtMs = step || isChanging ? 0 : clock.monotonicMs() + lookEveryMs;
       return onStatus();
     }
@@ -214,6 +220,8 @@ export class Mirror {
     const { pair } = this.entry;
     const device = await this.#options.devices.look(this.entry);
     if (this.#failure?.step === 'look' || this.#failure?.step === 'save') this.#failure = undefined;
+    // The loss of the peer ends a verification too.
+    if (!pair?.Verification || !device || !isPeerEqual(device)) this.#hasBegunVerifying = false;
     const mustFlush = pair?.Survivor === this.#options.self() && this.#disconnectedIn !== pair.Epoch;
     return mustFlush && device?.link === 'off' && device.disk !== 'none'
       ? { ...device, link: 'connecting' }
@@ -256,6 +264,12 @@ export class Mirror {
     switch (step) {
       case 'prove':
         return this.#store({ ...entry, isUnproven: false });
+      case 'distrust':
+        return this.#store({ ...entry, isStale: true });
+      case 'verify':
+        await run(step);
+        this.#hasBegunVerifying = true;
+        return;
       case 'create':
         await run(step);
         return this.#store({ ...entry, toCreate: undefined });

@@ -17,7 +17,7 @@ import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import { removeEngineVolume } from '../../engine/volume-removal.ts';
 import { dataDirectoryOf, type MirrorDevices, type MirrorEntry, stopGraceMs } from './devices.ts';
 import { Mirror, type MirrorOptions } from './mirror.ts';
-import { firstSize, mayServe, withPair } from './next-step.ts';
+import { firstSize, lacksEpoch, mayServe, withPair } from './next-step.ts';
 import { pairResponse } from './pair-response.ts';
 import { Pointers, type PointersOptions, pointerLabel } from './pointers.ts';
 
@@ -154,14 +154,16 @@ export class Mirrors {
   }
 
   /** Resolves with the reason why containers can't use the mirror yet. If they can, it ensures that the engine's volume points to it. */
-  async obstacle(name: string): Promise<string | undefined> {
+  async obstacle(name: string, epoch?: number): Promise<string | undefined> {
     const mirror = this.#named(name);
     if (!mirror) return undefined;
-    if (mirror.isUsable)
+    const isStale = mirror.entry.isStale || lacksEpoch(mirror.entry, epoch);
+    if (mirror.isUsable && !isStale)
       return this.#inTurn(name, () => this.#pointers.ensure(mirror.entry)).then(() => undefined);
     const isPrimary = mayServe(mirror.entry, this.#self());
     const ofPrimary = diskObstacles[mirror.status?.Disk ?? 'unproven'] ?? 'its copies are being compared';
-    const reason = isPrimary ? ofPrimary : 'this node does not have its primary copy';
+    const ofRole = isPrimary ? ofPrimary : 'this node does not have its primary copy';
+    const reason = isStale ? 'its copy on this node has lost writes' : ofRole;
     return `waiting for volume ${name}: ${mirror.error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
   }
 
@@ -342,6 +344,7 @@ function unpaired(entry: MirrorEntry, fields: Partial<MirrorEntry>): MirrorEntry
     term: undefined,
     addedIn: undefined,
     isReleased: false,
+    isStale: undefined,
     ...fields,
   };
 }

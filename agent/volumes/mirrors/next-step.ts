@@ -12,8 +12,8 @@ const journalBytes = 32 * mebibyte;
 const leastFreeShare = 0.1;
 const growthShare = 0.25;
 
-/** `prove` clears the entry's `isUnproven`. `evict` kills the containers and unmounts, and `terminate` continues with that. */
-export type Step = DeviceStep | 'prove' | 'evict';
+/** `prove` clears the entry's `isUnproven`, and `distrust` sets its `isStale`. `evict` kills the containers and unmounts, and `terminate` continues with that. */
+export type Step = DeviceStep | 'prove' | 'distrust' | 'evict';
 
 export interface MirrorFacts {
   readonly entry: MirrorEntry;
@@ -25,11 +25,13 @@ export interface MirrorFacts {
   readonly wantedBytes: number;
   /** The device's size when the file system was last grown. */
   readonly fileSystemBytes: number;
+  /** Whether the pair's verification has begun, and the mirrors have been connected since. */
+  readonly hasBegunVerifying: boolean;
 }
 
 /** Whether tasks may use the mirror as far as its entry says. */
-export function mayServe({ pair, isReleased }: MirrorEntry, self: NodeId): boolean {
-  return !isReleased && (!pair || (pair.Primary === self && !pair.IsHandover));
+export function mayServe({ pair, isReleased, isStale }: MirrorEntry, self: NodeId): boolean {
+  return !isReleased && !isStale && (!pair || (pair.Primary === self && !pair.IsHandover));
 }
 
 /** A primary whose disk has failed continues on the disk of a current peer, until the peer takes over. */
@@ -45,7 +47,8 @@ export function nextStep(facts: MirrorFacts): Step | undefined {
   const hasFailed = lacksDisk(facts);
   const serves = mayServe(entry, self) && !hasFailed && !isEnding;
   if (device.isPrimary && !serves) {
-    const isOrderly = entry.pair?.Primary === self && !entry.isReleased && !hasFailed && !isEnding;
+    const isOrderly =
+      entry.pair?.Primary === self && !entry.isReleased && !entry.isStale && !hasFailed && !isEnding;
     if (device.isFrozen) return isOrderly ? undefined : 'abort';
     if (!device.isMounted) return 'demote';
     if (!isOrderly) return 'evict';
@@ -54,9 +57,23 @@ export function nextStep(facts: MirrorFacts): Step | undefined {
   if (isEnding) return 'down';
   // The primary disconnects first. If it lost this peer, it would freeze in the middle of its flushes, and DRBD would never end them.
   if (hasFailed) return device.isPeerPrimary && isPeerEqual(device) ? undefined : 'down';
+  if (entry.isStale) return undefined;
   if (entry.isUnproven && isProven(device)) return 'prove';
   if (mayConnect(entry, self)) return 'connect';
-  return (serves ? servingStep(entry, device) : undefined) ?? growthStep(facts, device);
+  return (
+    (serves ? servingStep(entry, device) : undefined) ??
+    growthStep(facts, device) ??
+    verifyingStep(facts, device)
+  );
+}
+
+function verifyingStep(
+  { entry: { pair }, self, hasBegunVerifying }: MirrorFacts,
+  device: DeviceState,
+): Step | undefined {
+  if (pair?.Secondary !== self || !isPeerEqual(device)) return undefined;
+  if (hasBegunVerifying || device.isVerifying) return device.unsyncedBytes > 0 ? 'distrust' : undefined;
+  return pair.Verification ? 'verify' : undefined;
 }
 
 function mustDisconnect({ pair, term, isReleased }: MirrorEntry, self: NodeId): boolean {
@@ -97,12 +114,14 @@ function growthStep(
   if (device.isMounted && fileSystemBytes < device.bytes) return 'grow-file-system';
   const isAlone = !entry.pair || entry.pair.State === 'outdated';
   // On a primary, a resize waits for all writes and blocks all other commands. It would never end if the peer had just died.
-  const canResize = isAlone ? device.isMounted : entry.pair?.Secondary === self && isPeerEqual(device);
+  const canResize = isAlone
+    ? device.isMounted
+    : entry.pair?.Secondary === self && isPeerEqual(device) && !device.isVerifying;
   // A secondary may have reached a size that the pair has given up.
   return device.bytes < Math.min(entry.bytes, wantedBytes) && canResize ? 'grow-device' : undefined;
 }
 
-function isPeerEqual({ link, peerDisk }: DeviceState): boolean {
+export function isPeerEqual({ link, peerDisk }: DeviceState): boolean {
   return link === 'established' && peerDisk === 'up-to-date';
 }
 
@@ -120,19 +139,32 @@ export function withPair(entry: MirrorEntry, pair: Pair, self: NodeId): MirrorEn
   const mayMissWrites = pair.Primary !== self && pair.State !== 'current';
   // A size that could not be reserved may have been given up.
   const bytes = entry.toCreate === 'blank' ? pair.Bytes : entry.bytes;
-  return { ...entry, pair, bytes, headroom: pair.Headroom, isUnproven: entry.isUnproven || mayMissWrites };
+  const next = {
+    ...entry,
+    pair,
+    bytes,
+    headroom: pair.Headroom,
+    isUnproven: entry.isUnproven || mayMissWrites,
+  };
+  return lacksEpoch(entry, pair.StoredEpochs?.[self]) ? { ...next, isStale: true } : next;
 }
 
-export function statusOf({ entry, device, wantedBytes }: MirrorFacts): MirrorStatus {
+/** Whether the entry is from before an epoch that its node has reported. A mirror that has left its pair has forgotten the epoch on purpose. */
+export function lacksEpoch({ pair, wasPaired }: MirrorEntry, epoch = 0): boolean {
+  return pair ? pair.Epoch < epoch : epoch > 0 && !wasPaired;
+}
+
+export function statusOf({ entry, device, wantedBytes, hasBegunVerifying }: MirrorFacts): MirrorStatus {
   const sizes = {
     Bytes: entry.toCreate ? 0 : entry.bytes,
     DeviceBytes: device?.bytes ?? 0,
     WantedBytes: wantedBytes,
   };
   if (!device) return { Pair: entry.pair, Disk: 'failed', Link: 'off', Role: 'idle', ...sizes };
-  const { disk, link, isPrimary, isFrozen, isMounted, bytes, unsyncedBytes, key } = device;
-  const usable = disk === 'up-to-date' && !entry.isUnproven ? 'complete' : 'unproven';
+  const { disk, link, isPrimary, isFrozen, isMounted, bytes, unsyncedBytes, key, tick } = device;
+  const usable = disk === 'up-to-date' && !entry.isUnproven && !entry.isStale ? 'complete' : 'unproven';
   const isSyncing = link === 'source' || link === 'target';
+  const isVerified = hasBegunVerifying && !device.isVerifying && unsyncedBytes === 0;
   return {
     Pair: entry.pair,
     Disk: disk === 'none' ? 'failed' : disk === 'inconsistent' ? 'partial' : usable,
@@ -141,6 +173,9 @@ export function statusOf({ entry, device, wantedBytes }: MirrorFacts): MirrorSta
     ...sizes,
     Percent: isSyncing ? Math.floor(100 * (1 - unsyncedBytes / bytes)) : undefined,
     Key: key,
+    Tick: tick,
+    IsStale: entry.isStale || undefined,
+    IsVerified: isVerified || undefined,
   };
 }
 

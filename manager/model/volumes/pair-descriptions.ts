@@ -6,7 +6,7 @@ import type { Volume } from '../../../proto/objects/objects.ts';
 import { membersOf } from '../../../proto/objects/pair.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { nodeNameById, type View } from '../view.ts';
-import { mirrorOn } from './pairs.ts';
+import { hasGoneBack, mirrorOn } from './pairs.ts';
 
 /** Returns the copies of a replicated volume, with the primary first. */
 export function listedMirrors(view: View, volume: Volume): ListedMirror[] {
@@ -68,6 +68,8 @@ export function pairObstacle(view: View, volume: Volume): string | undefined {
     (view.get('node', pair.Secondary)?.Status.State ?? 'down') === 'down' || !peer || peer.Disk === 'failed';
   if (pair.Inquiry !== undefined && isPeerAway)
     return `the managers may have lost changes of its record, so it waits until node ${second ?? first} has said which copy is current`;
+  if (hasGoneBack(status, peer))
+    return `its copy on node ${first} has lost writes, as happens when a host is restored from a snapshot, and no other copy is known to be current`;
   if (pair.State !== 'outdated' && status.Disk !== 'complete' && isPeerAway)
     return `its copy on node ${first} may have missed writes during a reboot or a disk failure, so it waits for the copy on node ${second}`;
   return status.Error && !pair.IsHandover ? `node ${first} can't mount it: ${status.Error}` : undefined;

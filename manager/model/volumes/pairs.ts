@@ -29,6 +29,16 @@ export function mirrorOn(
   return Marker?.ID === ID && Marker.Generation === Generation ? Mirror : undefined;
 }
 
+/** Whether a mirror's data is from before `laterTick`. A power cut can interrupt the write of a tick, so a difference of one means nothing. */
+export function isBeforeTick(tick = 0, laterTick = 0): boolean {
+  return tick > 0 && tick + 1 < laterTick;
+}
+
+/** Whether a mirror that must have all writes of its peer has lost some. */
+export function hasGoneBack(status: MirrorStatus, peer: MirrorStatus | undefined): boolean {
+  return status.IsStale ?? (status.Disk === 'unproven' && isBeforeTick(status.Tick, peer?.Tick));
+}
+
 export function isMember({ Pair }: Volume, nodeId: NodeId): boolean {
   return Pair !== undefined && membersOf(Pair).includes(nodeId);
 }

@@ -7,6 +7,7 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type LinkEnd, type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import { isRecent } from '../../model/stored-time.ts';
+import { hasGoneBack, isBeforeTick } from '../../model/volumes/pairs.ts';
 
 /** Mirrors that can't connect get a new term only this often. */
 export const reconnectMs = 3_000;
@@ -20,6 +21,8 @@ export const growthLimitMs = 30_000;
 export const handoverLimitMs = 30_000;
 /** The pair is part of every report, so its list of replaced nodes is limited. */
 const rememberedNodes = 16;
+/** DRBD compares a volume of this size in 100 s at its lowest rate. Ticks must vouch for a larger one, which would be unprotected for too long. */
+export const quicklyVerifiedBytes = 2 * 2 ** 30;
 
 export interface PairNode {
   readonly isUp: boolean;
@@ -65,14 +68,26 @@ const transitions: Readonly<Record<Pair['State'] | 'withSurvivor', readonly Tran
     resize,
     failOver,
     continueWithoutLink,
+    keepAttachedCopy,
+    leaveRestoredCopy,
     compareCopies,
+    endVerification,
     releaseSecondary,
     growAlone,
     beginOrCancelHandover,
     swapRoles,
   ],
-  behind: [resize, becomeCurrent, stopCatchingUp, interruptForGrowth, leaveSmallSecondary, connectAgain],
-  outdated: [resize, replaceSecondary, beginCatchingUp],
+  behind: [
+    resize,
+    leaveRestoredCopy,
+    endVerification,
+    becomeCurrent,
+    stopCatchingUp,
+    interruptForGrowth,
+    leaveSmallSecondary,
+    connectAgain,
+  ],
+  outdated: [resize, replaceSecondary, refillSecondary, beginCatchingUp],
 };
 
 export function nextPair(facts: PairFacts): Update {
@@ -105,10 +120,8 @@ function dropSurvivor(scene: Scene): Update {
 
 /** The survivor is complete and has disconnected, so its peer can't complete another write. */
 function confirmSurvivor(scene: Scene): Update {
-  if (survivorOf(scene).report?.Link !== 'off') return undefined;
-  const Primary = scene.pair.Survivor!;
-  const Secondary = membersOf(scene.pair).find((id) => id !== Primary);
-  return { Primary, Secondary, State: 'outdated', Survivor: undefined, IsHandover: undefined };
+  const { report } = survivorOf(scene);
+  return report?.Link === 'off' ? writeAlone(scene.pair, scene.pair.Survivor!, report) : undefined;
 }
 
 // ---------------------------------------------------------------- current
@@ -131,6 +144,13 @@ function continueWithoutLink(scene: Scene): Update {
   return isLinked(scene.primary) ? undefined : continueAlone(scene);
 }
 
+/** DRBD would copy from a primary that has rebooted, although only the secondary is known to have all writes. */
+function keepAttachedCopy(scene: Scene): Update {
+  const { pair, primary, secondary } = scene;
+  const isDue = primary.report?.Disk === 'unproven' && !isLinked(primary) && isComplete(secondary);
+  return isDue ? { Survivor: pair.Secondary, ...returnOfRole(scene) } : undefined;
+}
+
 /** The primary may have missed writes, as after a power cut of both nodes. DRBD finds out which copy is newer. */
 function compareCopies(scene: Scene): Update {
   return isLinked(scene.primary) ? undefined : newTerm(scene);
@@ -145,7 +165,8 @@ function releaseSecondary(scene: Scene): Update {
 function growAlone(scene: Scene): Update {
   const { pair, primary, secondary, now } = scene;
   const hasFailed = !secondary.isUp || secondary.status?.Error !== undefined;
-  const isStuck = hasFailed || !isRecent(pair.ChangedAt, growthLimitMs, now);
+  const isStuck =
+    hasFailed || pair.Verification !== undefined || !isRecent(pair.ChangedAt, growthLimitMs, now);
   return awaitsGrowth(primary) && isStuck ? continueAlone(scene) : undefined;
 }
 
@@ -172,8 +193,8 @@ function swapRoles({ pair, primary, secondary }: Scene): Update {
 // ---------------------------------------------------------------- behind
 
 /** Both nodes must confirm the end of the copying, because a primary that hasn't noticed it would not freeze when it loses its peer. */
-function becomeCurrent({ primary, secondary }: Scene): Update {
-  return isLinked(primary) && isComplete(secondary)
+function becomeCurrent({ pair, primary, secondary }: Scene): Update {
+  return isLinked(primary) && isComplete(secondary) && pair.Verification !== 'first'
     ? { State: 'current', AddedIn: undefined, Replaced: undefined }
     : undefined;
 }
@@ -187,11 +208,11 @@ function stopCatchingUp(scene: Scene): Update {
   return cantWrite || hasNoPeer || spare ? continueAlone(scene) : undefined;
 }
 
-/** DRBD can't resize a device while it catches up. */
+/** DRBD can't resize a device while it catches up or verifies. */
 function interruptForGrowth(scene: Scene): Update {
   const { pair, primary, now } = scene;
-  const mustGrow =
-    awaitsGrowth(primary) && !isLinked(primary) && !isRecent(pair.ChangedAt, growthWaitMs, now);
+  const isBusy = !isLinked(primary) || pair.Verification !== undefined;
+  const mustGrow = awaitsGrowth(primary) && isBusy && !isRecent(pair.ChangedAt, growthWaitMs, now);
   return mustGrow ? continueAlone(scene) : undefined;
 }
 
@@ -219,7 +240,19 @@ function replaceSecondary({ pair, primary, spare }: Scene): Update {
   if (!spare || !servesAlone(primary)) return undefined;
   const earlier = (pair.Replaced ?? []).filter((id) => id !== spare);
   const Replaced = pair.Secondary && [...earlier, pair.Secondary].slice(-rememberedNodes);
-  return { Secondary: spare, AddedIn: pair.Epoch + 1, UnfitSince: undefined, Replaced };
+  return { Secondary: spare, ...blankSecondary(pair), UnfitSince: undefined, Replaced };
+}
+
+/** DRBD would send a restored secondary only what has changed since the mirrors parted, and skip the writes between the snapshot and then. */
+function refillSecondary({ pair, primary, secondary }: Scene): Update {
+  const { report } = secondary;
+  if (!report || !servesAlone(primary)) return undefined;
+  const isOld = hasBooted(pair, report) && isBeforeTick(report.Tick, pair.PartedAtTick);
+  return report.IsStale || isOld ? blankSecondary(pair) : undefined;
+}
+
+function blankSecondary(pair: Pair): Partial<Pair> {
+  return { AddedIn: pair.Epoch + 1, Link: undefined, Verification: undefined };
 }
 
 /** A former primary must have given up its role, and DRBD refuses a peer that is too small. */
@@ -229,7 +262,72 @@ function beginCatchingUp(scene: Scene): Update {
   return secondary.report.Bytes >= reachedBytes(primary.report!) ? newTerm(scene) : undefined;
 }
 
+// ---------------------------------------------------------------- after a boot, which may be from a snapshot
+
+/** Continues on the other copy before DRBD can choose a direction. The restored copy can't write, so no survivor has to disconnect first. */
+function leaveRestoredCopy(scene: Scene): Update {
+  const { pair } = scene;
+  const [primary, secondary] = [scene.primary.report, scene.secondary.report];
+  if (!primary || !secondary) return undefined;
+  const isWhole = ({ Disk, IsStale }: MirrorStatus) =>
+    !IsStale && (Disk === 'complete' || Disk === 'unproven');
+  // A secondary that has yet to catch up has old ticks too.
+  if (
+    (secondary.IsStale || hasBooted(pair, secondary)) &&
+    hasGoneBack(secondary, primary) &&
+    isWhole(primary)
+  )
+    return continueAlone(scene) ?? writeAlone(pair, pair.Primary, primary);
+  // A secondary that is behind has caught up if it has met its peer, or has ticks that the primary wrote in this very epoch.
+  const hasCaughtUp = pair.Verification !== 'first' && (secondary.Disk === 'complete' || !primary.IsStale);
+  if (
+    primary.Role === 'idle' &&
+    hasGoneBack(primary, secondary) &&
+    isWhole(secondary) &&
+    (pair.State === 'current' || hasCaughtUp)
+  )
+    return { ...writeAlone(pair, pair.Secondary!, secondary), ...returnOfRole(scene) };
+  return undefined;
+}
+
+/** Ticks miss a snapshot from the last seconds before the mirrors parted, so every boot is followed by a comparison of all blocks. */
+function verificationFor(pair: Pair, primary: MirrorStatus, secondary: MirrorStatus): Pair['Verification'] {
+  // The secondary runs the verification, which an agent of 0.6.0 can't.
+  if (secondary.Tick === undefined) return undefined;
+  if (pair.Verification === 'first' || !(hasBooted(pair, primary) || hasBooted(pair, secondary)))
+    return pair.Verification;
+  const expected = pair.State === 'outdated' ? pair.PartedAtTick : primary.Tick;
+  const ticksAgree = secondary.Tick > 0 && expected && Math.abs(secondary.Tick - expected) <= 1;
+  return ticksAgree && pair.Bytes > quicklyVerifiedBytes ? 'meanwhile' : 'first';
+}
+
+/** A secondary that finds a difference reports itself as stale instead. */
+function endVerification({ pair, secondary }: Scene): Update {
+  return pair.Verification && secondary.report?.IsVerified ? { Verification: undefined } : undefined;
+}
+
+/** Whether a member has booted since the last term began, which has given it another key. */
+function hasBooted({ Link }: Pair, report: MirrorStatus): boolean {
+  return Link?.Ends.every(({ Key }) => Key !== report.Key) === true;
+}
+
+function returnOfRole({ pair, mayFailOver }: Scene): Partial<Pair> {
+  return { ReturnsTo: mayFailOver ? undefined : pair.Primary };
+}
+
 // ---------------------------------------------------------------- shared changes and conditions
+
+function writeAlone(pair: Pair, Primary: NodeId, { Tick }: MirrorStatus): Partial<Pair> {
+  const Secondary = membersOf(pair).find((id) => id !== Primary);
+  return {
+    Primary,
+    Secondary,
+    State: 'outdated',
+    PartedAtTick: Tick,
+    Survivor: undefined,
+    IsHandover: undefined,
+  };
+}
 
 /** Names the primary as the survivor, unless it may lack writes. */
 function continueAlone({ pair, primary }: Scene): Update {
@@ -238,9 +336,18 @@ function continueAlone({ pair, primary }: Scene): Update {
 
 /** Lets the mirrors connect. */
 function newTerm(scene: Scene): Update {
-  const { pair, primary, secondary } = scene;
-  if (![primary, secondary].every(({ report }) => report?.Key && report.Disk !== 'failed')) return undefined;
-  return { State: 'behind', Link: { Term: pair.Epoch + 1, Ends: endsOf(scene) }, IsHandover: undefined };
+  const { pair } = scene;
+  const [primary, secondary] = [scene.primary.report, scene.secondary.report];
+  if (!primary?.Key || !secondary?.Key || primary.Disk === 'failed' || secondary.Disk === 'failed')
+    return undefined;
+  if (hasGoneBack(primary, secondary) || secondary.IsStale) return undefined;
+  const Link = { Term: pair.Epoch + 1, Ends: endsOf(scene) };
+  return {
+    State: 'behind',
+    Link,
+    Verification: verificationFor(pair, primary, secondary),
+    IsHandover: undefined,
+  };
 }
 
 function endsOf({ pair, primary, secondary }: Scene): LinkEnd[] {

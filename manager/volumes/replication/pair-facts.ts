@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { dataPathAddress } from '../../../proto/networks/nat.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
-import type { Pair } from '../../../proto/objects/pair.ts';
+import { membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
@@ -67,13 +67,13 @@ export function pairFacts(view: View, volume: Volume, pair: Pair, now: number): 
   };
 }
 
-function wantsHandover(view: View, volume: Volume, { Primary, Secondary }: Pair): boolean {
+function wantsHandover(view: View, volume: Volume, { Primary, Secondary, ReturnsTo }: Pair): boolean {
   const { Operation: operation } = volume;
   if (operation) {
     const isSwap = operation.Kind === 'swap' && (operation as { Target?: NodeId }).Target === Secondary;
     return isSwap && Boolean(operation.StopsUsers);
   }
-  if (isEscaping(volume)) return true;
+  if (isEscaping(volume) || (ReturnsTo && ReturnsTo === Secondary)) return true;
   if (isDrained(view, Primary) || startsOnlyOn(view, volume, { other: Secondary, lacking: Primary }))
     return true;
   const leading = leadingVolume(view, volume);
@@ -97,6 +97,7 @@ export function upkeepOf(
   const Headroom = headroomOf(view, volume);
   if (Headroom !== pair.Headroom && !refusalOfHeadroom(view, volume)) return { Headroom };
   if (!pair.Secondary || pair.Survivor) return undefined;
+  if (pair.ReturnsTo && pair.ReturnsTo !== pair.Secondary) return { ReturnsTo: undefined };
   const { isUp, status } = node(pair.Secondary);
   const isStuck = pair.State === 'outdated' && !isRecent(pair.ChangedAt, creationMs, now);
   const isUnfit =
@@ -110,6 +111,16 @@ export function upkeepOf(
   // A failing disk is attached again and again, so the time counts until the copy is in use.
   const isFit = !isUnfit && (pair.State === 'current' || status?.Link === 'lagging');
   return isFit ? { UnfitSince: undefined } : undefined;
+}
+
+/** Returns the pair's `StoredEpochs` with the members' last reports. */
+export function storedEpochs({ pair, node }: PairFacts): Pair['StoredEpochs'] {
+  const epochOf = (id: NodeId) => {
+    const reported = node(id).status?.Pair;
+    const epoch = reported?.ID === pair.ID ? Math.min(reported.Epoch, pair.Epoch) : 0;
+    return Math.max(epoch, pair.StoredEpochs?.[id] ?? 0);
+  };
+  return Object.fromEntries(membersOf(pair).map((id) => [id, epochOf(id)]));
 }
 
 /** Returns the next time at which the pair may change without an event. */

@@ -28,7 +28,14 @@ import { liveTasksOf, namesPlacedWith, volumesPlacedWith } from '../../model/vol
 import { conversionOf } from './conversion.ts';
 import { escapeDeadline, namesAffectedByTask, withNextEscape } from './escape.ts';
 import { nextPair, reconnectMs, recoveredPair } from './next-pair.ts';
-import { mirrorNames, namesAffectedBy, nextDeadline, pairFacts, upkeepOf } from './pair-facts.ts';
+import {
+  mirrorNames,
+  namesAffectedBy,
+  nextDeadline,
+  pairFacts,
+  storedEpochs,
+  upkeepOf,
+} from './pair-facts.ts';
 
 /** A conversion that has failed or was cancelled is started again after this time. */
 const conversionRetryMs = 600_000;
@@ -41,7 +48,8 @@ export function pairReconciler(decide = nextPair, recover = recoveredPair): Reco
     if (pair.Inquiry !== undefined) return afterInquiry(view, volume, pair, now, recover);
     const facts = pairFacts(view, volume, pair, now);
     const update = decide(facts) ?? upkeepOf(view, volume, facts);
-    return update ? withPair(view, volume, pair, update, now) : withNextEscape(view, volume, now);
+    if (!update) return withNextEscape(view, volume, now);
+    return withPair(view, volume, pair, { ...update, StoredEpochs: storedEpochs(facts) }, now);
   }
 
   return {

@@ -88,6 +88,12 @@ export const hostFaults = {
   'cut links to the other hosts': { begin: cutFromOthers(), reactionSeconds: 30, affectsOthers: true },
   'links that only receive': { begin: cutFromOthers('--oneway'), reactionSeconds: 30, affectsOthers: true },
   'power cut': { begin: (host, shop) => shop.powerOff(host), reactionSeconds: 10, weight: 2 },
+  // plan.ts gives this fault a fixed share.
+  'return from a snapshot': {
+    begin: (host, shop) => shop.restoreSnapshot(host),
+    reactionSeconds: 10,
+    weight: 0,
+  },
 } satisfies Record<string, HostFault>;
 
 export type FaultName = keyof typeof hostFaults;

@@ -12,7 +12,7 @@ const usual = [
   'a crash of the primary’s daemon',
   'a primary without daemon and engine',
   'a full disk of the primary',
-  'a power cut of the primary',
+  'a return of the primary from a snapshot',
 ];
 
 const named = process.env.SHOAL_FAULT_NAMES?.split(',') ?? usual;

@@ -1,6 +1,7 @@
 /**
  * Plays a random sequence of SHOAL_FAULTS faults from SHOAL_SEED under an application with two replicated volumes. Each fault meets what the earlier
- * ones have left on the hosts. With SHOAL_PREVIOUS_RELEASE=1, the hosts run the previous release.
+ * ones have left on the hosts. SHOAL_SNAPSHOT_SHARE of the faults are returns from a snapshot.
+ * With SHOAL_PREVIOUS_RELEASE=1, the hosts run the previous release.
  */
 import assert from 'node:assert/strict';
 import { randomSeed } from '../../simulation/effects/random.ts';
@@ -13,6 +14,7 @@ import { installDrbd, Shop, shopMissing } from './shop.ts';
 
 const seed = Number(process.env.SHOAL_SEED ?? randomSeed());
 const faultCount = Number(process.env.SHOAL_FAULTS ?? 20);
+const snapshotShare = Number(process.env.SHOAL_SNAPSHOT_SHARE ?? 0.25);
 const longestOutageSeconds = 45;
 
 async function enableLiveRestore(host: LabHost): Promise<void> {
@@ -42,6 +44,10 @@ describe(`lab: a sequence of faults under an application, with SHOAL_SEED=${seed
     for (const host of withLiveRestore)
       assert.match((await host.engine('info')).stdout, /Live Restore Enabled: true/);
     console.log(`      live-restore: ${withLiveRestore.map(({ name }) => name).join(', ') || 'no host'}`);
+    for (const host of shop.lab.hosts) {
+      await shop.takeSnapshot(host);
+      await allCurrent(shop);
+    }
     player = new Player(shop);
   });
 
@@ -57,7 +63,7 @@ describe(`lab: a sequence of faults under an application, with SHOAL_SEED=${seed
     return shop?.down();
   });
 
-  for (const [at, round] of drawRounds(seed, faultCount).entries()) {
+  for (const [at, round] of drawRounds(seed, faultCount, snapshotShare).entries()) {
     it(`round ${at + 1}: ${describeRound(round)}`, async () => {
       const { outagesMs, hasLostFlush } = await player.play(round).catch((error: unknown) => {
         // The sequence continues after an outage that was only too long.

@@ -22,6 +22,21 @@ const powerCut =
     await shop.powerOn(...hosts);
   };
 
+/** DRBD by itself would not send the restored copy what was written between the snapshot and the power cut. */
+const returnFromSnapshot = (victim: Victim) => async (shop: Shop) => {
+  const host = await hostOf(shop, victim);
+  await shop.takeSnapshot(host);
+  await shop.bothCurrent();
+  await shop.inDatabase(
+    'sh',
+    '-c',
+    'dd if=/dev/urandom of=/var/lib/postgresql/data/filler bs=1M count=16 conv=fsync',
+  );
+  await shop.restoreSnapshot(host);
+  await continuesAlone(shop);
+  await shop.powerOn(host);
+};
+
 /** The client still reaches all hosts, so it would get the acknowledgements of a second writer. */
 const partition =
   (victim: Victim, from: 'all' | 'peer', ...flags: string[]): Fault =>
@@ -224,6 +239,8 @@ export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
   ),
   ...orderlyFaults,
   'a primary without daemon and engine': deadDaemonAndEngine,
+  'a return of the primary from a snapshot': returnFromSnapshot('primary'),
+  'a return of the secondary from a snapshot': returnFromSnapshot('secondary'),
   'a power cut of the leader': (shop) => powerCut('leader')(shop, () => shop.writesSucceed()),
   'a power cut of all hosts': (shop) => powerCut('all')(shop, async () => {}),
   ...Object.fromEntries(

@@ -1,9 +1,10 @@
 /** A Compose project with PostgreSQL, on three managers with their own kernels and DRBD. */
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { composeProgram } from '../../cli/compose/plugin.ts';
 import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
@@ -39,6 +40,9 @@ export function installDrbd(host: LabHost): Promise<unknown> {
   const script = `cp -a ${drbdPackage}/sbin/. /sbin; cp -a ${drbdPackage}/lib/drbd /lib; mkdir -p /var/lib/drbd; sync`;
   return host.exec('sh', '-ec', script);
 }
+
+const diskOf = (host: LabHost) => join(host.dataDir, '../disk');
+const copyDisk = (from: string, to: string) => promisify(execFile)('cp', ['--sparse=always', from, to]);
 
 export class Shop {
   readonly lab: Lab;
@@ -193,17 +197,37 @@ export class Shop {
     });
   }
 
-  /** Lets DRBD compare the copies block by block, and returns the KiB that differ. */
+  /** Lets DRBD compare the copies of each volume block by block, and returns the KiB that differ. */
   async differingKibibytes(): Promise<number> {
-    const [primary] = await this.roles();
     const script = `
-      line=$(drbdsetup events2 --now | grep '^exists peer-device.*replication:Established' | head -1); name=\${line#*name:}; name=\${name%% *}
       state() { drbdsetup events2 --now --statistics $name; }
-      drbdsetup verify $(state | sed -n 's/.* minor:\\([0-9]*\\).*/\\1/p') --start=0
-      while state | grep -q replication:Verify; do sleep 0.3; done
-      dmesg | grep 'Online verify' | tail -1 | grep -q 'Online verify *done'
-      state | sed -n 's/.* out-of-sync:\\([0-9]*\\).*/\\1/p'`;
-    return Number.parseInt((await primary.exec('sh', '-ec', script)).stdout, 10);
+      wait_for_end() { while state | grep -q replication:Verify; do sleep 0.3; done; }
+      for name in $(drbdsetup events2 --now | sed -n 's/^exists connection name:\\([^ ]*\\) .* role:Secondary.*/\\1/p'); do
+        minor=$(state | sed -n 's/.* minor:\\([0-9]*\\).*/\\1/p')
+        wait_for_end
+        drbdsetup verify $minor --start=0 >&2
+        wait_for_end
+        dmesg | grep "drbd$minor.*Online verify" | tail -1 | grep -q 'Online verify *done'
+        state | sed -n 's/.* out-of-sync:\\([0-9]*\\).*/\\1/p'
+      done`;
+    const outputs = await Promise.all(this.lab.hosts.map((host) => host.exec('sh', '-ec', script)));
+    const counts = outputs.flatMap(({ stdout }) => stdout.match(/\d+/g) ?? []).map(Number);
+    assert.ok(counts.length > 0, 'no volume has connected copies');
+    return counts.reduce((sum, count) => sum + count);
+  }
+
+  /** Copies the host's disk while the host stands still, as a provider does. A later snapshot replaces this one. */
+  async takeSnapshot(host: LabHost): Promise<void> {
+    await this.lab.script('freeze', host.name);
+    await copyDisk(diskOf(host), `${diskOf(host)}.snapshot`).finally(() =>
+      this.lab.script('thaw', host.name),
+    );
+  }
+
+  /** Cuts the host's power, and puts its snapshot back. */
+  async restoreSnapshot(host: LabHost): Promise<void> {
+    await this.powerOff(host);
+    await copyDisk(`${diskOf(host)}.snapshot`, diskOf(host));
   }
 
   async powerOff(...hosts: LabHost[]): Promise<void> {

@@ -1,6 +1,7 @@
 /**
  * A model of DRBD 8.4 with protocol C and the fencing policy resource-and-stonith. It follows the kernel where that is unsafe: a primary goes on without
- * a peer whose disk has failed or is catching up, and a disk that has missed writes is attached as consistent.
+ * a peer whose disk has failed or is catching up, and a disk that has missed writes is attached as consistent. A resynchronization
+ * copies only the writes that either disk has marked, so it doesn't repair a disk that was restored from a snapshot.
  */
 import type {
   DeviceState,
@@ -17,10 +18,14 @@ import type { SimulatedProcess } from '../effects/process.ts';
 import type { SeededRandom } from '../effects/random.ts';
 
 const pingTimeoutMs = 1_500;
+const flusherMs = 2_000;
 
 /** What survives a power cut. `generation` and `base` are DRBD's current and bitmap UUIDs. */
 interface Disk {
+  /** The flusher's ticks are writes with negative numbers. */
   writes: Set<number>;
+  /** The writes that the peer may lack. Absent until a new disk has got all data. */
+  marked?: Set<number> | undefined;
   isConsistent: boolean;
   generation: number;
   base?: number | undefined;
@@ -30,7 +35,7 @@ interface Disk {
   fileBytes: number;
 }
 
-export interface Device extends Mutable<Omit<DeviceState, 'isPeerPrimary'>> {
+export interface Device extends Mutable<Omit<DeviceState, 'isPeerPrimary' | 'tick'>> {
   readonly host: DrbdHost;
   readonly id: string;
   readonly name: string;
@@ -40,6 +45,8 @@ export interface Device extends Mutable<Omit<DeviceState, 'isPeerPrimary'>> {
   brokenAtMs?: number | undefined;
   /** When this end of a resynchronization learns that it has ended. */
   syncEndsAtMs: number;
+  verifyEndsAtMs: number;
+  flusher: { dueMs: number; rounds: number };
   /** The writes that wait for the peer. */
   pending: { number: number; acknowledge(): void }[];
 }
@@ -61,6 +68,22 @@ function startGeneration({ data, disk }: Device): void {
   if (data.base !== undefined || disk === 'none') return;
   data.base = data.generation;
   data.generation = ++generations;
+}
+
+export function tickOf({ writes }: { readonly writes: ReadonlySet<number> }): number {
+  let tick = 0;
+  for (const number of writes) tick = Math.max(tick, -number);
+  return tick;
+}
+
+/** Returns the target's writes after a resynchronization. */
+function resynchronized(source: Disk, target: Disk): Set<number> {
+  if (!target.marked) return new Set(source.writes);
+  const isMarked = (number: number) => source.marked?.has(number) || target.marked?.has(number);
+  return new Set([
+    ...[...source.writes].filter(isMarked),
+    ...[...target.writes].filter((number) => !isMarked(number)),
+  ]);
 }
 
 /** Returns the source of the resynchronization, 'equal', or undefined when DRBD refuses the connection. */
@@ -95,7 +118,7 @@ export class DrbdHost {
   /** Called before each step. */
   onStep: (step: DeviceStep) => void = () => {};
   readonly #world: DrbdWorld;
-  readonly #disks = new Map<string, Disk>();
+  disks = new Map<string, Disk>();
   #entries: readonly MirrorEntry[] = [];
   #boots = 0;
   #onChange: (id: string) => void = () => {};
@@ -110,6 +133,21 @@ export class DrbdHost {
     for (const device of this.devices.values()) device.peer = undefined;
     this.devices.clear();
     this.#boots += 1;
+  }
+
+  /** Returns a copy of the host's disk, and a function that puts it back while the host is off. */
+  snapshot(): { disks: ReadonlyMap<string, Disk>; putBack(): void } {
+    const disks = structuredClone(this.disks);
+    const entries = this.#entries;
+    const putBack = () => {
+      this.disks = disks;
+      this.#entries = entries;
+    };
+    return { disks, putBack };
+  }
+
+  get entries(): readonly MirrorEntry[] {
+    return this.#entries;
   }
 
   /** Returns the interface for an agent. Its steps take time, and end with its process. */
@@ -135,7 +173,8 @@ export class DrbdHost {
       look: ({ id }) =>
         later(() => {
           const device = this.devices.get(id);
-          return device && { ...device, isPeerPrimary: device.peer?.isPrimary === true };
+          const tick = !device || device.peer || device.disk === 'none' ? 0 : tickOf(device.data);
+          return device && { ...device, isPeerPrimary: device.peer?.isPrimary === true, tick };
         }),
       use: async () => ({ freeBytes: this.isFull ? 0 : Number.POSITIVE_INFINITY, freeInodeShare: 1 }),
       run: async (step, entry, self) => {
@@ -163,16 +202,16 @@ export class DrbdHost {
     this.#world.note(`${this.name}: ${name}: ${step}`);
     if (step === 'create') {
       const fresh = { writes: new Set<number>(), history: new Set<number>(), wasPrimary: false };
-      this.#disks.set(id, {
+      this.disks.set(id, {
         ...fresh,
         isConsistent: false,
         generation: ++generations,
         bytes,
         fileBytes: bytes,
       });
-    } else if (step === 'delete') this.#disks.delete(id);
+    } else if (step === 'delete') this.disks.delete(id);
     else if (step === 'attach') this.#attach(entry);
-    else if (step === 'grow-file') this.#disks.get(id)!.fileBytes = bytes;
+    else if (step === 'grow-file') this.disks.get(id)!.fileBytes = bytes;
     else {
       const device = this.devices.get(id)!;
       const peerKey = pair?.Link?.Ends.find(({ NodeID }) => NodeID !== self)?.Key ?? '';
@@ -191,7 +230,7 @@ export class DrbdHost {
   }
 
   #attach({ id, name }: MirrorEntry): void {
-    const data = this.#disks.get(id)!;
+    const data = this.disks.get(id)!;
     const disk: DiskState = this.isDiskFailing ? 'none' : data.isConsistent ? 'consistent' : 'inconsistent';
     const idle = {
       isPrimary: false,
@@ -212,6 +251,9 @@ export class DrbdHost {
       unsyncedBytes: 0,
       key,
       syncEndsAtMs: 0,
+      isVerifying: false,
+      verifyEndsAtMs: 0,
+      flusher: { dueMs: 0, rounds: 0 },
       pending: [],
     });
   }
@@ -230,7 +272,7 @@ export class DrbdHost {
       refuseIf(device.disk === 'none' || (!data.isConsistent && entry.pair !== undefined));
       refuseIf(peer ? peer.isPrimary : step === 'promote');
       Object.assign(device, { isPrimary: true, disk: 'up-to-date' });
-      Object.assign(data, { isConsistent: true, wasPrimary: true });
+      Object.assign(data, { isConsistent: true, wasPrimary: true, marked: data.marked ?? new Set() });
       if (!peer) startGeneration(device);
       this.#world.onPromoted(device);
     }
@@ -239,6 +281,12 @@ export class DrbdHost {
       startGeneration(device);
       this.#thaw(device);
     }
+    if (step === 'verify') {
+      refuseIf(device.link !== 'established');
+      device.isVerifying = true;
+      device.verifyEndsAtMs = this.#world.clock.monotonicMs() + this.#world.random.float() ** 2 * 3_000;
+    }
+    if (step === 'mount') device.flusher.rounds = 2;
     if (step === 'mount') refuseIf(!device.isPrimary || !this.visibleWrites(device));
     if (step === 'mount' || step === 'unmount') device.isMounted = step === 'mount';
     if (step === 'demote' || step === 'down') {
@@ -248,7 +296,7 @@ export class DrbdHost {
     }
     if (step === 'down') this.devices.delete(entry.id);
     if (step === 'grow-device') {
-      refuseIf(device.link === 'source' || device.link === 'target');
+      refuseIf(device.link === 'source' || device.link === 'target' || device.isVerifying);
       const ends = peer && this.#reaches(device) ? [device, peer] : [device];
       refuseIf(!ends.some(({ isPrimary }) => isPrimary));
       const bytes = Math.min(...ends.map(({ data }) => data.fileBytes));
@@ -271,6 +319,7 @@ export class DrbdHost {
 
   /** Writes to a mounted device. Returns false after an I/O error. */
   write(device: Device, number: number, acknowledge: () => void): boolean {
+    if (number > 0) device.flusher.rounds = 2;
     const isStored = this.#store(device, number);
     if (device.isFrozen || (device.peer && !this.#reaches(device))) {
       device.pending.push({ number, acknowledge: isStored ? acknowledge : () => {} });
@@ -288,8 +337,12 @@ export class DrbdHost {
 
   #store(device: Device, number: number): boolean {
     this.#access(device);
-    if (device.disk !== 'none') device.data.writes.add(number);
-    return device.disk !== 'none';
+    if (device.disk === 'none') return false;
+    device.data.writes.add(number);
+    const { peer } = device;
+    const isShared = peer && this.#reaches(device) && peer.disk !== 'none' && !peer.host.isDiskFailing;
+    if (!isShared) device.data.marked?.add(number);
+    return true;
   }
 
   #access(device: Device): void {
@@ -327,7 +380,7 @@ export class DrbdHost {
 
   #losePeer(device: Device, link: 'off' | 'connecting', isUnfenced = false): void {
     const { peer, peerDisk } = device;
-    Object.assign(device, { peer: undefined, link, brokenAtMs: undefined });
+    Object.assign(device, { peer: undefined, link, brokenAtMs: undefined, isVerifying: false });
     if (!peer) return;
     if (peerDisk !== 'inconsistent') device.peerDisk = 'none';
     if (device.isPrimary && peerDisk !== 'inconsistent' && !isUnfenced) device.isFrozen = true;
@@ -342,6 +395,7 @@ export class DrbdHost {
   tick(): void {
     const nowMs = this.#world.clock.monotonicMs();
     for (const device of this.devices.values()) {
+      this.#flush(device, nowMs);
       const { peer } = device;
       if (!peer) {
         if (device.link === 'connecting') this.#connect(device);
@@ -353,17 +407,39 @@ export class DrbdHost {
         device.brokenAtMs = undefined;
         this.#thaw(device);
         if (device.link !== 'established' && nowMs >= device.syncEndsAtMs) this.#endSync(device, peer);
+        if (device.isVerifying && nowMs >= device.verifyEndsAtMs) this.#endVerification(device, peer);
       }
     }
+  }
+
+  #flush(device: Device, nowMs: number): void {
+    const { flusher } = device;
+    const writes = this.visibleWrites(device);
+    if (!device.isMounted || !writes || flusher.rounds === 0 || nowMs < flusher.dueMs) return;
+    flusher.rounds -= 1;
+    flusher.dueMs = Number.POSITIVE_INFINITY;
+    const rest = () => {
+      flusher.dueMs = this.#world.clock.monotonicMs() + flusherMs;
+    };
+    if (!this.write(device, -tickOf({ writes }) - 1, rest)) rest();
+  }
+
+  #endVerification(device: Device, peer: Device): void {
+    const [own, other] = [device.data.writes, peer.data.writes];
+    const isEqual = own.size === other.size && [...own].every((number) => other.has(number));
+    Object.assign(device, { isVerifying: false, unsyncedBytes: isEqual ? 0 : 4096 });
+    this.#world.note(`${this.name}: ${device.name}: the copies ${isEqual ? 'are equal' : 'differ'}`);
+    this.changed(device);
   }
 
   #endSync(device: Device, peer: Device): void {
     if (device.link === 'source' && peer.link === 'target') return;
     if (device.link === 'target') {
-      const { writes, generation, history, base } = peer.data;
+      const { generation, history, base } = peer.data;
       const known = new Set([...history, ...(base === undefined ? [] : [base])]);
       Object.assign(device.data, {
-        writes: new Set(writes),
+        writes: resynchronized(peer.data, device.data),
+        marked: new Set(),
         generation,
         history: known,
         base: undefined,
@@ -372,7 +448,7 @@ export class DrbdHost {
       });
     } else {
       if (device.data.base !== undefined) device.data.history.add(device.data.base);
-      Object.assign(device.data, { base: undefined, wasPrimary: device.isPrimary });
+      Object.assign(device.data, { base: undefined, wasPrimary: device.isPrimary, marked: new Set() });
     }
     Object.assign(device, { link: 'established', disk: 'up-to-date', peerDisk: 'up-to-date' });
     this.#world.note(`${this.name}: ${device.name}: the resynchronization has ended`);

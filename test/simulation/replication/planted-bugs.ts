@@ -137,13 +137,34 @@ export const plantsOfReplication: Readonly<Record<string, Plant>> = {
     'half-filled-assigned',
     (facts) => nextStep({ ...facts, entry: { ...facts.entry, wasPaired: false } }),
   ),
+  'no-verification': inLeader(
+    'a copy is current after a boot without a verification',
+    'fresh-snapshot-of-secondary',
+    (facts) => {
+      const update = nextPair(facts);
+      return update && { ...update, Verification: undefined };
+    },
+  ),
+  'no-ticks': inLeader('DRBD alone decides which copy is newer', 'snapshot-while-both-off', (facts) =>
+    nextPair(withReports(facts, () => ({ Tick: 0 }))),
+  ),
+  'no-stored-epochs': {
+    what: 'a node does not notice that it has lost epochs',
+    story: 'snapshot-of-only-copy',
+    mirrors: (devices) => ({
+      devices,
+      adopt: (entry, pair, self) => ({ ...withPair(entry, pair, self), isStale: undefined }),
+    }),
+  },
   'earlier-epochs': {
     what: 'a node follows an earlier epoch',
     story: 'late-order',
     mirrors: (devices) => ({
       devices,
       adopt: (entry, pair, self) =>
-        entry.pair?.Epoch === pair.Epoch ? entry : withPair({ ...entry, pair: undefined }, pair, self),
+        entry.pair?.Epoch === pair.Epoch
+          ? entry
+          : withPair({ ...entry, pair: { ...pair, Epoch: pair.Epoch - 1 } }, pair, self),
     }),
   },
   'living-writers': {

@@ -15,7 +15,7 @@ import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
 import type { Network } from '../effects/network.ts';
 import { seededRandom } from '../effects/random.ts';
-import { type Device, DrbdHost, type DrbdWorld } from './drbd-model.ts';
+import { type Device, DrbdHost, type DrbdWorld, tickOf } from './drbd-model.ts';
 import { HostStock } from './host-stock.ts';
 
 const tickMs = 100;
@@ -76,6 +76,46 @@ export class Replication {
   repair(machine: Machine): void {
     Object.assign(this.stockOf(machine), { isDiskFull: false, isRegistryAway: false });
     Object.assign(this.hostOf(machine), { isDiskFailing: false, isFull: false });
+  }
+
+  /**
+   * Returns a function that puts a snapshot of the machine's volumes back. Among random faults, it does so only if nothing has to be lost: another
+   * copy is current, and its ticks show that it is newer, in case its host loses power too.
+   */
+  snapshot(machine: Machine): () => void {
+    const host = this.hostOf(machine);
+    const { disks, putBack } = host.snapshot();
+    const oldTick = Math.max(0, ...[...disks.values()].map(tickOf));
+    const hasNewerPeer = (name: string) => {
+      const { pair } = host.entries.find((entry) => entry.name === name) ?? {};
+      if (pair?.State !== 'current' || pair.Survivor) return false;
+      const acknowledged = this.#acknowledged.get(name) ?? [];
+      return this.#copiesBeside(host, name).some(
+        (disk) => tickOf(disk) > oldTick + 1 && acknowledged.every((number) => disk.writes.has(number)),
+      );
+    };
+    return () => {
+      if (this.#cluster.scope.story === undefined && !this.names.every(hasNewerPeer)) return;
+      this.#cluster.trace.note(`${machine.name}: is restored from a snapshot`);
+      this.#count('returns from a snapshot');
+      putBack();
+      // Writes that only this host had are gone, whatever Shoal does.
+      for (const [name, numbers] of this.#acknowledged) {
+        const copies = this.#copiesBeside(host, name);
+        this.#acknowledged.set(
+          name,
+          numbers.filter((number) => copies.some(({ writes }) => writes.has(number))),
+        );
+      }
+    };
+  }
+
+  #copiesBeside(host: DrbdHost, name: string) {
+    return this.#world.hosts
+      .filter((other) => other !== host)
+      .flatMap(({ entries, disks }) =>
+        entries.flatMap((entry) => (entry.name === name && disks.get(entry.id)) || []),
+      );
   }
 
   /** Returns the machine whose device was promoted last, and the machine that the leader takes for its peer. */

@@ -14,6 +14,7 @@ import type { SeededRandom } from '../effects/random.ts';
 import type { HostStock } from './host-stock.ts';
 import type { Replication } from './replication.ts';
 import { silentStories } from './silent-stories.ts';
+import { snapshotStories } from './snapshot-stories.ts';
 
 export interface StoryTools {
   readonly cluster: SimulatedCluster;
@@ -97,6 +98,10 @@ export class Stage {
   async detach(machine: Machine): Promise<void> {
     this.disk(machine, true);
     this.#replication.hostOf(machine).accessDisks();
+  }
+
+  snapshot(machine: Machine): () => void {
+    return this.#replication.snapshot(machine);
   }
 
   async fill(machine: Machine): Promise<void> {
@@ -422,9 +427,11 @@ export const stories: Readonly<Record<string, Story>> = {
     await stage.recovery();
   },
   ...silentStories,
+  ...snapshotStories,
   async random(stage, ...members) {
     const { random, powerOff, powerOn } = stage.tools;
     const restore = random.integer(2) === 0 ? await stage.backUp() : undefined;
+    const snapshots = new Map(members.map((machine) => [machine, stage.snapshot(machine)]));
     const actions: ((machine: Machine) => unknown)[] = [
       powerOff,
       powerOn,
@@ -442,6 +449,11 @@ export const stories: Readonly<Record<string, Story>> = {
       (machine) => stage.stock(machine, { isRegistryAway: random.integer(2) === 0, lacksImages: true }),
       () => stage.managers(random.integer(2) === 0),
       () => void restore?.(),
+      (machine) => {
+        powerOff(machine);
+        snapshots.get(machine)?.();
+        snapshots.set(machine, stage.snapshot(machine));
+      },
     ];
     if (random.integer(4) === 0) {
       stage.tools.silenceEngine(members[random.integer(2)]!);
@@ -457,6 +469,21 @@ export const stories: Readonly<Record<string, Story>> = {
 
 /** These stories run only on request, without other faults, because a user's choice of a complete but outdated copy loses writes. */
 export const storiesWithUser: Readonly<Record<string, Story>> = {
+  /** The restored primary must not continue, although the pair lets it write alone. */
+  async 'snapshot-of-only-copy'(stage, primary, secondary) {
+    const putBack = stage.snapshot(primary);
+    await stage.writes();
+    stage.tools.powerOff(secondary);
+    await stage.wait(6_000);
+    await stage.writes();
+    stage.tools.powerOff(primary);
+    putBack();
+    for (const machine of [primary, secondary]) stage.tools.powerOn(machine);
+    await stage.wait(9_000);
+    await stage.assign(secondary);
+    await stage.writes();
+    await stage.removeCopy(primary);
+  },
   /** The last report of the secondary is from before its resynchronization, so the assignment is accepted. */
   async 'half-filled-assigned'(stage, primary, secondary) {
     stage.cut(primary, [secondary]);

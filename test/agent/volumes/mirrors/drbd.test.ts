@@ -179,6 +179,17 @@ describe('the steps of a mirror on the host', () => {
     await timedOut(mounting);
   });
 
+  it('read the tick of a disconnected copy from its file system, and take any other text for unknown', async () => {
+    for (const [text, tick] of [
+      ['41   \n', 41],
+      ['$(reboot)', 0],
+    ] as const) {
+      writeFiles(root, { 'files/tick': text });
+      sh(`mkdir -p ${entry.folder}; mkfs.ext4 -q -F -d files ${entry.folder}/data 8M`);
+      assert.equal((await drbd.look(entry))?.tick, tick);
+    }
+  });
+
   it('flush only their own files, and flush again when the link is already off', async () => {
     program('sync');
     await run('create');

@@ -19,6 +19,8 @@ const entry: MirrorEntry = {
 const mounted: DeviceState = {
   ...{ isPrimary: true, isFrozen: false, isMounted: true, bytes: 100, unsyncedBytes: 0, key: 'key' },
   ...{ disk: 'up-to-date', link: 'established', peerDisk: 'up-to-date', isPeerPrimary: false },
+  isVerifying: false,
+  tick: 0,
 };
 
 type Scene = Partial<Omit<MirrorFacts, 'entry' | 'device'>> & {
@@ -29,7 +31,14 @@ type Scene = Partial<Omit<MirrorFacts, 'entry' | 'device'>> & {
 
 function stepIn({ pair, device = {}, ...scene }: Scene): Step | undefined {
   return nextStep({
-    ...{ self: n1, isEnding: false, wantedBytes: 100, fileSystemBytes: 100, ...scene },
+    ...{
+      self: n1,
+      isEnding: false,
+      wantedBytes: 100,
+      fileSystemBytes: 100,
+      hasBegunVerifying: false,
+      ...scene,
+    },
     entry: { ...entry, pair: testPair(pair), ...scene.entry },
     device: device === 'none' ? undefined : { ...mounted, ...device },
   });
@@ -49,6 +58,29 @@ describe('the next step of a mirror', () => {
   const unproven = { isUnproven: true };
   const rows: [string, Scene, Step | undefined][] = [
     ['a serving primary does nothing', {}, waits],
+
+    [
+      'the secondary verifies on request',
+      { self: n2, pair: { Verification: 'first' }, device: idle },
+      'verify',
+    ],
+    [
+      'it verifies only once',
+      { self: n2, pair: { Verification: 'first' }, device: idle, hasBegunVerifying: true },
+      waits,
+    ],
+    [
+      'a difference makes it stale',
+      { self: n2, device: { ...idle, isVerifying: true, unsyncedBytes: 4096 } },
+      'distrust',
+    ],
+    ['a stale mirror stops serving', { entry: { isStale: true } }, 'evict'],
+    [
+      'a stale mirror does not write alone',
+      { pair: outdated, entry: { isStale: true }, device: apart },
+      waits,
+    ],
+    ['a stale mirror does not connect', { pair: nextTerm, entry: { isStale: true }, device: apart }, waits],
     ['a connected secondary does nothing', { self: n2, device: idle }, waits],
     [
       'a half-filled copy is not promoted after it has left its pair',
@@ -160,6 +192,12 @@ describe('a mirror’s entry after the leader has sent a pair', () => {
       assert.equal(withPair(entry, testPair({ ...fields, Primary: n2, Secondary: n1 }), n1), entry);
     });
   }
+
+  it('becomes stale if its node has reported a later epoch than it has stored', () => {
+    const isStaleAfter = (reported: number) =>
+      withPair(entry, testPair({ Epoch: 9, StoredEpochs: { n1: reported, n2: 8 } }), n1).isStale;
+    assert.deepEqual([7, 8].map(isStaleAfter), [undefined, true]);
+  });
 
   it('takes a smaller size only if its file has not been created', () => {
     const pair = testPair({ Epoch: 8, Bytes: 50 });

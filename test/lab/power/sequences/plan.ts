@@ -8,10 +8,16 @@ const secondFaultShare = 0.4;
 const sameHostShare = 0.6;
 const lastingShare = 0.6;
 const longestGapSeconds = 30;
+/** The hosts that return from a snapshot, in turn: a primary, a secondary and the managers' leader. */
+const restoredRoles = ['db', 'secondary', 'leader'] as const;
+/** The ages of snapshots. `earlier` is the host's last snapshot, from a former round or from before the first. */
+const snapshotAges = [0, 0, 20, 'earlier'] as const;
 
 export interface Round {
   readonly role: (typeof roles)[number];
   readonly fault: FaultName;
+  /** For a return from a snapshot: how many seconds before the fault it is taken. */
+  readonly snapshotAge?: (typeof snapshotAges)[number];
   readonly second?: {
     readonly fault: FaultName;
     readonly afterSeconds: number;
@@ -39,21 +45,36 @@ export function affectsOneHost(round: Faults): boolean {
 }
 
 /** Returns rounds with at least `faultCount` faults. A longer sequence of the same seed begins with the same rounds. */
-export function drawRounds(seed: number, faultCount: number): Round[] {
+export function drawRounds(seed: number, faultCount: number, snapshotShare: number): Round[] {
   const random = seededRandom(seed);
   const rounds: Round[] = [];
-  while (rounds.flatMap(faultsOf).length < faultCount) rounds.push(drawRound(random));
+  for (let drawn = 0; drawn < faultCount; drawn = rounds.flatMap(faultsOf).length) {
+    const returns = rounds.filter(({ snapshotAge }) => snapshotAge !== undefined).length;
+    rounds.push(returns < (drawn + 1) * snapshotShare ? drawReturn(random, returns) : drawRound(random));
+  }
   return rounds;
+}
+
+/** Such a round has no second fault, which could leave the restored host with the only current copy. */
+function drawReturn(random: SeededRandom, earlierReturns: number): Round {
+  const fault = 'return from a snapshot';
+  const role = restoredRoles[earlierReturns % restoredRoles.length]!;
+  const snapshotAge = snapshotAges[random.integer(snapshotAges.length)]!;
+  return { role, fault, snapshotAge, ...drawRepair(random, { fault }) };
 }
 
 function drawRound(random: SeededRandom): Round {
   const role = roles[random.integer(roles.length)]!;
   const fault = drawFault(random);
   const faults = random.float() < secondFaultShare ? { fault, second: drawSecond(random, fault) } : { fault };
+  return { role, ...faults, ...drawRepair(random, faults) };
+}
+
+function drawRepair(random: SeededRandom, faults: Faults): Pick<Round, 'seconds' | 'isLasting'> {
   const reactionSeconds = Math.max(...faultsOf(faults).map((name) => hostFaults[name].reactionSeconds));
   const isLasting = random.float() < lastingShare && affectsOneHost(faults);
   const seconds = isLasting ? reactionSeconds : random.integer(reactionSeconds);
-  return { role, ...faults, seconds, isLasting };
+  return { seconds, isLasting };
 }
 
 function drawFault(random: SeededRandom): FaultName {
@@ -70,8 +91,10 @@ function drawSecond(random: SeededRandom, first: FaultName): NonNullable<Round['
   return { fault, afterSeconds, hostOffset };
 }
 
-export function describeRound({ role, fault, second, seconds, isLasting }: Round): string {
+export function describeRound({ role, fault, snapshotAge, second, seconds, isLasting }: Round): string {
+  const age =
+    snapshotAge === undefined ? '' : ` (${snapshotAge === 'earlier' ? snapshotAge : `${snapshotAge} s old`})`;
   const place = second?.hostOffset ? 'on another host' : 'there';
   const next = second ? `, after ${second.afterSeconds} s ${second.fault} ${place}` : '';
-  return `${fault} on the host of ${role}${next}, ${isLasting ? 'lasting' : `repaired after ${seconds} s`}`;
+  return `${fault}${age} on the host of ${role}${next}, ${isLasting ? 'lasting' : `repaired after ${seconds} s`}`;
 }

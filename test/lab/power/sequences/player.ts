@@ -44,6 +44,7 @@ export class Player {
     const visit = new Visit(shop.lab, entryAddress, unaffected.address);
     try {
       await clientsWork(visit, patienceMs);
+      if (typeof round.snapshotAge === 'number') await this.#takeSnapshot(first, round.snapshotAge, visit);
       const beganMs = performance.now();
       await this.#begin(round.fault, first);
       if (round.second) {
@@ -58,6 +59,7 @@ export class Player {
       await Promise.all([...shop.away].map((host) => repair(host, shop)));
       const hasLostFlush = await this.#recover(visit);
       await this.#checkWrites(visit);
+      safety.equal(await shop.differingKibibytes(), 0);
       const outages = visit.outages(beganMs);
       outages.forEach(noteOutage);
       return { outagesMs: outages.map(({ ms }) => ms), hasLostFlush };
@@ -70,6 +72,14 @@ export class Player {
   async #hostWith(role: Round['role']): Promise<LabHost> {
     if (role === 'leader') return this.#shop.leader();
     return role === 'secondary' ? (await this.#shop.roles())[1] : hostOf(this.#shop, role);
+  }
+
+  /** The host stands still for a while, so a copy may have to catch up. Clients then write what the snapshot lacks. */
+  async #takeSnapshot(host: LabHost, ageSeconds: number, visit: Visit): Promise<void> {
+    note(`${host.name}: snapshot`);
+    await this.#shop.takeSnapshot(host);
+    await sleep(ageSeconds * 1000);
+    await this.#recover(visit);
   }
 
   async #begin(fault: FaultName, host: LabHost): Promise<void> {

@@ -7,6 +7,7 @@ import {
   handshakeMs,
   nextPair,
   type PairFacts,
+  quicklyVerifiedBytes,
   reconnectMs,
   recoveredPair,
 } from '../../../../manager/volumes/replication/next-pair.ts';
@@ -52,7 +53,12 @@ function table(title: string, base: Scene, rows: readonly Row[]): void {
 const earlier = { Pair: testPair({ Epoch: 6 }) };
 const waits = undefined;
 const [toN1, toN2] = [{ Survivor: n1 }, { Survivor: n2 }];
-const newTerm = { State: 'behind', Link: testLink(8), IsHandover: undefined } as const;
+const newTerm = {
+  State: 'behind',
+  Link: testLink(8),
+  Verification: undefined,
+  IsHandover: undefined,
+} as const;
 const rebooted = { Disk: 'unproven', Link: 'off', Role: 'idle' } as const;
 
 describe('the next change of a pair', () => {
@@ -130,8 +136,9 @@ describe('the next change of a pair', () => {
 
   const off = { Link: 'off' } as const;
   const dropped = { Survivor: undefined };
+  const blank = { AddedIn: 8, Link: undefined, Verification: undefined };
   const alone = (Primary: NodeId, Secondary: NodeId) =>
-    ({ Primary, Secondary, State: 'outdated', ...dropped, ...ended }) as const;
+    ({ Primary, Secondary, State: 'outdated', PartedAtTick: undefined, ...dropped, ...ended }) as const;
   table('with a survivor', { pair: toN2, first: 'down' }, [
     ['waits while the survivor is connected', {}, waits],
     ['waits when it was disconnected in an earlier epoch', { second: { ...off, ...earlier } }, waits],
@@ -154,11 +161,7 @@ describe('the next change of a pair', () => {
     ['starts no term without the secondary’s key', { second: { Key: undefined } }, waits],
     ['never fails over', { first: 'down' }, waits],
     ['keeps the secondary while the primary is down', { first: 'down', spare: n3 }, waits],
-    [
-      'takes a spare node',
-      { spare: n3 },
-      { Secondary: n3, AddedIn: 8, UnfitSince: undefined, Replaced: [n2] },
-    ],
+    ['takes a spare node', { spare: n3 }, { Secondary: n3, ...blank, UnfitSince: undefined, Replaced: [n2] }],
     [
       'starts a term at the primary’s size if neither can grow',
       { pair: { Bytes: 200 }, first: { WantedBytes: 200 } },
@@ -193,6 +196,59 @@ describe('the next change of a pair', () => {
     ['continues alone when the secondary is smaller than the device', { second: { Bytes: 50 } }, toN1],
     ['interrupts copying so that the device can grow', { first: small }, toN1],
     ['copies for a while before it interrupts', { first: small, now: growthWaitMs - 1 }, waits],
+  ]);
+
+  const booted = (Tick: number) => ({ ...rebooted, Key: 'new', Tick });
+  const stale = { ...booted(0), IsStale: true } as const;
+  const large = { Bytes: 2 * quicklyVerifiedBytes };
+  const termWith = (Verification: Pair['Verification'], ...keys: string[]) => {
+    const Ends = testLink(8).Ends.map((end, at) => ({ ...end, Key: keys[at]! }));
+    return { ...newTerm, Link: { Term: 8, Ends }, Verification };
+  };
+  const ofLarge = (Tick: number) => ({ pair: large, first: large, second: { ...booted(Tick), ...large } });
+  table('when an outdated secondary has booted', { pair: { State: 'outdated', PartedAtTick: 50 } }, [
+    ['fills it again if its ticks are old', { second: booted(48) }, blank],
+    ['fills it again if it has lost epochs', { second: stale }, blank],
+    ['keeps it while the primary does not serve', { first: booted(50), second: booted(9) }, waits],
+    ['verifies a small volume first', { second: booted(49) }, termWith('first', 'key', 'new')],
+    ['verifies a large volume meanwhile', ofLarge(49), termWith('meanwhile', 'key', 'new')],
+    ['verifies a large volume first if it has no ticks', ofLarge(0), termWith('first', 'key', 'new')],
+    ['asks no agent of 0.6.0 to verify', { second: { Key: 'new' } }, termWith(undefined, 'key', 'new')],
+    ['trusts old ticks without a boot', { second: { Tick: 9 } }, newTerm],
+  ]);
+
+  const from = (Primary: NodeId, Secondary: NodeId) => ({ ...alone(Primary, Secondary), PartedAtTick: 50 });
+  const staysThere = { ReturnsTo: undefined };
+  table('when the primary has booted', { first: booted(50) }, [
+    ['borrows a secondary that can’t run the services', { mayFailOver: false }, { ...toN2, ReturnsTo: n1 }],
+    ['verifies copies of the same age', { second: booted(51) }, termWith('first', 'new', 'new')],
+    ['leaves a secondary with old ticks', { second: booted(48) }, from(n1, n2)],
+    [
+      'leaves a primary with old ticks',
+      { first: booted(48), second: booted(50) },
+      { ...from(n2, n1), ...staysThere },
+    ],
+    [
+      'leaves a primary that has lost epochs',
+      { first: stale, second: booted(50) },
+      { ...from(n2, n1), ...staysThere },
+    ],
+    ['waits if both have lost epochs', { first: stale, second: stale }, waits],
+    [
+      'waits if the secondary is behind',
+      { pair: { State: 'behind' }, first: stale, second: booted(50) },
+      waits,
+    ],
+    ['waits if the secondary is outdated', { pair: { State: 'outdated' }, first: stale }, waits],
+  ]);
+
+  const verified = { ...equal, IsVerified: true } as const;
+  table('during a verification', { pair: { State: 'behind', Verification: 'first' }, first: equal }, [
+    ['does not become current', {}, waits],
+    ['ends it when the copies are equal', { second: verified }, { Verification: undefined }],
+    ['leaves a secondary that differs', { second: { Disk: 'unproven', IsStale: true } }, toN1],
+    ['interrupts it so that the device can grow', { first: { ...equal, ...small } }, toN1],
+    ['repeats it in the next term', { second: { ...off, Tick: 9 } }, termWith('first', 'key', 'key')],
   ]);
 });
 
