@@ -10,7 +10,7 @@ import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { within } from '../proto/runtime/runtime.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { agentStreams } from './agent-streams.ts';
-import { grpcDispatcher } from './dispatcher-client.ts';
+import { type ConnectDispatcher, grpcDispatcher } from './dispatcher-client.ts';
 import { DockerSocket } from './docker-socket/docker-socket.ts';
 import type { EngineEvent } from './engine/engine.ts';
 import { ClusterImages } from './images/images.ts';
@@ -19,6 +19,7 @@ import type { ContainerNetwork } from './network/bridge/container-attachments.ts
 import type { DataPlane } from './network/data-plane.ts';
 import { NodeDescriber } from './node-describer.ts';
 import { createNodeNetwork, type NodeNetwork } from './node-network.ts';
+import { QuorumInquiry } from './quorum-inquiry.ts';
 import type { AgentStream } from './reconnecting-stream.ts';
 import { Remotes } from './remotes.ts';
 import { Session, type SessionState } from './session.ts';
@@ -76,6 +77,8 @@ export class Agent {
     const { copies } = engine;
     const managers = () => this.#remotes.list();
     this.#clusterImages = copies && new ClusterImages({ copies, managers, nodeId, identity, clock, random });
+    const connect = options.connect ?? grpcDispatcher(clock);
+    const inquiry = this.#createInquiry(connect);
     const worker = new Worker({
       clusterImages: this.#clusterImages,
       engine,
@@ -89,6 +92,7 @@ export class Agent {
       dockerSocket: this.#dockerSocket,
       onEngineEvent: (event) => this.#onEngineEvent(event),
       onStartFailure: (imageId) => this.#network.selfTests?.onStartFailure(imageId),
+      onSilence: () => inquiry.ask(managers(), this.#nodeId),
     });
     this.#worker = worker;
     const network = this.#createNetwork();
@@ -111,7 +115,7 @@ export class Agent {
     });
     this.#session = new Session({
       ...options,
-      connect: options.connect ?? grpcDispatcher(clock),
+      connect,
       identity,
       description: () => describer.describe(),
       remotes: this.#remotes,
@@ -121,6 +125,15 @@ export class Agent {
       onMessage: (message) => this.#onMessage(message),
       onManagers: (managers) => this.#taskStore.putManagers(managers),
       onCertificateRejected: () => options.identity.onCertificateRejected?.(),
+    });
+  }
+
+  #createInquiry(connect: ConnectDispatcher): QuorumInquiry {
+    return new QuorumInquiry({
+      clock: this.#options.clock,
+      connect: (address) => connect(address, this.#currentIdentity().identity),
+      onLeader: (address) => this.#session.leaderHint(address),
+      onQuorumLost: (askedAtMs) => this.#worker.recordLostQuorum(askedAtMs),
     });
   }
 

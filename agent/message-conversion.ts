@@ -48,6 +48,8 @@ export interface AgentStatus {
   readonly isStartFailure?: true;
   /** Set while the container keeps running although it has failed its health check without ever passing it. */
   readonly isUnhealthy?: true;
+  /** Only in reports: the default isolation limit that the agent has received for the task. */
+  readonly isolationLimitMs?: number;
 }
 
 /** The managers' desired state of a task. `shutdown` stands for all states that stop the task. */
@@ -98,6 +100,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.isStartFailure) wire.is_start_failure = true;
   if (status.isUnhealthy) wire.is_unhealthy = true;
+  if (status.isolationLimitMs) wire.isolation_limit_ms = status.isolationLimitMs;
   if (status.ports !== undefined && status.ports.length > 0) {
     wire.port_status = {
       ports: status.ports.map(({ protocol, targetPort, publishedPort }) => ({

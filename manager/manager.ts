@@ -11,6 +11,7 @@ import { type Problem, problemFor } from '../proto/api/problems.ts';
 import { type BackupFacts, latestBackupFormat, sealBackup } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
+import { quorumLostAfterMs } from '../proto/options/isolation.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../proto/runtime/errors.ts';
 import { delay, type Random } from '../proto/runtime/runtime.ts';
@@ -99,6 +100,8 @@ export class Manager {
   readonly #keySealer: KeySealer;
   readonly #leadership: Leadership;
   #stopped = false;
+  /** Since when this manager has known no leader, on the monotonic clock. */
+  #leaderlessSinceMs: number | undefined;
   readonly #stopWatching: () => void;
   /** Runs one proposal with allocations at a time. */
   readonly #allocating = pLimit(1);
@@ -189,6 +192,12 @@ export class Manager {
   /** The leader, as far as this manager knows. */
   leaderMember(): Member | undefined {
     return this.raft.status().leader;
+  }
+
+  /** Whether this manager has been without a leader for longer than an election takes. The others may still have one. */
+  hasLostQuorum(): boolean {
+    const leaderlessMs = this.#options.clock.monotonicMs() - (this.#leaderlessSinceMs ?? Infinity);
+    return leaderlessMs >= quorumLostAfterMs * timeoutFactorOf(this.store);
   }
 
   /** All managers, as far as this manager knows. */
@@ -387,6 +396,8 @@ export class Manager {
 
   #onRaft(status: RaftStatus): void {
     if (this.#stopped) return;
+    if (status.leader) this.#leaderlessSinceMs = undefined;
+    else this.#leaderlessSinceMs ??= this.#options.clock.monotonicMs();
     this.#keySealer.update();
     this.#leadership.onRaft(status);
   }

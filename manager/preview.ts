@@ -13,10 +13,10 @@ import { allocate } from './allocator/allocator.ts';
 import { type Change, newMeta } from './model/change.ts';
 import type { Reconciliation } from './model/reconciler-interface.ts';
 import { dirtyTest } from './model/services/dirty-task.ts';
+import { mustStopFirst } from './model/services/never-twice.ts';
 import { nodeNameById, type View } from './model/view.ts';
 import { claimsOfTask } from './model/volumes/claims.ts';
 import { serviceReconcilers } from './orchestrator/orchestrator.ts';
-import { mustStopFirst } from './orchestrator/slot/partition-policy.ts';
 import { dataNodesOf } from './orchestrator/slot/service-context.ts';
 import { NodeTable } from './scheduler/node-table.ts';
 import { schedule } from './scheduler/scheduler.ts';
@@ -134,7 +134,8 @@ class Preview {
       id: old.ID,
       fields: { DesiredState: 'shutdown', Status: { ...old.Status, State: 'shutdown' } },
     };
-    const isStartFirst = service.Spec.UpdateConfig?.Order === 'start-first' && !mustStopFirst(service);
+    const isStartFirst =
+      service.Spec.UpdateConfig?.Order === 'start-first' && !mustStopFirst(this.#view, service);
     if (!isStartFirst) this.apply([stop]);
     this.apply([{ op: 'create', kind: 'task', object: successor }]);
     this.#place([ID]);

@@ -18,6 +18,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --steps N          N virtual seconds of faults instead of the seed's own number
   --whole            services in every run instead of every tenth
   --guarded          services that stop on isolation, with long partitions
+  --shared           only single replicas on shared storage and a job that forbids overlap, with long partitions
   --varied           jobs, scheduled jobs and autoscaled services
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
   --volumes          services with volumes in every run instead of every eighth
@@ -40,6 +41,7 @@ const mostViolations = 20;
 const subjects = [
   'whole',
   'guarded',
+  'shared',
   'varied',
   'overload',
   'volumes',
@@ -80,6 +82,7 @@ async function main(): Promise<number> {
       resume: text,
       whole: { type: 'boolean', default: false },
       guarded: { type: 'boolean', default: false },
+      shared: { type: 'boolean', default: false },
       varied: { type: 'boolean', default: false },
       overload: { type: 'boolean', default: false },
       volumes: { type: 'boolean', default: false },

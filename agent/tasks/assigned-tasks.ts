@@ -5,7 +5,7 @@
  */
 import pLimit from 'p-limit';
 import { nodeIdLabel, taskIdLabel } from '../../proto/objects/container-labels.ts';
-import { taskStateRank } from '../../proto/objects/task-state.ts';
+import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Log, Timer } from '../../proto/runtime/runtime.ts';
@@ -45,6 +45,8 @@ export interface WorkerOptions
   readonly reporter: StatusReporter;
   /** Called with every event of the engine, after the tasks have handled it. */
   readonly onEngineEvent?: (event: EngineEvent) => void;
+  /** See IsolationListener. */
+  readonly onSilence?: () => void;
 }
 
 /** This node's containers on the engine, by task id. */
@@ -53,6 +55,11 @@ type Found = ReadonlyMap<string, ContainerState>;
 function keep<T>(kept: Map<string, T>, id: string, object: T, action: string | undefined): void {
   if (action === 'REMOVE') kept.delete(id);
   else kept.set(id, object);
+}
+
+/** Each report confirms the task's default isolation limit, because the managers replace the task only if they know that it has arrived. */
+function withLimit({ isolation_limit_ms: isolationLimitMs }: WireTask, status: AgentStatus): AgentStatus {
+  return isolationLimitMs ? { ...status, isolationLimitMs } : status;
 }
 
 export class Worker {
@@ -91,12 +98,18 @@ export class Worker {
     };
     const { clock, log } = options;
     const semaphore = pLimit(simultaneousStarts);
-    this.#isolation = new IsolationMonitor(clock, (taskId) => {
-      log.warn(
-        { task: taskId },
-        'the managers have been unreachable for too long: stopping a task that must not run twice',
-      );
-      this.#tasks.get(taskId)?.isolate();
+    this.#isolation = new IsolationMonitor(clock, {
+      onIsolated: (taskId) => {
+        log.warn(
+          { task: taskId },
+          'the managers have been unreachable for too long: stopping a task that must not run twice',
+        );
+        this.#tasks.get(taskId)?.isolate();
+      },
+      onSilence: () => {
+        this.#storeSilence();
+        options.onSilence?.();
+      },
     });
     const isWanted = (taskId: string) =>
       this.#tasks.get(taskId)?.isWanted ?? this.#storedStatuses.has(taskId);
@@ -143,7 +156,7 @@ export class Worker {
 
   /** Every task's newest status, for a new session. */
   statuses(): Pick<TaskController, 'id' | 'status'>[] {
-    return [...this.#tasks.values()];
+    return [...this.#tasks.values()].map(({ id, task, status }) => ({ id, status: withLimit(task, status) }));
   }
 
   /** Returns this node's tasks, as TaskSource describes them. */
@@ -170,6 +183,22 @@ export class Worker {
   recordContact(atMs: number, periodMs: number): void {
     this.#isolation.recordContact(atMs, periodMs);
     if (this.#isolation.hasLimits) this.#options.taskStore.putLastContact({ atMs, periodMs });
+  }
+
+  /** Records that a manager on another node has answered a request sent at `atMs` (monotonic) with the loss of the quorum. */
+  recordLostQuorum(atMs: number): void {
+    this.#isolation.recordLostQuorum(atMs);
+  }
+
+  #storeSilence(): void {
+    const contact = this.#isolation.silentContact;
+    if (contact) this.#options.taskStore.putLastContact(contact);
+  }
+
+  /** An ended task needs no limit. */
+  #watchIsolation({ id, task, status }: TaskController): void {
+    const defaultMs = isTerminal(status.state) ? 0 : task.isolation_limit_ms;
+    this.#isolation.add(id, task.service_annotations?.labels ?? {}, defaultMs);
   }
 
   /** To be called when a new assignment stream opens. Its first message contains the complete set of assignments. */
@@ -240,8 +269,13 @@ export class Worker {
     const controller = this.#tasks.get(task.id ?? '');
     if (controller !== undefined) {
       const hasNewGoal = controller.task.desired_state !== task.desired_state;
+      const hasNewLimit = controller.task.isolation_limit_ms !== task.isolation_limit_ms;
       controller.update(task);
       this.#options.taskStore.put({ task, status: controller.status });
+      if (hasNewLimit) {
+        this.#watchIsolation(controller);
+        this.#options.reporter.report(controller.id, withLimit(task, controller.status));
+      }
       if (hasNewGoal) this.#notifyListeners();
       return;
     }
@@ -265,7 +299,8 @@ export class Worker {
       onStatus: (changed) => {
         if (this.#stopped.signal.aborted) return;
         taskStore.put({ task: controller.task, status: changed });
-        reporter.report(id, changed);
+        reporter.report(id, withLimit(controller.task, changed));
+        if (isTerminal(changed.state)) this.#watchIsolation(controller);
         this.#notifyListeners();
       },
       onContainer: (containerId) => {
@@ -284,7 +319,7 @@ export class Worker {
     });
     this.#tasks.set(id, controller);
     if (view !== 'absent') dockerSocket?.adopt(task);
-    this.#isolation.add(id, task.service_annotations?.labels ?? {});
+    this.#watchIsolation(controller);
     taskStore.put({ task, status: controller.status });
     controller.start();
     this.#notifyListeners();

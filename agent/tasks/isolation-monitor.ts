@@ -1,6 +1,6 @@
 /**
  * Detects tasks that must be stopped because this node has been isolated from its managers for too long
- * (proto/options/isolation.ts). In: the times of the managers' last responses. Out: calls of `onIsolated`; it
+ * (proto/options/isolation.ts). In: the times of the managers' last responses. Out: calls of its listener; it
  * does not stop the tasks itself.
  */
 import {
@@ -15,7 +15,15 @@ import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 export interface Contact {
   readonly atMs: number;
   readonly periodMs: number;
+  /** Set once the next answer was overdue. */
+  readonly isSilent?: true;
+  /** When the agent sent the last request that another node's manager answered with the loss of the quorum. */
+  readonly quorumLostAtMs?: number | undefined;
 }
+
+/** The other managers are asked when the leader's answer is this late. An election takes no longer. */
+const overdueMs = 2_000;
+const askEveryMs = 1_000;
 
 /**
  * The last contact with the managers. `atMs` and all other times here use the monotonic clock, which keeps running when the
@@ -35,29 +43,41 @@ function isolatedAtMs(limitMs: number, contact: LastContact): number {
   return Math.max(dueMs, Math.min(atMs + restartedIsolationMs, dueMs + restartedMarginMs));
 }
 
+interface Limit {
+  readonly ms: number;
+  /** Whether the managers have set the limit, and not a label. Only such a task keeps running while the quorum is lost. */
+  readonly isDefault: boolean;
+}
+
+export interface IsolationListener {
+  onIsolated(taskId: string): void;
+  /** Called once a second while the leader is silent and a task has a default limit, so that the other managers can be asked. */
+  onSilence(): void;
+}
+
 export class IsolationMonitor {
   readonly #clock: Clock;
-  readonly #onIsolated: (taskId: string) => void;
+  readonly #listener: IsolationListener;
   /** Task id → how long the task tolerates isolation. Tasks without a limit have no entry. */
-  readonly #limits = new Map<string, number>();
+  readonly #limits = new Map<string, Limit>();
   #lastContact: LastContact;
+  #quorumLostAtMs: number | undefined;
+  #askedAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  constructor(clock: Clock, onIsolated: (taskId: string) => void) {
+  constructor(clock: Clock, listener: IsolationListener) {
     this.#clock = clock;
-    this.#onIsolated = onIsolated;
+    this.#listener = listener;
     this.#lastContact = { kind: 'start', atMs: clock.monotonicMs() };
   }
 
   /** Restores the previous process's last contact with the managers. A time in the future is ignored, because it comes from before a reboot. */
-  resume(previous: Contact | undefined): void {
+  resume(stored: Contact | undefined): void {
     const atMs = this.#clock.monotonicMs();
-    this.#lastContact = {
-      kind: 'start',
-      atMs,
-      previous: previous && previous.atMs <= atMs ? previous : undefined,
-    };
+    const previous = stored && Math.max(stored.atMs, stored.quorumLostAtMs ?? 0) <= atMs ? stored : undefined;
+    this.#lastContact = { kind: 'start', atMs, previous };
+    this.#quorumLostAtMs = previous?.quorumLostAtMs;
   }
 
   /** Whether any task has an isolation limit. */
@@ -65,11 +85,24 @@ export class IsolationMonitor {
     return this.#limits.size > 0;
   }
 
-  /** Adds a task. `labels` are the labels of its service. */
-  add(taskId: string, labels: Readonly<Record<string, string>>): void {
-    const limitMs = isolationLimitMs(labels);
-    if (limitMs === undefined) return;
-    this.#limits.set(taskId, limitMs);
+  /** What the next process must know, if this one ends while the leader is silent. */
+  get silentContact(): Contact | undefined {
+    const contact = this.#lastContact.kind === 'answer' ? this.#lastContact : this.#lastContact.previous;
+    if (!contact) return undefined;
+    return {
+      atMs: contact.atMs,
+      periodMs: contact.periodMs,
+      isSilent: true,
+      quorumLostAtMs: this.#quorumLostAtMs,
+    };
+  }
+
+  /** Adds a task, or changes its limit. `labels` are the labels of its service, and `defaultMs` is the limit from the managers, or 0. */
+  add(taskId: string, labels: Readonly<Record<string, string>>, defaultMs = 0): void {
+    const labelledMs = isolationLimitMs(labels);
+    const ms = labelledMs ?? defaultMs;
+    if (ms === 0) this.forget(taskId);
+    else this.#limits.set(taskId, { ms, isDefault: labelledMs === undefined });
     this.#schedule();
   }
 
@@ -82,30 +115,54 @@ export class IsolationMonitor {
     this.#lastContact = { kind: 'answer', atMs, periodMs };
   }
 
+  /** Records that a manager on another node has answered a request sent at `atMs` with the loss of the quorum. */
+  recordLostQuorum(atMs: number): void {
+    this.#quorumLostAtMs = Math.max(atMs, this.#quorumLostAtMs ?? atMs);
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
   }
 
+  #stopsAtMs({ ms, isDefault }: Limit): number {
+    const contact = this.#lastContact;
+    const usualMs = isolatedAtMs(ms, contact);
+    if (!isDefault) return usualMs;
+    // The managers wait for a host that answers. So a daemon that was away, but not cut off, gets the time to reach them.
+    const wasOnlyAway = contact.kind === 'start' && !contact.previous?.isSilent;
+    const afterStartMs = wasOnlyAway ? contact.atMs + restartedIsolationMs : usualMs;
+    return Math.max(usualMs, afterStartMs, (this.#quorumLostAtMs ?? Number.NEGATIVE_INFINITY) + ms);
+  }
+
+  #asksAtMs(): number {
+    if (![...this.#limits.values()].some(({ isDefault }) => isDefault)) return Number.POSITIVE_INFINITY;
+    const contact = this.#lastContact;
+    const overdueAtMs = contact.atMs + (contact.kind === 'answer' ? contact.periodMs + overdueMs : 0);
+    return Math.max(overdueAtMs, this.#askedAtMs + askEveryMs);
+  }
+
   /** Sets the timer. A contact with the managers doesn't reset the timer; if the timer fires too early, it is set again. */
   #schedule(): void {
-    if (this.#timer !== undefined || this.#isStopped || this.#limits.size === 0) return;
+    this.#timer?.cancel();
+    if (this.#isStopped || this.#limits.size === 0) return;
     const dueAtMs = Math.min(
-      ...[...this.#limits.values()].map((limitMs) => isolatedAtMs(limitMs, this.#lastContact)),
+      this.#asksAtMs(),
+      ...[...this.#limits.values()].map((limit) => this.#stopsAtMs(limit)),
     );
-    const waitMs = Math.max(0, dueAtMs - this.#clock.monotonicMs());
-    this.#timer = this.#clock.after(waitMs, () => {
-      this.#timer = undefined;
-      this.#check();
-    });
+    this.#timer = this.#clock.after(Math.max(0, dueAtMs - this.#clock.monotonicMs()), () => this.#check());
   }
 
   #check(): void {
     const now = this.#clock.monotonicMs();
-    for (const [taskId, limitMs] of [...this.#limits]) {
-      if (isolatedAtMs(limitMs, this.#lastContact) > now) continue;
+    for (const [taskId, limit] of [...this.#limits]) {
+      if (this.#stopsAtMs(limit) > now) continue;
       this.#limits.delete(taskId);
-      this.#onIsolated(taskId);
+      this.#listener.onIsolated(taskId);
+    }
+    if (this.#asksAtMs() <= now) {
+      this.#askedAtMs = now;
+      this.#listener.onSilence();
     }
     this.#schedule();
   }

@@ -206,6 +206,7 @@ function matters(before: Task, after: Task): boolean {
     before.RevisionID !== after.RevisionID ||
     before.NetworksAttachments !== after.NetworksAttachments ||
     before.AssignedGenericResources !== after.AssignedGenericResources ||
+    before.Private.Isolation?.LimitMs !== after.Private.Isolation?.LimitMs ||
     before.Labels !== after.Labels
   );
 }

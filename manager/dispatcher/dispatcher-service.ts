@@ -24,7 +24,7 @@ import type { Dispatcher } from './dispatcher.ts';
 import type { KeepaliveWatch } from './liveness/keepalive-monitor.ts';
 import { type ManagerPeer, wireLeader } from './messages/node-messages.ts';
 import type { NodeRestarts } from './node-restarts.ts';
-import { notLeader } from './session-errors.ts';
+import { noQuorum, notLeader } from './session-errors.ts';
 
 /** What the gRPC bindings need to know about the leader. */
 export interface Leadership {
@@ -34,6 +34,8 @@ export interface Leadership {
   leader(): ManagerPeer | undefined;
   /** All managers, including the leader. */
   managers(): readonly ManagerPeer[];
+  /** Whether this manager has been without a leader for longer than an election takes. */
+  hasLostQuorum?(): boolean;
   /** The most likely next leader. */
   successor?(): ManagerPeer | undefined;
   /** Called when a node has opened a session, with the digest of its certificate. */
@@ -175,8 +177,8 @@ function shoalMetadata(successor: ManagerPeer | undefined): grpc.Metadata {
 
 function requireDispatcher(leadership: Leadership): Dispatcher {
   const dispatcher = leadership.dispatcher();
-  if (dispatcher === undefined) throw notLeader(leadership.leader()?.address);
-  return dispatcher;
+  if (dispatcher) return dispatcher;
+  throw leadership.hasLostQuorum?.() ? noQuorum() : notLeader(leadership.leader()?.address);
 }
 
 type Call = Parameters<typeof requireRole>[0] & { getPeer(): string };

@@ -2,6 +2,7 @@
  * Finds the down nodes whose host still runs, so that the tasks that wait for such a node keep their traffic. In: commits, probes of hosts. Out: the
  * nodes' `Status.IsHostUp`. This module runs only on the leader.
  */
+
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
@@ -9,6 +10,7 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { isPinnedEndpoint } from '../model/pinned-tasks.ts';
 import { mayStillWork } from '../model/services/kept-tasks.ts';
+import { mayRunUnseen } from '../model/services/never-twice.ts';
 import type { View } from '../model/view.ts';
 import { volumeOnNodeOf } from '../model/volumes/location.ts';
 import { type ProbeHost, probeTargetOf } from './liveness/host-probe.ts';
@@ -85,7 +87,9 @@ export class DownHosts {
 function isAwaited(view: View, nodeId: NodeId): boolean {
   const { State, HasLeft, HasShutDown } = view.get('node', nodeId)?.Status ?? {};
   if (State !== 'down' || HasLeft || HasShutDown) return false;
-  return view.find('task', 'node', nodeId).some((task) => mayStillWork(view, task) && waits(view, task));
+  return view
+    .find('task', 'node', nodeId)
+    .some((task) => mayRunUnseen(view, task) || (mayStillWork(view, task) && waits(view, task)));
 }
 
 function waits(view: View, task: Task): boolean {

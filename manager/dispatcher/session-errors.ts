@@ -1,5 +1,7 @@
 /** Errors with which the dispatcher refuses agents. */
+
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { quorumLost } from '../../proto/options/isolation.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 /** Returns the error for a call that only the leader handles. Shoal's agents then connect to the address in `leader`. */
@@ -12,6 +14,11 @@ export function notLeader(leaderAddress: string | undefined): ShoalError {
     : new ShoalError('not-leader', `this manager is not the leader: ask ${leaderAddress}`, {
         details: { leader: leaderAddress },
       });
+}
+
+/** An agent that gets this error from another node keeps the tasks running that it would stop on isolation by default. */
+export function noQuorum(): ShoalError {
+  return new ShoalError('not-leader', notLeader(undefined).message, { details: { reason: quorumLost } });
 }
 
 export function nodeNotFound(nodeId: NodeId): ShoalError {

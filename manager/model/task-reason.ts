@@ -15,7 +15,9 @@ import {
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
+import { finishesOnDrain } from './services/drained-jobs.ts';
 import { worksUnobserved } from './services/kept-tasks.ts';
+import { whyAwaited } from './services/never-twice.ts';
 import { graceMsOf } from './services/stop-grace.ts';
 import { isRecent, timestamp } from './stored-time.ts';
 import { slotKey } from './tables.ts';
@@ -180,6 +182,8 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   const since = node.Private.DownSince;
   const words = since === undefined ? '' : ` (silent since ${timestamp(since)})`;
   const wish = isActive(task) ? 'to answer' : 'to confirm that the task has stopped';
+  const awaited = whyAwaited(view, task, node);
+  if (awaited) return `node ${nodeName(node)} is down${words}: ${awaited}`;
   const state = RestartingUntil
     ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
     : `it is ${State}${words}${worksUnobserved(view, task) ? ', but its host answers, so the task stays' : ''}`;
@@ -217,6 +221,8 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
   const service = isOnDrainedNode(view, task) ? view.get('service', task.ServiceID) : undefined;
   if (!service) return undefined;
   const drained = `node ${nodeNameById(view, task.NodeID)} is drained`;
+  if (finishesOnDrain(view, task))
+    return `${drained}; the job finishes there first, unless you run "shoal node drain --now ${nodeNameById(view, task.NodeID)}"`;
   const slot = view.find('task', 'slot', slotKey(task));
   const later = slot.slice(slot.findIndex((other) => other.ID === task.ID) + 1);
   const next = later.findLast(isLive);

@@ -7,6 +7,7 @@
  *
  * The reconcile key is a node's id.
  */
+
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
@@ -25,6 +26,7 @@ import {
 } from '../model/reconciler-interface.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { engineWaitMs, lookAgainMs, mayStillWork } from '../model/services/kept-tasks.ts';
+import { mayRunUnseen } from '../model/services/never-twice.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -112,10 +114,11 @@ function awaitsEngine(task: Task): boolean {
   return (isStopping(task) || (isLive(task) && isAssigned(task))) && !task.Private.Eviction?.isUnreachable;
 }
 
-/** Whether a successor could start on another node, as far as volumes, dependencies and constraints say. */
+/** Whether a successor could start on another node, as far as volumes, dependencies and constraints say. It can't while it needs proof of the task's end. */
 function canBeReplaced(view: View, task: Task): boolean {
   const service = view.get('service', task.ServiceID)!;
-  if (volumeOnNodeOf(view, task) || unmetDependencies(view, service, 'start').length > 0) return false;
+  if (volumeOnNodeOf(view, task) || mayRunUnseen(view, task)) return false;
+  if (unmetDependencies(view, service, 'start').length > 0) return false;
   return mayRunElsewhere(view, service, task);
 }
 

@@ -24,6 +24,7 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
+import { finishesOnDrain } from '../model/services/drained-jobs.ts';
 import { endedByItself } from '../model/services/failures.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -105,6 +106,7 @@ export function outcomeOfIteration(context: ServiceContext): 'running' | 'comple
     const tasks = relevantTasks(service, view.find('task', 'slot', key));
     return tasks.length === 0 ? 'open' : repairJobSlot(context, { key, place, tasks }).state;
   });
+  if (view.find('task', 'service', service.ID).some((task) => finishesRun(context, task))) return 'running';
   const isPart = !isGlobal && slots < completions;
   if (isPart || states.some((state) => state === 'live' || state === 'open')) return 'running';
   return states.includes('given-up') ? 'failed' : 'complete';
@@ -238,11 +240,15 @@ function reconcileNodes(context: ServiceContext): Reconciliation {
   return reconciliation([...ended, ...plans.flatMap((plan) => plan.changes)], wakeAt);
 }
 
+function finishesRun({ view, service }: ServiceContext, task: Task): boolean {
+  return isOfIteration(service, task) && finishesOnDrain(view, task);
+}
+
 function reconcileNode(context: ServiceContext, slot: Slot): Pick<JobSlot, 'changes' | 'wakeAt'> {
   const nodeId = slot.place.NodeID!;
   const problem = ineligibility(context, nodeId);
   if (problem !== undefined) {
-    const remaining = slot.tasks.filter(isLive);
+    const remaining = slot.tasks.filter((task) => isLive(task) && !finishesRun(context, task));
     return { changes: remaining.map((task) => stopTask(context, task, problem)), wakeAt: undefined };
   }
   const repaired = repairJobSlot(context, slot);

@@ -3,8 +3,8 @@
  *
  * In: the store's objects, the time, and a source of ids. Out: changes, and when to reconcile again. It decides how
  * many tasks a service has and which of them run, stop or are removed: by scale and mode (replicated.ts, global.ts,
- * jobs.ts), schedules (cron.ts), failures and lost nodes (slot-repair.ts, restart-policy.ts, lost-tasks.ts), updates
- * and rollbacks (rolling-update.ts), shrunken nodes (eviction.ts), and age (reaper.ts). manager/leader/reconcile-loop.ts
+ * jobs.ts), schedules (cron.ts), failures and lost nodes (slot-repair.ts, restart-policy.ts, lost-tasks.ts,
+ * isolation.ts), updates and rollbacks (rolling-update.ts), shrunken nodes (eviction.ts), and age (reaper.ts). manager/leader/reconcile-loop.ts
  * runs the reconcilers and proposes their changes.
  *
  * It does not choose nodes (except for global services, whose slots are nodes), does not communicate with them, and
@@ -15,6 +15,7 @@ import type { Reconciler } from '../model/reconciler-interface.ts';
 import { cron } from './cron.ts';
 import { evictor } from './eviction.ts';
 import { global } from './global.ts';
+import { isolation } from './isolation.ts';
 import { globalJobs, replicatedJobs } from './jobs.ts';
 import { lostTasks } from './lost-tasks.ts';
 import { oneOffLeases } from './one-off-leases.ts';
@@ -27,6 +28,7 @@ export const serviceReconcilers: readonly Reconciler[] = [replicated, global, re
 
 /** The orchestrator's reconcilers, in the order in which the loop runs them. They all run before the scheduler. */
 export const reconcilers: readonly Reconciler[] = [
+  isolation,
   lostTasks,
   ...serviceReconcilers,
   cron,

@@ -13,6 +13,7 @@ import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import { isFenced } from '../model/services/kept-tasks.ts';
+import { mayRunUnseen } from '../model/services/never-twice.ts';
 import { isAttempt } from '../model/services/update-progress.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
@@ -166,9 +167,17 @@ function lostSurplus(view: View, tasks: readonly Task[], service: Service): read
     (task) =>
       !isActive(task) &&
       !isTerminal(task.Status.State) &&
+      !holdsBackSuccessor(view, task) &&
       view.get('node', task.NodeID)?.Status.State === 'down',
   );
   return lost.slice(0, Math.max(0, lost.length - maximumLostTasks));
+}
+
+/** Such a task may still run, however long its node has been down. Only a user can say otherwise, by removing the node. */
+function holdsBackSuccessor(view: View, task: Task): boolean {
+  return (
+    view.get('node', task.NodeID) !== undefined && !task.Private.Silence?.IsOver && mayRunUnseen(view, task)
+  );
 }
 
 /** Removes a task, unless the task is the only evidence that a reserved volume has data. */
@@ -279,7 +288,7 @@ function cleanNode(view: View, id: NodeId, present: Present): Reconciliation {
 function orphanTasks(view: View, id: NodeId, now: number, reason: string): Change[] {
   return view
     .find('task', 'node', id)
-    .filter(isStopping)
+    .filter((task) => isStopping(task) && !holdsBackSuccessor(view, task))
     .map((task) => ({
       op: 'merge',
       kind: 'task',

@@ -21,6 +21,7 @@ import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself } from '../model/services/failures.ts';
+import { mustStopFirst } from '../model/services/never-twice.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
@@ -30,7 +31,6 @@ import { hasClosedPort, mayBeRolledBack } from '../model/services/watched-deploy
 import { beganAt, timestamp } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
-import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
 import { createdAtMs, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
@@ -119,7 +119,7 @@ function rolloutOf(context: ServiceContext): Rollout {
     monitorMs,
     maxFailureRatio: config.MaxFailureRatio ?? 0,
     failureAction: config.FailureAction || 'pause',
-    isStartFirst: config.Order === 'start-first' && !mustStopFirst(service),
+    isStartFirst: config.Order === 'start-first' && !mustStopFirst(context.view, service),
   };
 }
 

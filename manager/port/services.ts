@@ -45,6 +45,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     dispatcher: () => manager.dispatcher(),
     leader: () => manager.leaderMember(),
     managers: () => manager.members(),
+    hasLostQuorum: () => manager.hasLostQuorum(),
     successor: () => likelySuccessor(manager.raft.status()),
     onSession: (nodeId, digest) => void manager.certificates.onCertificateUsed(nodeId, digest),
   };

@@ -109,6 +109,7 @@ const taskStatus = message<TaskStatus>({
   pull_warning: text(1_024),
   is_start_failure: anyValue,
   is_unhealthy: anyValue,
+  isolation_limit_ms: anyValue,
 });
 
 export const updateTaskStatusRequest = message<UpdateTaskStatusRequest>({

@@ -2,9 +2,11 @@
  * Decides which tasks must not stay on an impaired node. In: the judged self-tests, and the node table. Out: marks on tasks, which their services'
  * reconcilers then replace. A task is marked only if another node could run it, and never if it has data on its node.
  *
- * - A node that can't start or stop containers must not hold up a deploy, so nothing waits for its starting and stopping tasks.
+ * - A node that can't start or stop containers must not hold up a deploy, so nothing waits for its starting and stopping tasks, unless
+ *   they must not overlap with their successors.
  * - A service whose tasks can't be reached gets a new task elsewhere. The old task runs until the new one does.
  */
+
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
@@ -29,9 +31,11 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
+import { mustStopFirst } from '../model/services/never-twice.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import { hasDataOnNode } from '../model/volumes/claims.ts';
+import { mayHaveStarted } from '../model/volumes/last-use.ts';
 import { hostPortsOf, NodeTable } from './node-table.ts';
 import { filtersFor } from './placement-filters.ts';
 
@@ -109,8 +113,9 @@ function avoid(situation: Situation): Reconciliation {
       if (!service || !mayLeave(view, service, task)) continue;
       const partitionWaitMs = serviceOption(service.Spec.Labels, 'partition').afterMs;
       if (isHeldUp(situation, node, task)) {
+        const isAwaited = partitionWaitMs > 0 || (mustStopFirst(view, service) && mayHaveStarted(task));
         if (isStopping(task) || hasBetterNode(situation, service, task, []))
-          changes.push(...evict(node, task, partitionWaitMs));
+          changes.push(...evict(node, task, isAwaited));
         continue;
       }
       const isolation = movedServices.has(service) ? undefined : isolationOf(situation, service, node, task);
@@ -152,11 +157,11 @@ function isHeldUp({ impairments }: Situation, node: ClusterNode, task: Task): bo
   return failuresOf(node, 'runtime').length + failuresOf(node, 'disk').length > 0;
 }
 
-/** A service that waits for the tasks of lost nodes also waits until this node confirms the stop. */
-function evict(node: ClusterNode, task: Task, partitionWaitMs: number): Change[] {
+/** With `isAwaited`, the task's successor waits until this node confirms the stop. */
+function evict(node: ClusterNode, task: Task, isAwaited: boolean): Change[] {
   const { Eviction } = task.Private;
   const Reason = `node ${nodeName(node)} can’t start or stop containers`;
-  if (partitionWaitMs === 0)
+  if (!isAwaited)
     return Eviction?.isUnreachable
       ? []
       : [markTask(task, { Eviction: { Reason, ...Eviction, isUnreachable: true } })];

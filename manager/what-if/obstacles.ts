@@ -20,8 +20,11 @@ import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts'
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { cantRecordPairs } from '../model/full-disk.ts';
 import { namedNodes } from '../model/named-nodes.ts';
+import { mayRunElsewhere } from '../model/pinned-tasks.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { lostSince } from '../model/services/failures.ts';
+import { isFenced } from '../model/services/kept-tasks.ts';
+import { managersOf, whyAwaited } from '../model/services/never-twice.ts';
 import { slotKey } from '../model/tables.ts';
 import { explainTask } from '../model/task-reason.ts';
 import { nodeNameById, type View } from '../model/view.ts';
@@ -42,6 +45,8 @@ import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/p
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { diskObstacle } from './full-disks.ts';
 import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
+
+const moreManagers = readOnly('add hosts until there are three managers', 'shoal swarm join-token manager');
 
 export interface Scene {
   readonly before: View;
@@ -67,6 +72,8 @@ export function obstaclesOf(
     ...(stays ? [stays] : dataObstacles(scene, service, task)),
   ];
   if (found.length > 0) return found;
+  const awaited = awaitedObstacle(scene, service, task);
+  if (awaited) return [awaited];
   if (image && last.Status.State !== 'pending') return [image];
   const [unmet] = last.DesiredState === 'ready' ? unmetDependencies(view, service) : [];
   if (unmet) return [{ Cause: 'dependency', Reason: unmet, Advice: [whyRemedy(service)] }];
@@ -80,6 +87,15 @@ export function obstaclesOf(
   const Text = `copy ${path} to the other nodes, and then run`;
   const copy = Advice.map((remedy) => ({ ...remedy, Text }));
   return [{ Cause: 'directory', Reason: `it mounts ${path} of that node`, Advice: copy }];
+}
+
+/** Returns undefined for a task that only its constraints keep on its node, because the advice on those is of more use. */
+function awaitedObstacle({ after: view, lost }: Scene, service: Service, { ID }: Task): Obstacle | undefined {
+  const task = view.get('task', ID);
+  const Reason = task && whyAwaited(view, task, view.get('node', lost.ID)!);
+  if (!Reason || !mayRunElsewhere(view, service, task)) return undefined;
+  const Advice = [managersOf(view).length < 3 ? moreManagers : overlapRemedy(service)];
+  return { Cause: 'partition-policy', Reason, Advice };
 }
 
 /** `compose up` ties a proxy and its services to one node. Without the constraint, requests would get 404. */
@@ -105,7 +121,9 @@ function policyObstacles(context: ServiceContext, slot: readonly Task[], task: T
       Advice: [restartRemedy(service)],
     });
   if (!Number.isFinite(serviceOption(service.Spec.Labels, 'partition').afterMs)) {
-    const Advice = [{ Text: 'to replace them', Command: updateCommand(service, '--partition', 'replace') }];
+    const Advice = [
+      { Text: 'to replace them', Command: updateCommand(service, '--label-rm', optionLabel('partition')) },
+    ];
     const Reason = `its lost tasks are not replaced (${optionLabel('partition')}=never)`;
     found.push({ Cause: 'partition-policy', Reason, Advice });
   }
@@ -206,16 +224,23 @@ function lastingRefusal(view: View, volume: Volume): string | undefined {
 }
 
 export function quorumObstacle(view: View, now: number): Obstacle {
-  const join: Remedy = readOnly('add hosts until there are three managers', 'shoal swarm join-token manager');
   const [best] = clusterProblems(namedNodes(view.list('node')), now).flatMap(({ Advice }) => Advice);
   const Reason = 'the managers have no quorum, so no task is replaced and no volume fails over';
-  return { Cause: 'quorum', Reason, Advice: [best?.Command ? best : join] };
+  return { Cause: 'quorum', Reason, Advice: [best?.Command ? best : moreManagers] };
 }
 
 export function isolationObstacle(service: Service): Obstacle {
-  const Command = updateCommand(service, '--stop-on-isolation', 'false');
-  const Advice = [{ Text: 'if two of its tasks may overlap', Command }];
-  return { Cause: 'isolation', Reason: 'its tasks stop when no manager leads (stop-on-isolation)', Advice };
+  const Reason = isFenced(service)
+    ? 'its tasks stop when no manager leads (stop-on-isolation)'
+    : 'it must not run twice, so it stops when its node reaches no other manager';
+  return { Cause: 'isolation', Reason, Advice: [overlapRemedy(service)] };
+}
+
+function overlapRemedy(service: Service): Remedy {
+  return {
+    Text: 'if two of its tasks may overlap',
+    Command: updateCommand(service, '--stop-on-isolation', 'false'),
+  };
 }
 
 export function notRunning(view: View, service: Service, task: Task, now: number): Obstacle {

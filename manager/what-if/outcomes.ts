@@ -1,4 +1,5 @@
 /** Compares the tasks before a loss with the tasks at the end of its rehearsal. */
+
 import { type AffectedService, type Obstacle, staysDown } from '../../proto/api/what-if.ts';
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../proto/objects/objects.ts';
@@ -9,6 +10,7 @@ import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { isFenced, worksUnobserved } from '../model/services/kept-tasks.ts';
+import { managersOf, stopsOnIsolation } from '../model/services/never-twice.ts';
 import { slotStates } from '../model/services/slot-states.ts';
 import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
@@ -107,7 +109,7 @@ interface TaskFates {
   readonly moved: readonly Task[];
   /** One volume for each kept task that can no longer write. */
   readonly frozen: readonly Volume[];
-  /** Whether the kept tasks stop, because the service is fenced and the managers have no quorum. */
+  /** Whether the kept tasks stop, because the managers have no quorum and the tasks stop on isolation. */
   readonly isIsolated: boolean;
 }
 
@@ -150,8 +152,16 @@ function fatesOf(loss: Loss, paired: readonly Volume[], service: Service, tasks:
     replacements,
     moved: noQuorum ? [] : replacements,
     frozen: kept.flatMap((task) => frozenVolumeOf(loss, paired, task) ?? []),
-    isIsolated: noQuorum !== undefined && isFenced(service),
+    isIsolated: noQuorum !== undefined && (isFenced(service) || kept.some((task) => isLeftAlone(loss, task))),
   };
+}
+
+/** Whether the task stops by default, because no manager on another node is left to say that the quorum is lost. */
+function isLeftAlone({ before, lost }: Loss, task: Task): boolean {
+  if (!stopsOnIsolation(task, before.get('node', task.NodeID)!)) return false;
+  return managersOf(before).every(
+    ({ ID, Status }) => ID === lost.ID || ID === task.NodeID || Status.State === 'down',
+  );
 }
 
 function replacementsOf(

@@ -2,6 +2,7 @@
  * Runs the leader's reconcilers on a temporary view of the store in which one node is down. It stands in for the clock and for the agents of the other
  * nodes, and decides nothing about tasks or volumes itself.
  */
+
 import type { NewId, NodeId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task, Volume } from '../../proto/objects/objects.ts';
 import { type MirrorStatus, membersOf } from '../../proto/objects/pair.ts';
@@ -13,6 +14,7 @@ import { cantRecordPairs } from '../model/full-disk.ts';
 import type { Reconciliation } from '../model/reconciler-interface.ts';
 import type { View } from '../model/view.ts';
 import { mirrorOn } from '../model/volumes/pairs.ts';
+import { isolation } from '../orchestrator/isolation.ts';
 import { lostTasks } from '../orchestrator/lost-tasks.ts';
 import { serviceReconcilers } from '../orchestrator/orchestrator.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
@@ -47,6 +49,7 @@ export class Rehearsal {
   /** In the leader's order. Schedules, scaling and rebalancing are left out, because a loss doesn't cause them. */
   readonly #reconcilers = [
     networkReconciler(),
+    isolation,
     lostTasks,
     ...serviceReconcilers,
     pairReconciler(),

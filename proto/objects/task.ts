@@ -29,6 +29,8 @@ export interface TaskStatus {
   IsStartFailure?: true;
   /** Set while a project's container keeps running although it has failed its health check without ever passing it. */
   IsUnhealthy?: true;
+  /** The limit of Private.Isolation that the agent has received. The API does not return it. */
+  IsolationLimitMs?: number;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
@@ -106,6 +108,16 @@ export interface Task extends Meta<TaskId> {
      * - `isPreemption`: the task waits for its dependencies, and a task that can start needs its resources.
      */
     Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true; isPreemption?: true };
+    /** How long the task may run on an isolated node, although no label says so. `IsLate`: the limit came after the task, so the agent may not know it. */
+    Isolation?: { LimitMs: number; IsLate?: true };
+    /**
+     * What the managers know about a task that must not run twice, while its node is down.
+     *
+     * - `Doubts`: the nodes that may keep it running. These are absent managers, and its own node while the host answers.
+     * - `Since`: when `Doubts` last changed, in ms since the epoch.
+     * - `IsOver`: the task has certainly stopped.
+     */
+    Silence?: { Doubts: readonly NodeId[]; Since: number; IsOver?: true };
     /** Set when the task replaces a preempted task. It gets a node only when its dependencies are met. */
     IsDeferred?: true;
     /** Set if the slot had no assigned task when the update created this task. The update doesn't wait for this task to get a node. */

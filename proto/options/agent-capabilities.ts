@@ -13,6 +13,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  *   (shoal.ingress=proxy-protocol)
  * - `privileges`: gives containers devices, privileges, shared memory, ipc and pid modes
  * - `stop-on-isolation`: stops tasks by itself when it has been isolated from its managers
+ * - `default-isolation`: does so also for tasks without the label, if the managers send a limit
  * - `maintenance`: checks its host for `shoal doctor`, and follows the cleanup policy
  * - `network-probes`: sends DNS queries and connections from its tasks' networks, and reads its host's firewall
  * - `volumes`: reports its engine's volumes, and checks them before a task starts
@@ -67,6 +68,7 @@ export const agentCapabilities = [
   'kept-hashes',
   'reserved-pairs',
   'dump-repositories',
+  'default-isolation',
   'writable-files',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */

@@ -25,6 +25,7 @@ describe('simulation: planted bugs are found', () => {
     'address-twice': ['one-holder-an-address'],
     'own-address-twice': ['one-holder-an-address'],
     'hasty-successor': ['never-two'],
+    'rule-of-swarm': ['never-two'],
     'wordless-scheduler': ['reason-told'],
     'kept-addresses': ['no-wait-for-waiting'],
     'no-preemption': ['no-wait-for-waiting'],

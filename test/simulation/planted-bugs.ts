@@ -248,6 +248,10 @@ export const plants: Readonly<Record<string, Plant>> = {
     decide: hastySuccessor,
     guarded: true,
   },
+  'rule-of-swarm': {
+    what: 'replicas on shared storage and jobs that forbid overlap are replaced at once, as in Docker Swarm',
+    mark: (change) => change,
+  },
   'wordless-scheduler': {
     what: 'the scheduler does not say why a task has no node',
     decide: wordlessScheduler,

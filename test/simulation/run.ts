@@ -24,6 +24,7 @@ import { Reasons } from './invariants/reasons.ts';
 import { needlessWaitMs, WaitingTasks } from './invariants/waiting-tasks.ts';
 import { cronLabel, periodMsOf, rareSchedule } from './kinds/specs.ts';
 import type { Overload } from './scope.ts';
+import { SharedWriters } from './shared-storage/writers.ts';
 import { WhatIfRun } from './what-if/what-if.ts';
 
 export interface RunReport {
@@ -67,6 +68,7 @@ const longLifeNs = 90 * 86_400_000 * 1e6;
 export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   const cluster = new SimulatedCluster(options);
   if (cluster.scope.isWhatIf) return runWhatIf(cluster, options);
+  if (cluster.scope.sharedStorage) return runSharedStorage(cluster, options);
   const { invariants } = cluster;
   const workload = new Workload(cluster);
   const faults = new Faults(cluster);
@@ -129,15 +131,37 @@ async function runWhatIf(cluster: SimulatedCluster, { plant }: ClusterOptions): 
   const run = new WhatIfRun(cluster);
   await cluster.begin();
   await run.run(plant);
+  const powerCuts = cluster.machines.filter(({ isOff }) => isOff).length;
+  return reportWithoutClients(cluster, { 'power-cut': powerCuts }, run.counts);
+}
+
+async function runSharedStorage(cluster: SimulatedCluster, { plant }: ClusterOptions): Promise<RunReport> {
+  const writers = new SharedWriters(cluster);
+  const faults = new Faults(cluster);
+  await cluster.begin();
+  await writers.start(plant?.mark);
+  faults.start();
+  await cluster.pass(cluster.scope.faultsMs);
+  faults.healAll();
+  await writers.finish();
+  await settle(cluster);
+  return reportWithoutClients(cluster, faults.done, writers.counts);
+}
+
+function reportWithoutClients(
+  cluster: SimulatedCluster,
+  faults: RunReport['faults'],
+  kinds: RunReport['kinds'],
+): RunReport {
   return {
     ...outcomeOf(cluster),
     done: 0,
     unknown: 0,
-    faults: { 'power-cut': cluster.machines.filter(({ isOff }) => isOff).length },
+    faults,
     told: new Reasons(cluster).counts,
     listed: new Problems(cluster).counts,
     placed: new Placement(cluster).counts,
-    kinds: run.counts,
+    kinds,
     volumes: undefined,
   };
 }

@@ -30,6 +30,11 @@ export interface Scope {
   readonly hasServices: boolean;
   /** Whether services use `shoal.partition.stop-on-isolation`, so that a slot must never have two tasks. Network cuts last longer in such runs. */
   readonly isGuarded: boolean;
+  /**
+   * Set if the only services are those that must never run twice by default. Nothing can stop a task whose daemon is dead and whose host is cut off, so
+   * either the cuts or the crashes of agents are long.
+   */
+  readonly sharedStorage?: 'long-cuts' | 'long-crashes';
   /** Whether services are jobs, scheduled jobs and autoscaled services. */
   readonly isVaried: boolean;
   /** Whether services ask for more addresses, memory and ports than the cluster has. */
@@ -80,6 +85,8 @@ export interface ScopeOptions {
   readonly whole?: boolean | undefined;
   /** Whether all runs are about services that stop on isolation. */
   readonly guarded?: boolean | undefined;
+  /** Whether all runs are about services that must never run twice by default. */
+  readonly shared?: boolean | undefined;
   /** Whether all runs are about jobs, schedules and scaling. */
   readonly varied?: boolean | undefined;
   /** Whether all runs are about overload and wrong clocks. */
@@ -128,6 +135,7 @@ const lastFixedSeed = 400;
 /** The scope for a seed. */
 export function scopeOf(options: ScopeOptions): Scope {
   if (options.whatIf) return whatIf(draw({ ...options, whole: true }), options);
+  if (options.shared) return sharedStorage(draw({ ...options, whole: true }), options);
   if (options.replicated) return replicated(draw({ ...options, whole: true }), options);
   const drawn = draw(options);
   if (options.restores) return withRestores(drawn);
@@ -163,6 +171,29 @@ export function scopeOf(options: ScopeOptions): Scope {
     clients: 1,
     faultsMs: options.steps === undefined ? 40_000 + 2 * drawn.faultsMs : drawn.faultsMs,
     has: (kind) => faultsOfGuarded.has(kind) && drawn.has(kind),
+  };
+}
+
+const cuts: ReadonlySet<string> = new Set(['cut-one-way', 'partition', 'isolate-leader']);
+
+/** Faults are rare enough that a failover often completes between two of them. */
+function sharedStorage(drawn: Scope, { seed, steps = 45 }: ScopeOptions): Scope {
+  const { integer } = seededRandom(seed + 0x7d000000);
+  const managers = [1, 2, 3, 3, 3, 3, 3, 5][integer(8)]!;
+  const hasCuts = integer(5) > 0;
+  return {
+    ...drawn,
+    managers,
+    workers: managers < 3 ? 2 : integer(3),
+    isGuarded: true,
+    sharedStorage: hasCuts ? 'long-cuts' : 'long-crashes',
+    oldFormat: undefined,
+    certificates: {},
+    snapshotEntries: 10_000,
+    isExact: false,
+    faultsMs: steps * 1000,
+    meanGapMs: [1_200, 2_500, 5_000][integer(3)]!,
+    has: (kind) => (cuts.has(kind) ? hasCuts : faultsOfGuarded.has(kind) && drawn.has(kind)),
   };
 }
 

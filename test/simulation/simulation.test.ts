@@ -46,6 +46,16 @@ describe('simulation', () => {
     });
   }
 
+  it('replicas on shared storage and jobs that forbid overlap never run twice, and fail over', async () => {
+    let failovers = 0;
+    for (let seed = 1; seed <= 12; seed += 1) {
+      const report = await runSeed({ seed, shared: true });
+      assert.equal(report.violation, undefined, explain(report, ' --shared'));
+      failovers += report.kinds!['tasks that replaced a lost one'] ?? 0;
+    }
+    assert.ok(failovers > 0);
+  });
+
   it('no invariant is violated in any story of replicated volumes', async () => {
     // Seed 1 of each story shows that the planted bugs, and not the stories, cause the violations.
     const runs = [

@@ -53,7 +53,7 @@ function serviceWarning(
 ): string | undefined {
   const { Name, Mode, TaskTemplate } = service.Spec;
   const name = nodeName(scene.node);
-  if (service.JobStatus) return `job ${Name} is interrupted if it still runs on ${name}`;
+  if (service.JobStatus) return `the reboot of ${name} waits until job ${Name} has finished there`;
   if (!Mode.Replicated) return undefined;
   if (tasksOnNode(scene, service).some(runsOnce))
     return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "shoal service update --force ${Name}"`;

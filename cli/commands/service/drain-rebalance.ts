@@ -29,7 +29,7 @@ export function addDrain(node: Command, context: Context): void {
     .description('move all tasks off a node, following each service’s update settings')
     .argument('<node>')
     .option('-w, --wait', 'wait until all tasks have moved, and show why any remain')
-    .option('--now', 'stop all tasks at once, without waiting for their replacements')
+    .option('--now', 'stop all tasks at once, without waiting for their replacements or for jobs to finish')
     .option(
       '--move-volumes',
       'first move the node’s volumes to other nodes, so that their tasks need not wait',

@@ -197,7 +197,13 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     RevisionID,
     NetworksAttachments,
     AssignedGenericResources,
-    Status: { BlockedAt: _blocked, ImageDigests: _digests, PullWarning: _warning, ...Status },
+    Status: {
+      BlockedAt: _blocked,
+      ImageDigests: _digests,
+      PullWarning: _warning,
+      IsolationLimitMs: _limit,
+      ...Status
+    },
     Slot,
     JobIteration,
     ...shown

@@ -133,8 +133,8 @@ export class KeepaliveMonitor {
 
 /** Whether the node has a task that stops when the node is isolated. Stopping may take three heartbeats, so the node must not be marked as down earlier. */
 function hasFencedTask(view: View, nodeId: NodeId): boolean {
-  return view.find('task', 'node', nodeId).some(({ Status, RevisionID }) => {
+  return view.find('task', 'node', nodeId).some(({ Status, RevisionID, Private }) => {
     const labels = view.get('revision', RevisionID)?.Spec.Labels ?? {};
-    return !isTerminal(Status.State) && isolationLimitMs(labels) !== undefined;
+    return !isTerminal(Status.State) && (Private.Isolation ?? isolationLimitMs(labels)) !== undefined;
   });
 }

@@ -79,6 +79,7 @@ export function wireTask(parts: TaskParts): WireTask {
     job_iteration: task.JobIteration && { index: String(task.JobIteration.Index) },
     assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
     ...(task.Private.Cause === 'update' && { is_update: true }),
+    ...(task.Private.Isolation && { isolation_limit_ms: task.Private.Isolation.LimitMs }),
   };
 }
 
@@ -229,5 +230,6 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
     ...(status.is_start_failure && { IsStartFailure: true }),
     ...(status.is_unhealthy && { IsUnhealthy: true }),
+    ...(status.isolation_limit_ms && { IsolationLimitMs: status.isolation_limit_ms }),
   };
 }

@@ -7,10 +7,12 @@ import { nodeDrainLabel, nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { isAssigned } from '../../../proto/objects/task-state.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
+import { finishesOnDrain } from '../../model/services/drained-jobs.ts';
+import { mustStopFirst } from '../../model/services/never-twice.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
-import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
+import { toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isServing } from './slot.ts';
 
@@ -36,9 +38,9 @@ export function moveOrder(context: ServiceContext, task: Task): DrainOrder {
   return requestedOrder(context) ?? 'start-first';
 }
 
-function requestedOrder({ service }: ServiceContext): DrainOrder | undefined {
+function requestedOrder({ view, service }: ServiceContext): DrainOrder | undefined {
   const requested = serviceOption(service.Spec.Labels, 'drain');
-  return requested !== 'at-once' && mustStopFirst(service) ? 'stop-first' : requested;
+  return requested !== 'at-once' && mustStopFirst(view, service) ? 'stop-first' : requested;
 }
 
 function defaultOrder({ service }: ServiceContext): DrainOrder {
@@ -89,5 +91,6 @@ export function isLostWith(task: Task, { Status, Private }: ClusterNode): boolea
 function isTolerated(context: ServiceContext, task: Task, node: ClusterNode): boolean {
   if (toleratedUntil(context, task, node) !== undefined) return true;
   if (context.leavesLost && isLostWith(task, node)) return true;
-  return node.Spec.Availability === 'drain' && drainReason(context, task) !== undefined;
+  if (node.Spec.Availability !== 'drain') return false;
+  return finishesOnDrain(context.view, task) || drainReason(context, task) !== undefined;
 }

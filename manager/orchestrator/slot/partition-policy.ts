@@ -1,21 +1,20 @@
 /**
  * Decides when tasks on down nodes count as lost, and until when they may still be running. That depends on the service's labels
- * `shoal.partition` and `shoal.partition.stop-on-isolation` (proto/options/service-options.ts, proto/options/isolation.ts). The
- * loss of a node is noticed within seconds, but a node that is only disconnected keeps running its tasks.
+ * `shoal.partition` and `shoal.partition.stop-on-isolation` (proto/options/service-options.ts, proto/options/isolation.ts), and
+ * without them on model/services/never-twice.ts. The loss of a node is noticed within seconds, but a node that is only disconnected keeps running its tasks.
  */
 
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isAssigned, isStopping, isTerminal } from '../../../proto/objects/task-state.ts';
-import { isolationHoldMs } from '../../../proto/options/isolation.ts';
+import { isolationHoldMs, isolationLimitMs } from '../../../proto/options/isolation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
-import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { Change } from '../../model/change.ts';
 import { isPinnedEndpoint } from '../../model/pinned-tasks.ts';
 import { endedByItself } from '../../model/services/failures.ts';
-import { isFenced } from '../../model/services/kept-tasks.ts';
+import { mayRunUnseen, whyAwaited } from '../../model/services/never-twice.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
@@ -25,11 +24,6 @@ import { type ServiceContext, specOf } from './service-context.ts';
 
 const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;
-
-/** Whether the old task of a slot stops before the new one starts, whatever order the service asks for. */
-export function mustStopFirst(service: Service): boolean {
-  return isFenced(service) || exclusiveVolume(service.Spec, service.ID) !== undefined;
-}
 
 /**
  * Returns the volume that ties a task to its down node. Such a task is not replaced: the replacement could run only on that node, where the old task may
@@ -73,14 +67,18 @@ function repeatedLossMs({ view }: ServiceContext, task: Task): number {
 
 /**
  * Returns the time by which a disconnected agent has certainly stopped the task. Returns undefined if the agent doesn't stop tasks on isolation. Returns
- * Infinity if the agent can't stop the task, because the engine was unresponsive when the node was last connected.
+ * Infinity if the agent can't stop the task, because the engine was unresponsive when the node was last connected, and for a task that must not
+ * run twice by default until isolation.ts has proof of its end.
  */
 function stoppedByAgentAt(context: ServiceContext, task: Task, node: ClusterNode): number | undefined {
   const sentSpec = specOf(context, task);
-  const holdMs = isolationHoldMs(sentSpec.Labels, graceMsOf(sentSpec));
-  if (holdMs === undefined) return undefined;
+  const limitMs = isolationLimitMs(sentSpec.Labels);
+  if (limitMs === undefined) {
+    if (!mayRunUnseen(context.view, task)) return undefined;
+    return task.Private.Silence?.IsOver ? 0 : Number.POSITIVE_INFINITY;
+  }
   if (node.Private.EngineDownSince !== undefined) return Number.POSITIVE_INFINITY;
-  return latestDownSince(context, node) + holdMs;
+  return latestDownSince(context, node) + isolationHoldMs(limitMs, graceMsOf(sentSpec));
 }
 
 function downSince(context: ServiceContext, node: ClusterNode): number {
@@ -129,8 +127,11 @@ function explainWait(context: ServiceContext, task: Task, node: ClusterNode, unt
     return `: the task will be replaced once the node has been down for ${formatDurationMs(waitMs)}, as configured for the service`;
   }
   const isAsked = !Number.isFinite(serviceOption(context.service.Spec.Labels, 'partition').afterMs);
-  return isAsked
-    ? ': the task will not be replaced, as configured for the service (shoal.partition=never)'
+  if (isAsked)
+    return ': the task will not be replaced, as configured for the service (shoal.partition=never)';
+  const awaited = whyAwaited(context.view, task, node);
+  return awaited
+    ? `: ${awaited}`
     : ', and its engine did not respond: the task may still run there, and is replaced only when the node is back or removed (node rm --force)';
 }
 

@@ -12,6 +12,7 @@ import { startingDependencies, unmetDependencies } from '../../model/services/de
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { endedByItself, notRunningSince } from '../../model/services/failures.ts';
 import { slotHostname } from '../../model/services/host-name.ts';
+import { defaultIsolationLimitMs } from '../../model/services/never-twice.ts';
 import { nodeWithImage } from '../../model/services/one-off.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
@@ -169,7 +170,10 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
       ...origin.marks,
     },
   };
-  return { op: 'create', kind: 'task', object: task };
+  // An agent that gets the limit together with the task need not confirm it.
+  const LimitMs = defaultIsolationLimitMs(view, task);
+  const object = LimitMs ? { ...task, Private: { ...task.Private, Isolation: { LimitMs } } } : task;
+  return { op: 'create', kind: 'task', object };
 }
 
 /** Returns the nodes that hold a slot's unrecorded data. Each new task stores these nodes, because the slot's older tasks get removed from the history. */

@@ -10,10 +10,14 @@ const labels = { [isolationLabel]: 'after:20s' };
 function watched(given: Record<string, string> = labels) {
   const clock = new VirtualClock();
   const stopped: [string, number][] = [];
-  const watch = new IsolationMonitor(clock, (id) => stopped.push([id, clock.monotonicMs()]));
+  const asked: number[] = [];
+  const watch = new IsolationMonitor(clock, {
+    onIsolated: (id) => stopped.push([id, clock.monotonicMs()]),
+    onSilence: () => asked.push(clock.monotonicMs()),
+  });
   watch.add('t1', given);
   watch.add('t2', {});
-  return { clock, stopped, watch };
+  return { clock, stopped, asked, watch };
 }
 
 const pass = (clock: VirtualClock, durationMs: number) => clock.run(durationMs);
@@ -59,7 +63,10 @@ describe('the isolation monitor', () => {
       const clock = new VirtualClock();
       await pass(clock, deadMs);
       const stopped: number[] = [];
-      const watch = new IsolationMonitor(clock, () => stopped.push(clock.monotonicMs()));
+      const watch = new IsolationMonitor(clock, {
+        onIsolated: () => stopped.push(clock.monotonicMs()),
+        onSilence() {},
+      });
       watch.resume({ atMs: 0, periodMs: 1_000 });
       watch.add('t1', labels);
       await pass(clock, 100_000);
@@ -79,6 +86,54 @@ describe('the isolation monitor', () => {
       await pass(clock, 60_000);
       assert.deepEqual(stopped, [['t1', 5_000]]);
     });
+  });
+
+  describe('with a default limit from the managers', () => {
+    it('asks the other managers once a second, from when the leader is overdue until the task stops', async () => {
+      const { clock, stopped, asked, watch } = watched({});
+      watch.recordContact(0, 1_000);
+      watch.add('t2', {}, 6_000);
+      await pass(clock, 60_000);
+      assert.deepEqual([asked, stopped], [[3_000, 4_000, 5_000], [['t2', 6_000]]]);
+    });
+
+    it('keeps the task while the quorum is said to be lost, unlike a task with the label', async () => {
+      const { clock, stopped, watch } = watched();
+      watch.recordContact(0, 1_000);
+      watch.add('t2', {}, 10_000);
+      for (let atMs = 5_000; atMs <= 50_000; atMs += 5_000) {
+        await pass(clock, 5_000);
+        watch.recordLostQuorum(atMs);
+      }
+      await pass(clock, 60_000);
+      assert.deepEqual(stopped, [
+        ['t1', 20_000],
+        ['t2', 60_000],
+      ]);
+    });
+
+    it('keeps a task whose limit is withdrawn', async () => {
+      const { clock, stopped, watch } = watched({});
+      watch.add('t2', {}, 10_000);
+      watch.add('t2', {});
+      await pass(clock, 60_000);
+      assert.deepEqual(stopped, []);
+    });
+
+    for (const [what, stored, stopsAtMs] of [
+      ['was only away', {}, 65_000],
+      ['was cut off before it ended', { isSilent: true }, 60_000],
+      ['has just heard that the quorum is lost', { isSilent: true, quorumLostAtMs: 58_000 }, 68_000],
+    ] as const) {
+      it(`stops the task at ${stopsAtMs} ms if a daemon that starts after a minute ${what}`, async () => {
+        const { clock, stopped, watch } = watched({});
+        await pass(clock, 60_000);
+        watch.resume({ atMs: 0, periodMs: 1_000, ...stored });
+        watch.add('t2', {}, 10_000);
+        await pass(clock, 60_000);
+        assert.deepEqual(stopped, [['t2', stopsAtMs]]);
+      });
+    }
   });
 
   it('ignores removed tasks, and does nothing once the monitor is stopped', async () => {
@@ -116,7 +171,7 @@ describe('the isolation monitor', () => {
           await pass(clock, 1_000_000);
           const goneBy = stopped[0]![1] + graceMs;
           const downAt = underwayMs + 3.25 * periodMs;
-          assert.ok(goneBy < downAt + isolationHoldMs(asked, graceMs)!);
+          assert.ok(goneBy < downAt + isolationHoldMs(limitMs, graceMs));
         },
       ),
     );

@@ -1,4 +1,5 @@
 /** Tests engines that die or hang, hosts that freeze, and partitions. h1 to h3 are managers, and h4 is a worker. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import {
@@ -13,6 +14,7 @@ import {
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
+import { Lifetimes } from '../services/lifetimes.ts';
 
 describe('lab: engines, hosts and networks that fail', () => {
   let lab: Lab;
@@ -240,6 +242,43 @@ describe('lab: engines, hosts and networks that fail', () => {
         30_000,
         async () => (await clientOf(observer).get<unknown[]>('/tasks')).length > 0,
       );
+      await converged(observer);
+    });
+
+    it('a writer to shared storage and a scheduled job never run twice, whether or not their node reaches a manager', async () => {
+      const [observer, manager] = [first, lab.host(3)];
+      const lifetimes = new Lifetimes(lab.hosts);
+      // The lab has no network file system, so the label says that the path ties no task to its node.
+      const share = ['--mount', 'type=bind,src=/srv,dst=/data', '--volume-sticky=false'];
+      const createOn = async (host: LabHost, name: string, ...flags: string[]) => {
+        const others = lab.hosts.filter((other) => other !== host);
+        const setOthers = (availability: string) =>
+          Promise.all(
+            others.map((other) => first.docker('node', 'update', '--availability', availability, other.name)),
+          );
+        await setOthers('pause');
+        await create(first, name, '--stop-grace-period', '2s', ...flags, ...idle);
+        await waitFor(`${name} to run`, 60_000, async () => (await lifetimes.runningOn(host)).includes(name));
+        await setOthers('active');
+      };
+      await createOn(manager, 'ledger', ...share);
+      await createOn(manager, 'report', '--mode', 'replicated-job', '--cron', '*/2 * * * * *');
+      await createOn(worker, 'archive', ...share);
+      await lab.script('partition', manager.name, worker.name);
+      try {
+        await waitFor('the manager’s tasks to fail over', 120_000, async () => {
+          const running = (await Promise.all([1, 2].map((at) => lifetimes.runningOn(lab.host(at))))).flat();
+          return running.includes('ledger') && running.includes('report');
+        });
+        // The worker hears from h3 that the quorum is lost, so the majority must wait for it.
+        await waitForReason(observer, 'archive', /must not run twice.*away too \(h3\)/);
+        assert.ok((await lifetimes.runningOn(worker)).includes('archive'));
+      } finally {
+        await lab.script('heal');
+      }
+      for (const name of ['ledger', 'report', 'archive'])
+        safety.equal((await lifetimes.concurrency(name)).most, 1, `${name} ran twice`);
+      await observer.shoal('service', 'rm', 'ledger', 'report', 'archive');
       await converged(observer);
     });
 

@@ -242,9 +242,9 @@ describe('manager/orchestrator/jobs: global', () => {
     );
   });
 
-  it('stops its task on a drained node, and starts a new task when the node is available again', () => {
+  it('stops its task on a node that is drained at once, and starts a new task when the node is available again', () => {
     const world = begin(job(everywhere, 2));
-    world.setNode('n1', { Spec: { Availability: 'drain' } });
+    world.setNode('n1', { Spec: { Availability: 'drain', Labels: { 'shoal.drain': 'at-once' } } });
     begin(world);
     assert.deepEqual(
       alive(world).map((task) => task.NodeID),

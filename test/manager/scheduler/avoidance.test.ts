@@ -396,3 +396,27 @@ describe('random clusters with self-tests', () => {
     );
   });
 });
+
+describe('a replica that writes to a volume on a server', () => {
+  for (const test of ['disk', 'runtime'] as const) {
+    it(`gets no second writer in an update after its node has failed the test ${test}`, () => {
+      const DriverConfig = { Name: 'local', Options: { type: 'nfs', o: 'addr=files', device: ':/orders' } };
+      const Mounts = [
+        { Type: 'volume' as const, Source: 'orders', Target: '/data', VolumeOptions: { DriverConfig } },
+      ];
+      const world = new ImpairedWorld(3).add('orders', 1, {
+        TaskTemplate: { ContainerSpec: { Mounts, StopGracePeriod: 120e9 } },
+      });
+      const old = world.running('orders')[0]!;
+      const workable = world.workable.bind(world);
+      world.workable = () => workable().filter(({ ID }) => ID !== old.ID);
+      world.fail(old.NodeID!, test);
+      world.updateService('orders', (spec) => ({
+        ...spec,
+        TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 1 },
+      }));
+      assert.equal(world.runFor(100_000).places('orders'), '');
+      assert.equal(world.report(old.ID, 'shutdown').run().places('orders'), 'n2');
+    });
+  }
+});

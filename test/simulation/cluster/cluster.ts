@@ -66,6 +66,7 @@ export class SimulatedCluster implements ClusterView {
       ...options,
       whole: options.whole || plant?.whole,
       guarded: options.guarded || plant?.guarded,
+      shared: options.shared || plant?.mark !== undefined,
       varied: options.varied || plant?.varied,
       overload: options.overload || plant?.overload,
       volumes: plant ? plant.volumes === true : options.volumes,
@@ -85,7 +86,9 @@ export class SimulatedCluster implements ClusterView {
     this.network = new Network(clock, seededRandom(seed + 0x10000000));
     const { scope } = this;
     const { snapshotEntries, flushMs } = scope;
-    const tuning: Tuning = { snapshotEntries, keepEntries: Math.floor(snapshotEntries / 4) };
+    // Raft's heartbeats take most of the time of a long run with few tasks. The election timeout stays the same.
+    const ticks = scope.sharedStorage && { tickMs: 250, electionTicks: 4 };
+    const tuning: Tuning = { snapshotEntries, keepEntries: Math.floor(snapshotEntries / 4), ...ticks };
     const context = {
       seed,
       clock,
@@ -105,6 +108,7 @@ export class SimulatedCluster implements ClusterView {
     this.directory = {
       network: this.network,
       isExact: scope.isExact,
+      hostAnswers: scope.sharedStorage && ((from, host) => this.#hostAnswers(from, host)),
       isMeasured: scope.isVaried,
       hasVolumes: scope.hasVolumes || hasMirrors,
       linkVersion: () => (hasMirrors ? latestFeatureVersion : this.volumes?.linkVersion),
@@ -130,6 +134,11 @@ export class SimulatedCluster implements ClusterView {
     this.trace.note(
       `seed ${seed}: ${this.scope.managers} managers, ${scope.workers} workers, a snapshot each ${snapshotEntries} entries`,
     );
+  }
+
+  #hostAnswers(from: string, host: string): boolean {
+    const { name, isOff } = this.machines.find((machine) => machine.address.startsWith(`${host}:`))!;
+    return !isOff && !this.network.isCut(from, name) && !this.network.isCut(name, from);
   }
 
   machine(name: string): Machine {

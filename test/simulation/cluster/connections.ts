@@ -14,7 +14,7 @@ import type {
 } from '../../../agent/dispatcher-client.ts';
 import type { WireAssignments, WireSessionMessage } from '../../../agent/message-conversion.ts';
 import type { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
-import { nodeNotFound, notLeader } from '../../../manager/dispatcher/session-errors.ts';
+import { nodeNotFound, noQuorum, notLeader } from '../../../manager/dispatcher/session-errors.ts';
 import type { Message } from '../../../manager/raft/core/types.ts';
 import type { Member, RaftTransport } from '../../../manager/raft/raft-node.ts';
 import {
@@ -290,8 +290,8 @@ export function dispatcherOver(
 
 function dispatcherOf({ manager }: RunningManager): Dispatcher {
   const dispatcher = manager.dispatcher();
-  if (dispatcher === undefined) throw notLeader(manager.leaderMember()?.address);
-  return dispatcher;
+  if (dispatcher) return dispatcher;
+  throw manager.hasLostQuorum() ? noQuorum() : notLeader(manager.leaderMember()?.address);
 }
 
 function asShoalError(error: unknown): ShoalError {

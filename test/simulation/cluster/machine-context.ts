@@ -6,6 +6,7 @@ import type { MirrorDevices } from '../../../agent/volumes/mirrors/devices.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
 import type { Decisions } from '../../../manager/leader/leader.ts';
 import type { ManagerOptions } from '../../../manager/manager.ts';
+import type { Change } from '../../../manager/model/change.ts';
 import type { UsageOf } from '../../../manager/model/services/autoscaling.ts';
 import type { View } from '../../../manager/model/view.ts';
 import type { HostProbes } from '../../../manager/model/what-if-question.ts';
@@ -64,6 +65,8 @@ export interface Plant {
   decide?(usage: UsageOf, machine: PlantedMachine): Decisions;
   managerClock?(process: SimulatedProcess): Clock;
   agentClock?(process: SimulatedProcess): Clock;
+  /** Replaces what a deploy by `shoal` adds to a service, in runs with shared storage. */
+  mark?(change: Change): Change;
   problems?(list: ProblemList): void;
   engine?(engine: Engine): Engine;
   authority?(authority: Authority): Authority;

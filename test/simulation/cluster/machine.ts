@@ -194,6 +194,7 @@ export class Machine {
     const transport = raftTransport(directory, self, () => this.manager);
     const random = seededRandom((seed * 64 + Number(this.name.slice(1))) * 1024 + this.#starts);
     const disk = diskOf(process, this.#rawDisk());
+    const { hostAnswers } = directory;
     const starting = process.hold(
       Manager.start({
         nodeId: this.nodeId,
@@ -201,6 +202,7 @@ export class Machine {
         ...(firstChanges ? { firstChanges } : {}),
         disk,
         dataKeys: this.#dataKeys,
+        probeHost: hostAnswers && (async (host) => hostAnswers(this.name, host)),
         transport: plant?.transport?.(transport, this) ?? transport,
         clock: plant?.managerClock?.(process) ?? process,
         random,

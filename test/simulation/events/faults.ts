@@ -53,7 +53,10 @@ export class Faults {
       'full-disk': [3, (machine) => this.#fillDisk(machine)],
       'slow-disk': [3, (machine) => this.#slowDisk(machine)],
       'flipped-bit': [3, (machine) => this.#flipBit(machine)],
-      skew: [cluster.scope.isGuarded ? 16 : 2, (machine) => this.#skew(machine)],
+      skew: [
+        cluster.scope.isGuarded && !cluster.scope.sharedStorage ? 16 : 2,
+        (machine) => this.#skew(machine),
+      ],
       weather: [3, () => this.#change()],
       transfer: [3, () => this.#transfer()],
       role: [4, (machine) => this.#changeRole(machine)],
@@ -165,13 +168,14 @@ export class Faults {
     this.#note(machine, 'the agent is killed');
     const forgets = this.#random.float() < 0.2 && !this.#cluster.scope.isGuarded;
     machine.killAgent(() => forgets && this.#random.float() < 0.5);
-    this.#later(200, 6_000, () => this.#cluster.startAgent(machine));
+    const mostMs = this.#cluster.scope.sharedStorage === 'long-crashes' ? 80_000 : 6_000;
+    this.#later(200, mostMs, () => this.#cluster.startAgent(machine));
   }
 
   #powerCut(machine: Machine): void {
     if (machine.isOff) return;
     this.#powerOff(machine);
-    this.#later(500, 10_000, () => this.#bringUp(machine));
+    this.#later(500, this.#cluster.scope.sharedStorage ? 80_000 : 10_000, () => this.#bringUp(machine));
   }
 
   #powerOff(machine: Machine): void {

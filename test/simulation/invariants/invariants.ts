@@ -72,6 +72,9 @@ export interface Violation {
   readonly what: string;
 }
 
+/** Services with names like this must never run twice, although they have no label for that. */
+export const neverTwoPrefix = 'once-';
+
 /** The managers' stores are compared in full whenever the log index is a multiple of this number. */
 const comparedEvery = 50;
 
@@ -123,6 +126,7 @@ export interface EngineHost {
   readonly name: string;
   readonly nodeId: NodeId;
   readonly engine: ControlledEngine;
+  readonly isOff?: boolean;
 }
 
 /** The checks of jobs, schedules and scaling; see kinds/kinds.ts. */
@@ -149,7 +153,7 @@ export class Invariants implements StoreObserver {
   readonly #shown = new Map<string, string>();
   readonly #assigned = new Set<string>();
   readonly #containers = new Map<string, { machine: EngineHost; id: string }>();
-  /** Maps each stop-on-isolation task to its slot. */
+  /** Maps each task that must never run twice to its slot. */
   readonly #guarded = new Map<string, string>();
   #lastIndex = 0;
 
@@ -340,8 +344,9 @@ export class Invariants implements StoreObserver {
   }
 
   #noteGuarded(store: Store, task: Task): void {
-    const labels = store.get('revision', task.RevisionID)?.Spec.Labels ?? {};
-    if (isolationLimitMs(labels) !== undefined) this.#guarded.set(task.ID, slotKey(task));
+    const { Name = '', Labels = {} } = store.get('revision', task.RevisionID)?.Spec ?? {};
+    if (isolationLimitMs(Labels) !== undefined || Name.startsWith(neverTwoPrefix))
+      this.#guarded.set(task.ID, slotKey(task));
   }
 
   #noteVolume(op: StoreEvent['op'], { Spec, NodeID, Generation, IsReserved, Seen }: Volume): void {
@@ -408,7 +413,7 @@ export class Invariants implements StoreObserver {
     this.#containers.set(taskId, { machine, id });
   }
 
-  /** Checks that a stop-on-isolation task has stopped before its replacement starts, regardless of network and clock faults. */
+  /** Checks that a task that must never run twice has stopped before its replacement starts, regardless of network and clock faults. */
   containerStarted(machine: EngineHost, id: string): void {
     this.kinds?.started(machine, id);
     this.volumes?.started(machine, id);
@@ -418,7 +423,7 @@ export class Invariants implements StoreObserver {
     for (const [otherId, other] of this.#containers) {
       if (otherId === taskId || this.#guarded.get(otherId) !== slot) continue;
       const state = other.machine.engine.states().find((one) => one.id === other.id);
-      if (state?.phase === 'running')
+      if (state?.phase === 'running' && !other.machine.isOff)
         this.violate(
           'never-two',
           `task ${short(taskId)} starts on ${machine.name} while ${short(otherId)} of slot ${short(slot)} runs on ${other.machine.name}`,

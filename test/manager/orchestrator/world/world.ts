@@ -180,7 +180,11 @@ export class World {
           Spec,
           PreviousSpec: service.Spec,
           ...jobStatus(Spec, (service.JobStatus?.JobIteration.Index ?? 0) + 1),
-          Private: { RevisionID: revision.ID, PreviousRevisionID: service.Private.RevisionID },
+          Private: {
+            RevisionID: revision.ID,
+            PreviousRevisionID: service.Private.RevisionID,
+            ...(service.Private.IsDeployedByShoal && { IsDeployedByShoal: true }),
+          },
         },
       },
     ]);
