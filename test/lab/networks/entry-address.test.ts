@@ -65,7 +65,7 @@ describe('lab: an entry address', () => {
     for (const host of canRunNewerKeepalived ? lab.hosts : [])
       await sh(
         host,
-        `mkdir /run/newer; ${launcherCommands('/run/newer')}; mount --bind /run/newer/launcher /usr/sbin/keepalived`,
+        `mkdir /run/newer; mount -t tmpfs tmpfs /run/newer; ${launcherCommands('/run/newer')}; mount --bind /run/newer/launcher /usr/sbin/keepalived`,
       );
     await formCluster(lab, 3);
     await create(first, 'web', '--mode', 'global', '--publish', '8080:80', ...webServer());
