@@ -177,6 +177,8 @@ export interface ManagedCluster {
       volumes: readonly Volume[],
       isForced: boolean,
     ): { node: ClusterNode; refusal: string | undefined }[];
+    /** The same for a drain, which has by then moved the node's volumes with earlier names. */
+    drainTargets(volumes: readonly Volume[]): { node: ClusterNode; refusal: string | undefined }[];
     /** Plans the operation `id` that gives a volume and the volumes mounted with it that number of copies. */
     conversion(
       volume: Volume,

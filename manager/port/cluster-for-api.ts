@@ -14,7 +14,7 @@ import { type OpenLogs, readLogs } from '../logs/reader.ts';
 import type { Manager } from '../manager.ts';
 import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
-import { moveTargets } from '../volumes/operations/move-targets.ts';
+import { drainTargets, moveTargets } from '../volumes/operations/move-targets.ts';
 import { conversionOf } from '../volumes/replication/conversion.ts';
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { whatIfNow } from '../what-if/what-if.ts';
@@ -49,6 +49,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     volumeHosts: volumeHostsOfLeader(context),
     volumeTransfers: {
       targets: (volumes, isForced) => moveTargets(manager.store, volumes, isForced),
+      drainTargets: (volumes) => drainTargets(manager.store, volumes),
       conversion: (...args) => conversionOf(manager.store, ...args),
       lackOfProtection: (volume) => lackOfProtection(manager.store, volume)?.cause,
       expect: (operationId, connected) => context.transfers.expect(operationId, connected),

@@ -19,6 +19,11 @@ interface MoveFlags extends WaitFlags {
   readonly with?: string[];
 }
 
+interface PlannedMove {
+  readonly name: string;
+  readonly target: string;
+}
+
 export function addMove(volume: Command, context: Context): void {
   waitOptions(volume.command('move'), 'the move')
     .description('copy a volume to another node, and run its tasks there')
@@ -93,37 +98,58 @@ async function follow(
   await followOperation(context, name, ID, line, Node).finally(() => process.off('SIGINT', leave));
 }
 
-/** Moves a node's volumes, one group at a time, to nodes that the managers choose. Host directories are not moved. */
+/** Moves a node's volumes, one group at a time, to nodes that the managers choose. Nothing is moved unless all of them can move. */
 export async function moveVolumesAway(context: Context, nodeId: string): Promise<void> {
-  const filters = JSON.stringify({ node: { [nodeId]: true } });
   const staying = new Set<string>();
   try {
     for (;;) {
-      // Volumes may have been added or removed meanwhile. A reserved volume has no data, and the drain releases it.
-      const volume = (await getVolumes(context.client(), { filters })).find(
-        ({ Name, State }) => State !== 'reserved' && !staying.has(Name),
-      );
-      if (!volume) return;
-      if (volume.Operation) {
-        await waitForOutcome(context, volume.Name, volume.Operation.ID, progressLine(context));
-        continue;
+      // Volumes may be added during the moves.
+      const moves = await planMoves(context, nodeId, staying);
+      if (moves.length === 0) return;
+      const moved = new Set<string>();
+      for (const { name, target } of moves) {
+        if (moved.has(name)) continue;
+        const started = await startMove(context, name, { Node: target });
+        for (const volume of started.Volumes) moved.add(volume);
+        if (started.ID === '') continue;
+        await follow(context, started, {});
+        printNote(`${subject(started)} now on node ${started.Node}.`);
       }
-      const { Stays } = await context.client().post<MovePlan>(`${volumePath(volume.Name)}/move/plan`, {});
-      if (Stays) {
-        for (const name of [volume.Name, ...Stays.Volumes]) staying.add(name);
-        const verb = plural(Stays.Volumes.length, 'stays', 'stay');
-        printNote(
-          `${nounWithNames('Volume', Stays.Volumes)} ${verb} on node ${volume.Node}, because ${Stays.Reason}`,
-        );
-        continue;
-      }
-      const started = await startMove(context, volume.Name, {});
-      await follow(context, started, {});
-      printNote(`${subject(started)} now on node ${started.Node}.`);
     }
   } catch (cause) {
     throw new ShoalError('failed-precondition', `the node was not drained, because ${messageOf(cause)}`, {
       cause,
     });
   }
+}
+
+/** Throws if a volume can't move. Volumes that a drain leaves on the node, such as host directories, are named once and added to `staying`. */
+async function planMoves(context: Context, nodeId: string, staying: Set<string>): Promise<PlannedMove[]> {
+  const client = context.client();
+  const volumes = await getVolumes(client, { filters: JSON.stringify({ node: { [nodeId]: true } }) });
+  // A reserved volume has no data, and the drain releases it.
+  const held = volumes.filter(({ Name, State }) => State !== 'reserved' && !staying.has(Name));
+  const busy = held.find(({ Operation }) => Operation);
+  if (busy?.Operation) {
+    await waitForOutcome(context, busy.Name, busy.Operation.ID, progressLine(context));
+    return planMoves(context, nodeId, staying);
+  }
+  const moves: PlannedMove[] = [];
+  for (const name of held.map(({ Name }) => Name).sort()) {
+    if (staying.has(name)) continue;
+    const {
+      Stays,
+      Refusal,
+      NodeID = '',
+    } = await client.post<MovePlan>(`${volumePath(name)}/move/plan`, {}, { drain: 'true' });
+    if (Stays) {
+      for (const other of [name, ...Stays.Volumes]) staying.add(other);
+      const verb = plural(Stays.Volumes.length, 'stays', 'stay');
+      printNote(
+        `${nounWithNames('Volume', Stays.Volumes)} ${verb} on node ${held[0]!.Node}, because ${Stays.Reason}`,
+      );
+    } else if (Refusal) throw new ShoalError('failed-precondition', Refusal);
+    else moves.push({ name, target: NodeID });
+  }
+  return moves;
 }

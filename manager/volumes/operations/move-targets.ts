@@ -6,9 +6,15 @@ import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
-import { placedSpec, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
+import { volumeNamed } from '../../model/volumes/claims.ts';
+import { placedSpec, reasonToStay, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { refusalOfImages } from '../../model/volumes/member-images.ts';
-import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
+import {
+  hasData,
+  refusalOfHost,
+  refusalOfOverwrite,
+  volumesMovedWith,
+} from '../../model/volumes/operations.ts';
 import { isMember, isSwap, refusalOfMirrors } from '../../model/volumes/pairs.ts';
 import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
 import type { NodeFilter } from '../../scheduler/filter-types.ts';
@@ -52,6 +58,29 @@ export function moveTargets(
         refusalOfData(entry.node) ??
         refusalOfNewDirectories(view, volumes, entry.id),
     }));
+}
+
+/** Like moveTargets, but for a drain, which has by then moved the node's volumes with earlier names, and their tasks. */
+export function drainTargets(view: View, volumes: readonly Volume[]): MoveTarget[] {
+  const table = NodeTable.build(view);
+  const ofNode = view.find('volume', 'node', volumes[0]!.NodeID).map(({ Spec }) => Spec.Name);
+  const planned = new Set<string>();
+  for (const name of ofNode.sort()) {
+    if (volumes.some(({ Spec }) => Spec.Name === name)) break;
+    if (planned.has(name)) continue;
+    const earlier = volumesMovedWith(view, volumeNamed(view, name)!);
+    for (const { Spec } of earlier) planned.add(Spec.Name);
+    const target = moveTargets(view, earlier, false, table).find(({ refusal }) => !refusal);
+    if (!target || reasonToStay(view, earlier)) continue;
+    const entry = table.nodes.get(target.node.ID)!;
+    // Volumes count towards a node's load, as tasks do.
+    entry.activeTasks += earlier.length;
+    for (const { ID, Slot } of new Set(earlier.flatMap((volume) => liveTasksOf(view, volume)))) {
+      const claim = table.claim(ID);
+      if (claim && Slot !== undefined) table.take({ ...claim, entry });
+    }
+  }
+  return moveTargets(view, volumes, false, table);
 }
 
 /** Returns all nodes, each with the reason (if any) why the volumes' services could not start there now. */

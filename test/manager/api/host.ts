@@ -36,7 +36,7 @@ import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
-import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
+import { drainTargets, moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
 import { conversionOf } from '../../../manager/volumes/replication/conversion.ts';
 import { lackOfProtection } from '../../../manager/volumes/replication/replication-problems.ts';
 import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
@@ -292,6 +292,7 @@ export class TestHost implements ApiHost {
       }),
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(this.store, volumes, isForced),
+        drainTargets: (volumes) => drainTargets(this.store, volumes),
         conversion: (...args) => conversionOf(this.store, ...args),
         lackOfProtection: (volume) => lackOfProtection(this.store, volume)?.cause,
         // No node connects to this host.

@@ -26,7 +26,7 @@ import { usersOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
-import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
+import { commit, jsonBody, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { volumeMove } from './intents.ts';
 import {
   lookupVolume,
@@ -118,7 +118,9 @@ function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest):
   const { Node, Force = false } = move;
   const volume = lookupVolume(cluster.store, pathParameter(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
-  const targets = cluster.volumeTransfers.targets(volumes, Force);
+  const targets = strictFlag(request, 'drain')
+    ? cluster.volumeTransfers.drainTargets(volumes)
+    : cluster.volumeTransfers.targets(volumes, Force);
   const target = Node ? lookupNode(cluster, Node) : targets.find(({ refusal }) => !refusal)?.node;
   if (target?.ID === volume.NodeID)
     throw new ShoalError('conflict', `volume ${volume.Spec.Name} is already on node ${nodeName(target)}`);

@@ -284,6 +284,36 @@ describe('moving a volume', () => {
     assert.equal(availability(), 'drain');
   });
 
+  const sticky = { Labels: { 'shoal.volume.sticky': 'true' } };
+
+  it('a drain moves nothing if a later volume can’t move', async () => {
+    cluster.world.assign('slot:tied.1', 'n1').add('tied', [], sticky).run();
+    cluster.world.force('tied', { Placement: { Constraints: ['node.hostname==n1'] } });
+    const { status, stderr } = await cluster.shoal('node', 'drain', '--move-volumes', 'n1');
+    assert.match(stderr, /not drained, because volume slot:tied.1 can't be moved/);
+    assert.deepEqual([status, cluster.volume.NodeID, cluster.volume.Outcome], [1, 'n1', undefined]);
+  });
+
+  it('a drain moves nothing if the services fit on the other nodes only one at a time', async () => {
+    const { world } = cluster;
+    const { Description } = world.store.get('node', cluster.source.id)!;
+    const { MemoryBytes } = Description.Resources;
+    const Resources = { ...Description.Resources, MemoryBytes: 2 * MemoryBytes };
+    world.setNode('n1', { Description: { ...Description, Resources } });
+    world.setNode('n3', { Spec: { Availability: 'pause' } });
+    world.assign('slot:large.1', 'n1').add('large', [], sticky).run();
+    for (const name of ['db', 'large'])
+      world.force(name, { Resources: { Reservations: { MemoryBytes: 0.75 * MemoryBytes } } });
+    world.runFor(60_000);
+    const { status, stderr } = await cluster.shoal('node', 'drain', '--move-volumes', 'n1');
+    assert.match(stderr, /volume slot:large.1 can't be moved: .*node n2 can't run service large/);
+    assert.deepEqual([status, cluster.volume.NodeID, cluster.volume.Outcome], [1, 'n1', undefined]);
+
+    world.setNode('n3', { Spec: { Availability: 'active' } });
+    assert.equal((await cluster.shoal('node', 'drain', '--move-volumes', 'n1')).status, 0);
+    assert.deepEqual([cluster.volume.NodeID, world.volume('slot:large.1')!.NodeID].sort(), ['n2', 'n3']);
+  });
+
   it('moving a pinned slot changes only its node, and copies no data', async () => {
     cluster.world
       .assign('slot:cache.1', 'n1')

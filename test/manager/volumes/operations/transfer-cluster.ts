@@ -20,7 +20,7 @@ import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
 import type { Change } from '../../../../manager/model/change.ts';
 import { SpeculativeView } from '../../../../manager/store/speculative-view.ts';
 import { VolumeCleanup } from '../../../../manager/volumes/operations/cleanup.ts';
-import { moveTargets } from '../../../../manager/volumes/operations/move-targets.ts';
+import { drainTargets, moveTargets } from '../../../../manager/volumes/operations/move-targets.ts';
 import type { OperationContext } from '../../../../manager/volumes/operations/operation-run.ts';
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { TransferRelay } from '../../../../manager/volumes/operations/transfer-relay.ts';
@@ -187,6 +187,7 @@ export class TransferCluster {
       propose: (changes) => this.#propose(changes),
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(store, volumes, isForced),
+        drainTargets: (volumes) => drainTargets(store, volumes),
         conversion: (...args) => conversionOf(store, ...args),
         lackOfProtection: (volume) => lackOfProtection(store, volume)?.cause,
         expect: (id, connected) => relay.expect(id, connected),
