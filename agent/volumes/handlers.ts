@@ -7,13 +7,16 @@ import { loadHandlers } from './backup/load.ts';
 import { examineTarget } from './backup-target.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
+import { KeptImages } from './mirrors/kept-images.ts';
 import { mayMark } from './start-rules.ts';
 import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
   const { volumes, engine } = context;
+  const transfers = transferHandlers(context);
+  const keptImages = new KeptImages(context);
   return {
-    ...transferHandlers(context),
+    ...transfers,
     ...backupHandlers(context),
     ...loadHandlers(context),
     async measure({ names }, { signal }) {
@@ -43,7 +46,12 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
     },
     'examine-target': ({ path, nodeId }) => examineTarget(path, nodeId, context.clock),
     paths: (request) => hostReport(context, request),
+    async 'pull-image'(request, call) {
+      await keptImages.pull(request.image, () => transfers['pull-image'](request, call));
+      return {};
+    },
     async 'image-volumes'({ image, pull }, { signal }) {
+      await keptImages.recover();
       if (pull) await engine.pull(image, pull.registryAuth, signal, { isForCommand: true });
       return { paths: await engine.imageVolumes(image) };
     },
