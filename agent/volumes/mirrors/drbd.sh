@@ -376,19 +376,35 @@ nft_in_containers() {
   done
 }
 
+# Prints the processes of these containers that are in the host's network, where a rule would cut off the host too.
+processes_in_host_network() {
+  processes_of "$@" | sed 's|.*|/proc/&/ns/net|' | xargs -r stat -L -c '%i %n' 2>/dev/null |
+    grep "^$(stat -L -c %i /proc/self/ns/net) " | cut -d / -f 3
+}
+
 block_users() {
   table="inet shoal_frozen_$MINOR"
   find_users >"$LOCKS/$RESOURCE.blocked"
   # shellcheck disable=SC2046 # Each id is an argument.
   nft_in_containers "table $table { chain shoal_output { type filter hook output priority 0; oif != lo drop; }; }" $(cat "$LOCKS/$RESOURCE.blocked")
+  # The cgroup's freezer belongs to the pauses of backups. The second round finds processes that were being forked.
+  for _ in 1 2; do
+    # shellcheck disable=SC2046 # Each id is an argument.
+    processes_in_host_network $(cat "$LOCKS/$RESOURCE.blocked") | xargs -r kill -STOP 2>/dev/null || true
+  done
 }
 
-unblock_users() {
+# Guards take turns, so that the last of a container's volumes lets it continue.
+unblock_users() (
+  flock 5
   table="inet shoal_frozen_$MINOR"
   # shellcheck disable=SC2046 # Each id is an argument.
   nft_in_containers "add table $table; delete table $table" $(cat "$LOCKS/$RESOURCE.blocked")
+  while read -r id; do
+    [ "$(cat "$LOCKS"/*.blocked | grep -c "$id")" -gt 1 ] || processes_in_host_network "$id" | xargs -r kill -CONT 2>/dev/null || true
+  done <"$LOCKS/$RESOURCE.blocked"
   rm -f "$LOCKS/$RESOURCE.blocked"
-}
+) 5<"$LOCKS"
 
 block_users_while_frozen() {
   sleep "$FROZEN_SECONDS"
@@ -399,7 +415,8 @@ block_users_while_frozen() {
 }
 
 # A frozen primary can't know whether its peer has taken over, and its programs would still answer with old data from their caches.
-# So their containers send no packets meanwhile. This step outlives shoald, whose silence may be the reason for a failover, and ends with the device.
+# So their containers send no packets meanwhile, or are stopped if they use the host's network.
+# This step outlives shoald, whose silence may be the reason for a failover, and ends with the device.
 step_guard() {
   cd /
   # An earlier guard may have been killed.

@@ -153,7 +153,7 @@ describe('lab: the engine’s mount of a replicated volume', function () {
     });
   }
 
-  it('the guard cuts the volume’s containers off while the device is frozen, but not their loopback or the host', async () => {
+  it('the guard cuts the volume’s containers off while the device is frozen, and stops those in the host’s network', async () => {
     await docker('network', 'create', '--internal', name);
     const startUser = async (network: string) => {
       const id = await docker(
@@ -204,21 +204,32 @@ describe('lab: the engine’s mount of a replicated volume', function () {
       );
     const freeze = () =>
       setState('s---F-', 'change resource name:r suspended:fencing').then(() => becomes(false));
+    const pidInHostNetwork = await docker('inspect', '-f', '{{.State.Pid}}', inHostNetwork);
+    const becomesStopped = (isStopped: boolean) =>
+      waitFor(
+        `the program in the host's network to ${isStopped ? 'stop' : 'continue'}`,
+        30_000,
+        async () => (await sh(`ps -o stat= -p ${pidInHostNetwork}`)).startsWith('T') === isStopped,
+      );
     const resume = () => setState('r-----', 'change resource name:r suspended:no');
 
     await resume();
     const guard = await startGuard();
     await freeze();
     assert.ok(await reaches(user, '127.0.0.1'));
-    assert.ok(await reaches(inHostNetwork, address));
+    await becomesStopped(true);
+    assert.ok(await reaches(inHostNetwork, address), 'the host is cut off');
     await resume();
     await becomes(true);
+    await becomesStopped(false);
 
     await freeze();
+    await becomesStopped(true);
     await sh(`pkill -KILL -g ${guard}`);
     await resume();
     const next = await startGuard();
     await becomes(true);
+    await becomesStopped(false);
     await setState('r-----', 'destroy resource name:r');
     await waitFor('the guard to end', 30_000, () => sh(`! pgrep -g ${next} && echo ended`));
     await docker('rm', '-f', user, inHostNetwork, neighbour);
