@@ -174,8 +174,8 @@ export class StartGuard {
     const { volumes, clock, node } = this.#options;
     const { mirrors } = volumes;
     for (const { name } of mirrors ? namedVolumes(task, node()) : []) {
-      const { epoch } = recordedVolumes(task).find((record) => record.name === name) ?? {};
-      const findObstacle = () => mirrors?.obstacle(name, epoch);
+      const record = recordedVolumes(task).find((recorded) => recorded.name === name);
+      const findObstacle = () => mirrors?.obstacle(name, record);
       for (let obstacle = await findObstacle(); obstacle; obstacle = await findObstacle()) {
         onWait(obstacle);
         await untilAborted(delay(clock, 2 * firstPollMs), signal);

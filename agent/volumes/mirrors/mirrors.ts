@@ -12,6 +12,7 @@ import { delay, poll, type Runtime, within } from '../../../proto/runtime/runtim
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
 import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
+import type { TaskVolume } from '../../../proto/volumes/task-volumes.ts';
 import type { Engine } from '../../engine/engine.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import { removeEngineVolume } from '../../engine/volume-removal.ts';
@@ -154,9 +155,11 @@ export class Mirrors {
   }
 
   /** Resolves with the reason why containers can't use the mirror yet. If they can, it ensures that the engine's volume points to it. */
-  async obstacle(name: string, epoch?: number): Promise<string | undefined> {
+  async obstacle(name: string, record?: TaskVolume): Promise<string | undefined> {
     const mirror = this.#named(name);
     if (!mirror) return undefined;
+    // Another generation has another pair, whose epochs begin again.
+    const epoch = record?.generation === mirror.entry.marker?.Generation ? record?.epoch : undefined;
     const isStale = mirror.entry.isStale || lacksEpoch(mirror.entry, epoch);
     if (mirror.isUsable && !isStale)
       return this.#inTurn(name, () => this.#pointers.ensure(mirror.entry)).then(() => undefined);
