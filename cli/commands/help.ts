@@ -55,6 +55,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
   'compose run': {
     'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans import-mounts help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
+    Safeguards: 'backup-first no-backup-first',
   },
   'compose up': {
     'Common options': 'detach wait wait-timeout dry-run show-values format plan-version import-mounts help',

@@ -10,6 +10,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'PUT /stacks/:name':
       'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
+    'POST /stacks/:name/backup/plan':
+      'Lists the volumes to back up before that deploy, or refuses if some data can’t be saved.',
     'GET /stacks/:name/history': 'Lists the deployments, each with its `Outcome` and `Backups`.',
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
     'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',

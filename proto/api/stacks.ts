@@ -96,6 +96,13 @@ export interface DeployAnswer {
   Deployment?: number | undefined;
 }
 
+/** An entry of `POST /stacks/NAME/backup/plan`. */
+export interface VolumeToSave {
+  readonly Name: string;
+  /** The ID of the node with the data, if the volume must be assigned before it can be backed up. */
+  readonly AssignTo?: string;
+}
+
 export interface ObjectName {
   Kind: string;
   Name: string;

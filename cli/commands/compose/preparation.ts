@@ -54,7 +54,9 @@ export interface PreparedStack {
   readonly prune: boolean;
   /** Whether images or directories were sent to the cluster, or would be sent without `--dry-run`. */
   readonly hasUploads: boolean;
-  /** Returns the spec of the service named `oneOff`, which the deploy leaves as it is. Call it after the deploy, because it may move a tag. */
+  /** The spec of the service named `oneOff`, which the deploy leaves as it is. */
+  readonly oneOffSpec: ServiceSpec | undefined;
+  /** Returns that spec with its resolved image. Call it after the deploy, because it may move a tag. */
   resolveOneOff(): Promise<ServiceSpec>;
 }
 
@@ -145,6 +147,7 @@ export async function prepareStack(
     resolved,
     prune: orphans.length > 0,
     hasUploads,
+    oneOffSpec,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
 }

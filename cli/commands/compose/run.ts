@@ -1,26 +1,30 @@
 /** shoal compose run: deploys a service's dependencies, and runs a one-off container from the service's current definition. */
 
 import type { Command } from 'commander';
+import type { Safeguards } from '../../../proto/api/stacks.ts';
 import { imageOf } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { isAnonymousVolumeOf } from '../../compose/project/project.ts';
+import { safeguardsOf } from '../../compose/safeguards.ts';
 import { withContainer } from '../../flags/service-flags.ts';
 import { printNote } from '../../output/output.ts';
 import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
 import { deployStack } from '../stack/deploy.ts';
+import { backupFirstOptions } from '../stack/outcome.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { deployOptions, waitForRemoved, waitUntil } from './up.ts';
 
-type Flags = RunFlags & Omit<PreparationFlags, 'recreate'>;
+type Flags = RunFlags & Omit<PreparationFlags, 'recreate'> & Pick<Safeguards, 'backupFirst'>;
 
 export function addRun(compose: Command, context: Context): void {
-  deployOptions(runCommand(compose)).action(async (name: string, words: string[], given: Flags) => {
+  const command = backupFirstOptions(deployOptions(runCommand(compose)));
+  command.action(async (name: string, words: string[], given: Flags) => {
     const flags = { ...given, recreate: true };
     const prepared = await prepareStack(context, compose.opts<ProjectFlags>(), [name], flags, name);
     const { compiled, before, prune } = prepared;
@@ -36,6 +40,8 @@ export function addRun(compose: Command, context: Context): void {
       isPartial: true,
       detach: true,
       keepsStdoutFree: true,
+      backupFirst: flags.backupFirst ?? safeguardsOf(prepared.project).backupFirst,
+      oneOff: withNewAnonymousVolumes(prepared.oneOffSpec!, before.name, name),
     });
     await startExited(context, before, selected, printNote);
     const oneOffSpec = await prepared.resolveOneOff();

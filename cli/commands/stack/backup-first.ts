@@ -1,42 +1,54 @@
-/** Backs up a stack's volumes before a deploy. */
-import { servicesFilter } from '../../../proto/api/stacks.ts';
-import type { ListedVolume } from '../../../proto/api/volumes.ts';
-import type { Service } from '../../../proto/objects/objects.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Context, WaitFlags } from '../../client/command-context.ts';
-import { printNote } from '../../output/output.ts';
+/** Backs up the volumes that a stack writes to, before a deploy. The managers say which volumes those are. */
+import type { VolumeToSave } from '../../../proto/api/stacks.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { print, printNote } from '../../output/output.ts';
 import { backUpVolume } from '../volume/volume-backup.ts';
+import { volumePath } from '../volume/volume-requests.ts';
 
-/** Returns the names of the saved volumes. Throws if any backup fails. */
-export async function backUpStack(context: Context, stack: string, flags: WaitFlags): Promise<string[]> {
+interface Flags {
+  readonly quiet?: boolean;
+  readonly keepsStdoutFree?: boolean;
+}
+
+/** `body` is that of the deploy. Returns the names of the saved volumes. Throws unless all data is saved. */
+export async function backUpStack(
+  context: Context,
+  stack: string,
+  body: object,
+  flags: Flags,
+): Promise<string[]> {
   const leave = (): void => {
     printNote('\nNothing was deployed. A backup that has begun continues in the background.');
     process.kill(process.pid, 'SIGINT');
   };
   process.once('SIGINT', leave);
-  return backUpVolumes(context, stack, flags).finally(() => process.off('SIGINT', leave));
+  return backUpVolumes(context, stack, body, flags).finally(() => process.off('SIGINT', leave));
 }
 
-async function backUpVolumes(context: Context, stack: string, { quiet }: WaitFlags): Promise<string[]> {
+async function backUpVolumes(context: Context, stack: string, body: object, flags: Flags): Promise<string[]> {
   const client = context.client();
-  const services = await client.get<Service[]>('/services', { filters: servicesFilter(stack) });
-  const isOfStack = (id: string) => services.some(({ ID }) => ID === id);
-  const volumes = (await client.get<ListedVolume[]>('/swarm/volumes')).filter(({ Users }) =>
-    Users.some(({ ServiceID, IsWritable }) => IsWritable && isOfStack(ServiceID)),
-  );
-  const saved: string[] = [];
-  for (const { ID, Name } of volumes) {
-    if (ID === '') printNote(`Volume ${Name} is not backed up, because no single node has its data.`);
-    if (ID === '' || saved.includes(Name)) continue;
-    const together = await backUpVolume(context, Name, { ...(quiet && { quiet }) }).catch((cause) => {
-      const remedy = 'Correct that, or deploy with --no-backup-first';
-      throw new ShoalError(
-        'failed-precondition',
-        `nothing was deployed, because volume ${Name} could not be backed up: ${messageOf(cause)}\n${remedy}.`,
-        { cause },
-      );
+  const volumes = await client
+    .post<VolumeToSave[]>(`/stacks/${encodeURIComponent(stack)}/backup/plan`, body)
+    .catch((cause) => {
+      const isOlder = isShoalError(cause, 'not-found');
+      throw refusal(isOlder ? '--backup-first needs Shoal 0.7.0 on the managers' : messageOf(cause), cause);
     });
-    saved.push(...together);
+  const saved: string[] = [];
+  for (const { Name, AssignTo } of volumes) {
+    if (saved.includes(Name)) continue;
+    try {
+      if (AssignTo) await client.post(`${volumePath(Name)}/assign`, { Node: AssignTo });
+      const say = flags.keepsStdoutFree ? printNote : print;
+      saved.push(...(await backUpVolume(context, Name, { quiet: flags.quiet === true }, say)));
+    } catch (cause) {
+      throw refusal(`volume ${Name} could not be backed up: ${messageOf(cause)}`, cause);
+    }
   }
   return saved;
+}
+
+function refusal(reason: string, cause: unknown): ShoalError {
+  const message = `nothing was deployed, because ${reason}\nCorrect that, or deploy with --no-backup-first.`;
+  return new ShoalError('failed-precondition', message, { cause });
 }

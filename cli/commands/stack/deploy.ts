@@ -44,6 +44,8 @@ export type DeployFlags = RequestFlags &
     readonly isPartial?: boolean;
     /** Print the changes on standard error, and nothing if there are none. */
     readonly keepsStdoutFree?: boolean;
+    /** The container that runs after the deploy. `backupFirst` then saves its volumes too, even if the deploy changes nothing. */
+    readonly oneOff?: ServiceSpec;
   };
 export type PlanFlags = RequestFlags & { readonly format?: string; readonly showValues?: boolean };
 
@@ -96,14 +98,17 @@ async function withBackups(
   context: Context,
   name: string,
   compiled: CompiledStack,
-  body: object,
-  flags: WaitFlags,
+  body: ReturnType<typeof deployBody>,
+  flags: DeployFlags,
 ): Promise<object> {
   const plan = await context
     .client()
     .post<DeployAnswer>(`${stackPath(name)}/plan`, { ...body, BackedUp: [] }, keepQuery(compiled));
   const hasChanges = plan.Created.length + plan.Updated.length + plan.Removed.length > 0;
-  return hasChanges ? { ...body, BackedUp: await backUpStack(context, name, flags) } : body;
+  if (!hasChanges && !flags.oneOff) return body;
+  const Services = body.Compiled.Services.concat(flags.oneOff ?? []);
+  const writing = { ...body, Compiled: { ...body.Compiled, Services } };
+  return { ...body, BackedUp: await backUpStack(context, name, writing, flags) };
 }
 
 /** Throws if the managers would refuse the deploy. `isQuiet` leaves the warnings to the deploy that follows. */

@@ -19,12 +19,17 @@ const shownLines = 20;
 const silenceMs = 60_000;
 
 export function safeguardOptions(command: Command): Command {
-  return command
+  command
     .option(
       '--rollback-on-failure',
       'let the managers roll the stack back if the deploy fails, and wait for the outcome',
     )
-    .option('--no-rollback-on-failure', 'ignore x-shoal-rollback-on-failure in the file')
+    .option('--no-rollback-on-failure', 'ignore x-shoal-rollback-on-failure in the file');
+  return backupFirstOptions(command);
+}
+
+export function backupFirstOptions(command: Command): Command {
+  return command
     .option('--backup-first', 'back up the volumes before anything changes')
     .option('--no-backup-first', 'ignore x-shoal-backup-first in the file');
 }

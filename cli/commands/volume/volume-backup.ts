@@ -87,6 +87,7 @@ export async function backUpVolume(
   context: Context,
   name: string,
   flags: WaitFlags & CheckFlags,
+  say: (line: string) => void = print,
 ): Promise<readonly string[]> {
   const client = context.client();
   const { ID, Volumes } = await client.post<StartedOperation>(`${volumePath(name)}/backup`, undefined, {
@@ -102,9 +103,9 @@ export async function backUpVolume(
     const { Snapshot, Bytes = 0, PausedMs, Warning, OperationID, Dump } = Backup.LastSuccess ?? {};
     if (error !== undefined && OperationID !== ID) continue;
     if (Dump && one === name)
-      print(`The dump is saved in ${Dump.Name}, as snapshot ${Dump.Snapshot} (${binarySize(Dump.Bytes)}).`);
+      say(`The dump is saved in ${Dump.Name}, as snapshot ${Dump.Snapshot} (${binarySize(Dump.Bytes)}).`);
     const pause = PausedMs ? `; its tasks were paused for ${(PausedMs / 1000).toFixed(1)} s` : '';
-    print(`Volume ${one} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
+    say(`Volume ${one} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
     if (Warning) printNote(`old snapshots of ${one} were not removed: ${Warning}`);
     reportCheck(Backup, flags, `volume ${one}`, `shoal volume backup ${one}`);
   }

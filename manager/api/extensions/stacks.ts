@@ -52,6 +52,7 @@ import { readSafeguards } from '../validation/safeguards.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
+import { volumesToSave } from './volumes/backup-plan.ts';
 
 const maxAttempts = 10;
 /** The store returns these errors when an entry's objects were changed, created, removed or used after the entry was planned. */
@@ -79,6 +80,12 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
     const cluster = await managedCluster(host, request);
     const planned = plan(cluster);
     response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
+  });
+  router.post('/stacks/:name/backup/plan', async (request, response) => {
+    const name = pathParameter(request, 'name');
+    const cluster = await managedCluster(host, request);
+    const { services } = readCompiled(cluster, request, name, readStack(uncheckedBody(request)));
+    response.json(await volumesToSave(cluster, request, name, services));
   });
   router.post('/stacks/:name/remove/plan', async (request, response) => {
     const cluster = await managedCluster(host, request);

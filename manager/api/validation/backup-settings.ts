@@ -99,7 +99,11 @@ function repositoriesOf({ store, volumeHosts, nodeId }: ManagedCluster, clock: C
     ...store
       .list('volume')
       .filter(hasData)
-      .map(({ Spec, Backup, NodeID }) => ofVolume(Spec.Name, Backup?.LastSuccess !== undefined, NodeID)),
+      .flatMap(({ Spec, Backup: { LastSuccess } = {}, NodeID }) =>
+        [Spec.Name, LastSuccess?.Dump?.Name ?? []]
+          .flat()
+          .map((name) => ofVolume(name, LastSuccess !== undefined, NodeID)),
+      ),
     ...store.list('removedVolume').map(({ Spec }) => ofVolume(Spec.Name, false)),
   ];
 }

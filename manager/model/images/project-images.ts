@@ -17,22 +17,27 @@ import type { View } from '../view.ts';
 
 /** Limits the tags that no service has deployed last, because some projects have a new tag for each commit. */
 const maxOtherTags = 30;
-/** How long the tags outlast `down`. Without a limit, short-lived projects would pile up in the store. */
+/** How long the tags and snapshots outlast `down`. Without a limit, short-lived projects would pile up in the store. */
 export const keptTagsMs = 365 * 24 * 3_600_000;
 
-/** Whether the object holds only the images of a project that is not deployed. Clients don't see such a stack. */
-export function hasOnlyImages({ Images, Source, Deployment }: Stack): boolean {
-  return Images !== undefined && Source === '' && !Deployment;
+/** Whether the object holds only the images and snapshots of a stack that is not deployed. Clients don't see such a stack. */
+export function hasOnlyImages({ Images, Backups, Source, Deployment }: Stack): boolean {
+  return (Images ?? Backups) !== undefined && Source === '' && !Deployment;
 }
 
 export function deployedStack(view: View, name: string): Stack | undefined {
   return view.find('stack', 'name', name).find((stack) => !hasOnlyImages(stack));
 }
 
-export function stackRemoval(stack: Stack): Change {
-  if (!stack.Images) return { op: 'remove', kind: 'stack', id: stack.ID };
-  const { Deployment: _deployment, Backups: _backups, ...rest } = stack;
-  return { op: 'update', kind: 'stack', object: { ...rest, Source: '', History: [] } };
+/** The snapshots of `--backup-first` stay until a later deploy is good. They belong to no deployment, because the numbers begin anew. */
+export function stackRemoval({ Deployment: _, ...stack }: Stack): Change {
+  if (!stack.Images && !stack.Backups) return { op: 'remove', kind: 'stack', id: stack.ID };
+  const Backups = stack.Backups?.map((backup) => ({ ...backup, Deployment: 0 }));
+  return {
+    op: 'update',
+    kind: 'stack',
+    object: { ...stack, Source: '', History: [], ...(Backups && { Backups }) },
+  };
 }
 
 /** Returns the stack with the images that its services got since the last call, and then with `given`. */

@@ -96,7 +96,7 @@ describe('a deploy that fails', function () {
     assert.equal((await up('1', 'db:1', '--wait', '--backup-first')).status, 0);
     const { status, stderr } = await up('1', 'db:2', '-d', '--backup-first');
     assert.equal(status, 1);
-    assert.match(stderr, /nothing was deployed, because volume data_data could not be backed up/);
+    assert.match(stderr, /nothing was deployed, because the cluster has no backup target/);
     assert.deepEqual(await images('data'), ['db:1 1/1']);
   });
 

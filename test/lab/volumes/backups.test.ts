@@ -21,6 +21,7 @@ import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
+import { backupFirstTests } from './backup-first.ts';
 
 const password = 'restic-hunter2';
 const patienceMs = 90_000;
@@ -442,6 +443,8 @@ describe('lab: backups of volumes', () => {
       await browser.close();
     }
   });
+
+  backupFirstTests(() => ({ manager, worker }));
 
   it('a directory that the nodes do not share is refused as a new target, and is a problem as the present one', async () => {
     const [own, shared] = ['/run/backups', join(folder, 'target')];

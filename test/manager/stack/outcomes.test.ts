@@ -1,9 +1,11 @@
 /** The outcomes of deployments and the rollbacks that follow, with the real orchestrator and tasks that the test controls. */
 import assert from 'node:assert/strict';
+import { deployedStack } from '../../../manager/model/images/project-images.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import { deploymentsOf } from '../../../manager/stack/deployments.ts';
 import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
+import { removeStack } from '../../../manager/stack/removal.ts';
 import { rollBackStack } from '../../../manager/stack/rollback.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -252,5 +254,18 @@ describe('manager/stack: the outcome of a deployment', () => {
     assert.deepEqual(kept(), ['a', 'b']);
     shop.runFor(80_000, 5_000);
     assert.deepEqual(kept(), ['b']);
+  });
+
+  it('keeps the snapshots of a deploy after the stack’s removal, until a later deploy is good', () => {
+    const kept = () =>
+      shop.store.list('stack').flatMap(({ Backups = [] }) => Backups.map(({ Snapshot }) => Snapshot));
+    shop.deploy(2, { backups: [{ Volume: 'db', Snapshot: 'a', At: '' }] });
+    shop.apply(removeStack(shop.store, 'app').changes);
+    shop.runFor(20_000);
+    assert.deepEqual([deployedStack(shop.store, 'app'), kept()], [undefined, ['a']]);
+    shop.deploy(3).run();
+    assert.deepEqual(kept(), ['a']);
+    shop.runFor(80_000, 5_000);
+    assert.deepEqual([shop.outcomes, kept()], ['good', []]);
   });
 });

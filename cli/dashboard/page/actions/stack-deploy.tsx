@@ -42,6 +42,10 @@ async function planOf(name: string, text: string, variables: string[], files: Fi
   const { compile } = await import('./compose-compiler.ts');
   const compiled = await compile(name, text, variables, files, await deployedStack(name));
   if (compiled.cluster) await requireCluster(compiled.cluster);
+  if (compiled.safeguards?.backupFirst)
+    throw new Error(
+      'The file has x-shoal-backup-first, and the dashboard makes no backups before a deploy. Use "shoal stack deploy", or back up the volumes and remove that key.',
+    );
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
   const { specs, warnings, notes } = await resolveStackImages(

@@ -38,7 +38,7 @@ export function addHostPathHandlers(router: Router, host: ApiHost): void {
   });
 }
 
-async function reportOf(
+export async function reportOf(
   { volumeHosts }: ManagedCluster,
   { Name, Role, Grants }: Caller,
   node: ClusterNode,
