@@ -38,6 +38,7 @@ const quickFiles = [
   'cli/client/detach-keys',
   'cli/routes/flags',
   'lab/compose/random-parts',
+  'lab/operator/forms',
   'lab/setup/trait-choice',
   'manager/api/replacement',
   'proto/backup/backup-secret',

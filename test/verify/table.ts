@@ -139,7 +139,7 @@ export const campaigns: readonly (readonly [
   ['properties', 'seed', 900, 'SHOAL_SEED=$RANDOM npm test -- unit --all'],
   ['mutants', 'mutants', 3_600, 'npm run mutants'],
   ['faults', 'faults', 1_900, 'npm run faults -- --minutes 30'],
-  ['operator', 'operator', 7_200, 'npm run operator -- --steps 300'],
+  ['operator', 'operator', 12_000, 'npm run operator -- --steps 500'],
   ['compare-compose', 'compare-compose', 3_000, 'npm run compare-compose -- --sequences 200 --continue'],
   ['flags', 'lab/docker/docker-flags.test', 200, 'npm run flags'],
 ];

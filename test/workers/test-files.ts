@@ -195,6 +195,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/membership': { seconds: 73 },
   'lab/nodes/recovery': { seconds: 40 },
   'lab/nodes/returning': { seconds: 46 },
+  'lab/operator/forms': { seconds: 1 },
   'lab/operator/operator': { seconds: 253, isCampaign: true },
   'lab/packages/arm64': { seconds: 35, isCampaign: true },
   'lab/packages/installations': {

@@ -3,12 +3,15 @@ import assert from 'node:assert/strict';
 import { waitFor } from '../lab.ts';
 import { safety } from '../safety.ts';
 import { nowMs } from './client.ts';
+import { projectName, secondVolumeOf } from './forms.ts';
 import {
   hostNames,
+  isHostDirectory,
   isReachable,
   liveHosts,
   type Model,
   runs,
+  type Snapshot,
   type Store,
   storeNamed,
   usableHosts,
@@ -17,7 +20,7 @@ import {
   wrongRows,
 } from './model.ts';
 import type { Operator } from './operator.ts';
-import { projectName, webReplicas } from './project.ts';
+import { baseOf, directoryOf, webReplicas } from './project.ts';
 
 /** How long the cluster may take to reach the model's state and to report that state. */
 export const settleMs = 120_000;
@@ -76,8 +79,10 @@ function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
   // A pin (`slot:…`) binds a service to a node only temporarily. By now, the record of the service's directory must have replaced the pin.
   assert.ok(!rows.some(({ Name }) => Name.startsWith('slot:')), `volume ls shows a pin:${listed}`);
   return withStores(model, model.stores, (store) => {
+    if (store.storage === 'share') return {};
     const user = new RegExp(`\\b${projectName}_${model.settings[store.name]!.service}\\b`);
-    const isOfStore = ({ Name, Users }: VolumeRow) => (model.isUp ? user.test(Users) : Name === store.volume);
+    const isOfStore = ({ Name, Users }: VolumeRow) =>
+      model.isUp ? user.test(Users) && Name !== secondVolumeOf(store.name) : Name === store.volume;
     const row = rows.find(isOfStore);
     const wrong = `volume ls is wrong about ${store.name}, whose data is ${store.data} (${store.host ?? 'any host'}):${listed}`;
     if (store.data === 'absent') {
@@ -103,14 +108,20 @@ async function checkContainers(operator: Operator, model: Model): Promise<void> 
   });
   const containers = (await Promise.all(onHosts)).flat();
   const stores = model.stores.filter((store) => runs(model, store));
-  assertSame(
-    'the containers that run',
-    containers.map((one) => (usableHosts(model).some((host) => one === `web on ${host}`) ? 'web' : one)),
-    [
-      ...stores.map(({ name, host }) => `${model.settings[name]!.service} on ${host}`),
-      ...Array<string>(model.isUp ? webReplicas : 0).fill('web'),
-    ],
-  );
+  const serviceOf = ({ name }: Store) => model.settings[name]!.service;
+  const tied = stores.filter(({ storage }) => storage !== 'share');
+  const free = [
+    ...stores.filter((store) => !tied.includes(store)).map(serviceOf),
+    ...Array<string>(model.isUp ? webReplicas : 0).fill('web'),
+  ];
+  const withoutHostIfFree = (container: string) =>
+    free.find((service) => usableHosts(model).some((host) => container === `${service} on ${host}`)) ??
+    container;
+  assertSame('the containers that run', containers.map(withoutHostIfFree), [
+    ...tied.map((store) => `${serviceOf(store)} on ${store.host}`),
+    ...free,
+  ]);
+  if (model.deployer !== 'compose up') return;
   const rows = await operator.list<{ Service: string; Node: string }>(
     `shoal compose -p ${projectName} ps --status running`,
   );
@@ -122,7 +133,9 @@ async function checkContainers(operator: Operator, model: Model): Promise<void> 
 }
 
 /** Reads the store through the route of each host that is up. Wrong data fails the check at once. */
-async function checkData({ model, client }: Operator, { name, contents }: Store): Promise<void> {
+async function checkData(operator: Operator, store: Store): Promise<void> {
+  const { model, client } = operator;
+  const { name, contents } = store;
   const { release, setting } = model.settings[name]!;
   const sinceMs = nowMs();
   // Without acknowledged writes, later steps could not detect data loss.
@@ -131,7 +144,7 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
   );
   for (const host of liveHosts(model)) {
     const atMs = nowMs();
-    const { rows, isDamaged } = await waitFor(`${name} to answer through ${host}`, settleMs, async () => {
+    const { rows, state } = await waitFor(`${name} to answer through ${host}`, settleMs, async () => {
       const answer = await client.read(name, host);
       assertSame(`the version of ${name}`, [answer.version!], [`release ${release}, setting ${setting}`]);
       return answer;
@@ -145,11 +158,49 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
       unexpected.length === 0,
       `${name} has ${rowsText(unexpected)} of data that was replaced or removed`,
     );
-    safety.ok(
-      !isDamaged,
-      `${name} has started on a damaged file: it had written zeros to the last 8 kB, which has other bytes now`,
-    );
+    safety.ok(state === 'intact', `${name} finds that ${state}`);
   }
+  if (isHostDirectory(store) || store.storage === 'share') await checkPath(operator, store);
+}
+
+/** Checks that a store's rows are at the path that the project names. */
+async function checkPath({ model, machines }: Operator, store: Store): Promise<void> {
+  const path = `${directoryOf(store, machines.roots)}/${store.storage === 'host file' ? 'rows' : 'rows.db'}`;
+  const host = machines.host(store.host ?? liveHosts(model)[0]!);
+  const { stdout: found } = await host.exec('sh', '-c', 'find "$0" -size +0 || true', path);
+  safety.ok(found !== '', `${store.name} has not written to ${path} on ${host.name}`);
+}
+
+/** Restores each snapshot that was reported as saved since `before` into a new volume, and compares its rows. */
+export async function checkNewSnapshots(operator: Operator, before: Model): Promise<void> {
+  for (const store of operator.model.stores) {
+    const known = storeNamed(before, store.name).snapshots;
+    for (const snapshot of store.snapshots)
+      if (!known.includes(snapshot)) await checkSnapshot(operator, store, snapshot);
+  }
+}
+
+async function checkSnapshot(
+  operator: Operator,
+  store: Store,
+  { id, volume, contents }: Snapshot,
+): Promise<void> {
+  // The snapshot must also be of use when the volume's own node is lost.
+  const hosts = usableHosts(operator.model);
+  const host = hosts.find((name) => name !== store.host) ?? hosts[0]!;
+  const prefix = volume === store.volume ? '' : 'copy ';
+  const print = `docker run --rm -i --network none --entrypoint /rows-of-export ${baseOf(store)}-store:1 '${prefix}'`;
+  await operator.run(`shoal volume restore ${volume} ${id} --as trial --node ${host}`);
+  const { isDone, stdout, output } = await operator.shell(`shoal volume export trial - | ${print}`);
+  safety.ok(isDone, `snapshot ${id} of ${volume} can't be read:\n${output}`);
+  const rows = stdout.split('\n').filter(Boolean).map(Number);
+  const { missing, unexpected } = wrongRows(contents, operator.client.writesTo(store.name), rows, nowMs());
+  safety.ok(
+    missing.length === 0,
+    `snapshot ${id} of ${volume} lacks ${rowsText(missing)}, and has ${rowsText(rows)}`,
+  );
+  safety.ok(unexpected.length === 0, `snapshot ${id} of ${volume} has ${rowsText(unexpected)} of other data`);
+  await operator.run('shoal volume rm trial');
 }
 
 /** Checks that the route exists on each host exactly while the project is up, and that no request since `losslessSinceMs` got an error of the proxy. */

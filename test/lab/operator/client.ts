@@ -55,8 +55,8 @@ export class Client {
 
   /** Queries a store's state through the route on `host`. */
   async read(store: string, host: string) {
-    const [version, file, ...rows] = await this.#request(host, store, readTimeoutMs);
-    return { version, isDamaged: file !== 'intact', rows: rows.map(Number) };
+    const [version, state, ...rows] = await this.#request(host, store, readTimeoutMs);
+    return { version, state, rows: rows.filter(Boolean).map(Number) };
   }
 
   /** Whether the service `web` answers through the route on `host`, whatever the state of the stores. */

@@ -1,17 +1,21 @@
-/** Pure functions that track which combinations of operation, image, mount and condition have run, and choose the next step. */
+/** Pure functions that track which combinations of operation, store and condition have run, and choose the next step. */
 import type { SeededRandom } from '../../simulation/effects/random.ts';
 import type { Model, StoreKind } from './model.ts';
 import { type OperationName, operations, type Step, storesOf } from './operations.ts';
 
 const conditions = ['all up', 'one down'] as const;
-const names = Object.keys(operations) as OperationName[];
 /** The weight of a step whose combination has not run yet. Other steps have the weight 1. */
 const newWeight = 12;
 
 export type Coverage = ReadonlySet<string>;
 
-function keyOf(operation: OperationName, { image, mount }: StoreKind, condition: string): string {
-  return `${operation}: ${image} image, ${mount}, ${condition}`;
+function operationsOf({ deployer }: Model): OperationName[] {
+  const names = Object.keys(operations) as OperationName[];
+  return names.filter((name) => operations[name].deployers?.includes(deployer) ?? true);
+}
+
+function keyOf(operation: OperationName, { name }: StoreKind, condition: string): string {
+  return `${operation}: ${name}, ${condition}`;
 }
 
 export function combinationsOf(model: Model, step: Step): string[] {
@@ -31,7 +35,7 @@ export function nextStep(
   // Prefers `up`, because most operations need a running project. If `up` was refused, the node that is off must be powered on first.
   const urgent = model.isUpRefused ? 'power on' : 'up';
   const isNew = (step: Step) => combinationsOf(model, step).some((key) => !covered.has(key));
-  const choices = names
+  const choices = operationsOf(model)
     .filter((operation) => !without.includes(operation))
     .flatMap((operation) => {
       const steps = operations[operation].targets(model).map((target) => ({ operation, ...target }));
@@ -44,10 +48,11 @@ export function nextStep(
 }
 
 /** A table with a line for each operation and a column for each kind of store. */
-export function coverageText(stores: readonly StoreKind[], covered: Coverage): string {
+export function coverageText(model: Model, covered: Coverage): string {
+  const { stores } = model;
   const row = (first: string, cells: readonly string[]) =>
-    [first.padEnd(26), ...cells.map((cell) => cell.padEnd(16))].join('').trimEnd();
-  const lines = names
+    [first.padEnd(26), ...cells.map((cell) => cell.padEnd(10))].join('').trimEnd();
+  const lines = operationsOf(model)
     .filter((operation) => operation !== 'activate')
     .map((operation) => ({
       operation,
@@ -61,11 +66,7 @@ export function coverageText(stores: readonly StoreKind[], covered: Coverage): s
   return [
     row(
       '',
-      stores.map(({ image }) => image),
-    ),
-    row(
-      '',
-      stores.map(({ mount }) => mount),
+      stores.map(({ name }) => name),
     ),
     ...lines.map(({ operation, cells }) =>
       row(

@@ -1,6 +1,6 @@
 /** The operator's machines: three managers, a workstation, a registry and a share for backups. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { Workstation } from '../clients/workstation.ts';
 import { realImage } from '../images/real-images.ts';
@@ -8,31 +8,52 @@ import { pushImage, startLabRegistry } from '../images/registry.ts';
 import type { Lab, LabHost } from '../lab.ts';
 import { labFile } from '../routes/routes-lab.ts';
 import { oldestRsyncFolder } from '../volumes/rsync-versions.ts';
-import { hostNames, type Model } from './model.ts';
-import { baseOf, directoryOf, releases, storeImageFiles } from './project.ts';
+import { subdirectory } from './forms.ts';
+import { hostNames, isHostDirectory, type Model, type Store } from './model.ts';
+import { baseOf, directoryOf, type Roots, releases } from './project.ts';
+import { storeImageFiles, webImageFiles } from './store-image.ts';
 
 export class Machines {
   readonly lab: Lab;
   readonly workstation: Workstation;
+  readonly roots: Roots;
 
   private constructor(lab: Lab, workstation: Workstation) {
     this.lab = lab;
     this.workstation = workstation;
+    this.roots = { home: workstation.home, shares: labFile(lab, 'shares') };
   }
 
   /** Turns the first three of the lab's four hosts into a cluster with a backup target. */
   static async prepare(lab: Lab, model: Model): Promise<Machines> {
     const machines = new Machines(lab, await Workstation.on(lab, lab.host(4)));
     await Promise.all([machines.#fillRegistry(model), machines.#formCluster()]);
-    for (const store of model.stores) {
-      if (!store.firstHost) continue;
-      const { home } = machines.workstation;
-      const directory = resolve(home, model.folder, directoryOf(store, home));
-      await machines
-        .host(store.firstHost)
-        .exec('sh', '-c', 'mkdir -p "$0" && echo kept >"$0/first"', directory);
-    }
+    for (const store of model.stores) await machines.#prepareData(store, model);
     return machines;
+  }
+
+  /** Creates what must exist before the first deploy. Only `compose up` creates the missing directory of a bind mount. */
+  async #prepareData(store: Store, { deployer }: Model): Promise<void> {
+    const directory = directoryOf(store, this.roots);
+    const first = store.firstHost && this.host(store.firstHost);
+    if (store.storage === 'share') {
+      mkdirSync(directory, { recursive: true });
+    } else if (first && store.storage === 'external volume') {
+      await first.engine(
+        'run',
+        '--rm',
+        '-v',
+        `${store.name}:/v`,
+        'busybox:lab',
+        'mkdir',
+        `/v/${subdirectory}`,
+      );
+    } else if (first) {
+      const file = store.storage === 'host file' ? 'echo >"$0/rows"' : 'echo kept >"$0/first"';
+      await first.exec('sh', '-c', `mkdir -p "$0" && ${file}`, directory);
+    } else if (isHostDirectory(store) && (deployer !== 'compose up' || store.mount === 'bind options')) {
+      for (const name of hostNames) await this.host(name).exec('mkdir', '-p', directory);
+    }
   }
 
   host(name: string): LabHost {
@@ -92,6 +113,9 @@ export class Machines {
     const registry = await startLabRegistry(this.lab);
     const login = readFileSync(join(registry.users[0]!.dockerConfig, 'config.json'), 'utf8');
     writeFiles(workstation.home, { '.docker/config.json': login });
+    writeFiles(workstation.home, webImageFiles);
+    await workstation.run('web', 'docker', 'build', '-t', 'web:1', '.');
+    await pushImage(registry, workstation.host, 'web:1');
     for (const base of new Set(stores.map(baseOf))) {
       await workstation.host.engine('load', '-i', await realImage(base));
       for (const release of releases) {

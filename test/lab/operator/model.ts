@@ -1,23 +1,20 @@
 /** A pure model of the expected state after a sequence of operations. It records where each store's data is, and which client writes the data contains. */
 
+import { type FormName, forms, type RefusedFormName, type Storage, secondVolumeOf } from './forms.ts';
+
+export const deployers = ['compose up', 'stack deploy', 'service create'] as const;
+export type Deployer = (typeof deployers)[number];
 export const images = ['registry', 'built'] as const;
-export const mounts = [
-  'named volume',
-  './data in place',
-  'new ./data',
-  'image VOLUME',
-  'absolute path',
-] as const;
 export const hostNames = ['h1', 'h2', 'h3'] as const;
 
 /** A store is a service that keeps database rows in one mount. */
 export interface StoreKind {
   readonly name: string;
   readonly image: (typeof images)[number];
-  readonly mount: (typeof mounts)[number];
+  readonly mount: FormName;
   /** Whether the store uses PostgreSQL instead of SQLite. */
   readonly isPostgres?: true;
-  /** The host that has the store's directory before the first deploy. */
+  /** The host that has the store's directory, file or external volume before the first deploy. */
   readonly firstHost?: string;
 }
 
@@ -36,7 +33,14 @@ export interface Interval {
 /** The periods in which a store's data was written. If a period `isCertain`, its acknowledged writes must be present. Otherwise they may be present. */
 export type Contents = readonly (Interval & { readonly isCertain: boolean })[];
 
+export interface Snapshot {
+  readonly id: string;
+  readonly volume: string;
+  readonly contents: Contents;
+}
+
 export interface Store extends StoreKind {
+  readonly storage: Storage;
   /** The state of the store's data. `lost` means that the data's node was removed from the cluster. */
   readonly data: 'absent' | 'present' | 'lost';
   /** The host with the data; undefined while the cluster may choose the host. */
@@ -45,7 +49,7 @@ export interface Store extends StoreKind {
   readonly volume?: string;
   readonly contents: Contents;
   /** The store's snapshots, newest first. */
-  readonly snapshots: readonly { readonly id: string; readonly contents: Contents }[];
+  readonly snapshots: readonly Snapshot[];
   /** Whether the volume was removed or assigned since its last restore. If so, the next restore must specify a snapshot. */
   readonly hasStartedAgain?: boolean;
   readonly archive?: Contents;
@@ -58,11 +62,14 @@ export interface ServiceSettings {
   readonly service: string;
   readonly release: number;
   readonly setting: number;
+  /** Replaces the store's mounts, in a deploy that must be refused. */
+  readonly refusedForm?: RefusedFormName;
 }
 
 export type Settings = Readonly<Record<string, ServiceSettings>>;
 
 export interface Model {
+  readonly deployer: Deployer;
   readonly stores: readonly Store[];
   readonly settings: Settings;
   /** The project's directory on the workstation. */
@@ -76,10 +83,17 @@ export interface Model {
   readonly drained?: string | undefined;
 }
 
-export function firstModel(kinds: readonly StoreKind[]): Model {
+function storageOf({ mount, firstHost }: StoreKind, deployer: Deployer): Storage {
+  const { storage } = forms[mount];
+  return storage === 'relative path' && (firstHost || deployer !== 'compose up') ? 'host path' : storage;
+}
+
+export function firstModel(kinds: readonly StoreKind[], deployer: Deployer): Model {
   return {
+    deployer,
     stores: kinds.map((kind) => ({
       ...kind,
+      storage: storageOf(kind, deployer),
       data: 'absent',
       host: kind.firstHost,
       contents: from(0),
@@ -96,8 +110,14 @@ export function storeNamed({ stores }: Model, name: string): Store {
   return stores.find((store) => store.name === name)!;
 }
 
-export function isHostDirectory({ mount }: StoreKind): boolean {
-  return mount === './data in place' || mount === 'absolute path';
+export function isHostDirectory({ storage }: Store): boolean {
+  return storage === 'host path' || storage === 'host file';
+}
+
+/** The names of the volumes with the store's rows. */
+export function volumesOf({ name, mount, volume }: Store): string[] {
+  if (volume === undefined) return [];
+  return mount === 'beside a dump' ? [volume, secondVolumeOf(name)] : [volume];
 }
 
 export function liveHosts({ off }: Model): string[] {
@@ -161,7 +181,7 @@ export function stopped(model: Model): Model {
 
 /** Returns the stores that `down -v` removes. The command keeps the data of bind-mounted directories, as Compose does. */
 export function removedWithVolumes({ stores }: Model): Store[] {
-  return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
+  return stores.filter(({ storage }) => storage === 'volume' || storage === 'anonymous volume');
 }
 
 /** `down -v` also removes outdated copies, except on a host that is off. */
@@ -222,12 +242,21 @@ export function contentsAt(history: readonly Moment[], { name }: Store, untilMs:
   return copied(contents, { fromMs: untilMs, toMs: history[at + 1]!.atMs });
 }
 
-/** Returns the model after a backup. `output` is the output of `volume backup`. */
-export function backedUp(model: Model, store: Store, result: Interval & { readonly output: string }): Model {
-  const id = /saved as snapshot (\w+)/.exec(result.output)![1]!;
-  return withStores(model, [store], ({ contents, snapshots }) => ({
-    snapshots: [{ id, contents: copied(contents, result) }, ...snapshots],
-  }));
+/** Adds the snapshots that a command has reported as saved. */
+export function backedUp(model: Model, result: Interval & { readonly output: string }): Model {
+  const reports = [...result.output.matchAll(/(\S+) is saved as snapshot (\w+)/g)];
+  return withStores(model, model.stores, (store) => {
+    const contents = copied(store.contents, result);
+    const saved = reports.map(([, volume, id]) => ({ volume: volume!, id: id!, contents }));
+    return {
+      snapshots: [...saved.filter(({ volume }) => volumesOf(store).includes(volume)), ...store.snapshots],
+    };
+  });
+}
+
+/** The newest snapshot of the store's main volume. */
+export function lastSnapshot(store: Store): Snapshot | undefined {
+  return store.snapshots.find(({ volume }) => volume === store.volume);
 }
 
 /** Returns the model after the store's data was replaced by `contents` on `host`, at some time within `interval`. */

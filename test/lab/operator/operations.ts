@@ -4,32 +4,37 @@ import { renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
 import { checkState, waitForNodes } from './checks.ts';
+import { build, downCommands, recordDeployment, up, upAfterDown, upCommand } from './deploys.ts';
+import { projectName, type RefusedFormName, refusedForms } from './forms.ts';
 import {
-  backedUp,
   copied,
+  type Deployer,
   downWithVolumes,
   drained,
   images,
+  isHealthy,
   isHostDirectory,
   isReachable,
+  lastSnapshot,
   liveHosts,
   type Model,
   removedWithVolumes,
   replaced,
   runs,
   type Store,
-  started,
   stopped,
   storeNamed,
   storesOn,
   usableHosts,
+  volumesOf,
   withNewMachine,
   withSettings,
   withStores,
 } from './model.ts';
 import type { Operator } from './operator.ts';
-import { projectName, releases, webReplicas } from './project.ts';
+import { releases, webReplicas } from './project.ts';
 import { followAdvice } from './remedies.ts';
 
 /** An operation together with its target. */
@@ -42,6 +47,7 @@ interface Target {
   /** Targets all stores with this kind of image. */
   readonly image?: Store['image'];
   readonly host?: string;
+  readonly form?: RefusedFormName;
 }
 
 interface Operation {
@@ -51,23 +57,39 @@ interface Operation {
   concerns?(model: Model): Store[];
   /** Restricts the operation to clusters with all nodes up, or with one node down. */
   readonly condition?: 'all up' | 'one down';
+  /** Restricts the operation to projects that these commands deploy. */
+  readonly deployers?: readonly Deployer[];
   /** Performs the operation. `store` is the first element of `stores`. */
-  run(operator: Operator, on: { store: Store; stores: readonly Store[]; host: string }): Promise<unknown>;
+  run(
+    operator: Operator,
+    on: { store: Store; stores: readonly Store[]; host: string; step: Step },
+  ): Promise<unknown>;
 }
 
-const build = '--build --quiet-build';
+const onlyCompose = ['compose up'] as const;
 
 const once = (isPossible: boolean): Target[] => (isPossible ? [{}] : []);
 const eachHost = (hosts: readonly (string | undefined)[]): Target[] =>
   hosts.flatMap((host) => (host ? [{ host }] : []));
 const eachStore = ({ stores }: Model, isPossible: (store: Store) => unknown): Target[] =>
   stores.filter(isPossible).map(({ name }) => ({ store: name }));
-const eachImage = ({ isUp }: Model): Target[] => (isUp ? images.map((image) => ({ image })) : []);
+const eachImage = ({ isUp, stores }: Model): Target[] =>
+  images.filter((image) => isUp && stores.some((store) => store.image === image)).map((image) => ({ image }));
 const whenAllRun = (model: Model) => once(model.stores.every((store) => runs(model, store)));
 const hasVolume = ({ data, volume }: Store) => data === 'present' && volume !== undefined;
-const hasSnapshot = ({ snapshots }: Store) => snapshots.length > 0;
+const hasSnapshot = (store: Store) => lastSnapshot(store) !== undefined;
+const isAnonymous = ({ storage }: Store) => storage === 'anonymous volume';
+const hasDump = ({ isPostgres, mount }: Store) => isPostgres === true || mount === 'beside a dump';
 const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
 const fullName = ({ settings }: Model, { name }: Store) => `${projectName}_${settings[name]!.service}`;
+
+function refusedFormsOf(deployer: Deployer): RefusedFormName[] {
+  const hasFlags = (form: RefusedFormName) =>
+    'flags' in refusedForms[form]({ name: '', path: '', share: '' });
+  return (Object.keys(refusedForms) as RefusedFormName[]).filter(
+    (form) => deployer !== 'service create' || hasFlags(form),
+  );
+}
 
 /** Pairs each store with its current host. If that host can't run the store, pairs the store with every host that can. */
 function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[] {
@@ -79,46 +101,61 @@ function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[
     );
 }
 
-/** Deploys the project as `next` describes it. After a refusal, the operator reverts the files. */
-async function up(operator: Operator, next: Model, flags = '', mayBeRefused = false): Promise<void> {
-  const model = started(next);
-  // `up` times out waiting for replicas that can't run, but has deployed the project by then.
-  const waits = model.stores.some((store) => !runs(model, store));
-  const command =
-    `shoal compose up --with-registry-auth --wait ${waits ? '--wait-timeout 5 ' : ''}${flags}`.trim();
-  operator.edit(next);
-  const isRefusable = mayBeRefused || model.stores.some(({ data }) => data === 'lost');
-  if (
-    await operator.attempt(command, isRefusable, () => model, waits ? /and the deploy continues/ : undefined)
-  )
-    await recordDeployment(operator);
-  else operator.edit();
+function withNextSetting(model: Model, stores: readonly Store[]): Model {
+  return withSettings(model, stores, ({ setting }) => ({ setting: setting + 1 }));
 }
 
-async function recordDeployment(operator: Operator): Promise<void> {
-  const history = await operator.list<{ Number: string }>(`shoal stack history ${projectName}`);
-  const { settings, deployments } = operator.model;
-  const number = String(Math.max(...history.map((row) => Number.parseInt(row.Number, 10) || 0)));
-  const earlier = deployments.filter((one) => !isDeepStrictEqual(one.settings, settings));
-  // A stack keeps its last 11 deployments.
-  const kept = earlier.filter((one) => Number(number) - Number(one.number) < 10);
-  operator.model = { ...operator.model, deployments: [{ number, settings }, ...kept].slice(0, 2) };
+/** Checks that `--backup-first` has saved each volume that had data. */
+function assertBackedUp(before: Model, after: Model): void {
+  for (const store of before.stores.filter(hasVolume)) {
+    const added = storeNamed(after, store.name).snapshots.filter(
+      (snapshot) => !store.snapshots.includes(snapshot),
+    );
+    safety.ok(
+      added.some(({ volume }) => volume === store.volume),
+      `--backup-first has not saved ${store.volume}`,
+    );
+  }
+}
+
+/**
+ * Prunes containers and volumes on each host. Docker may delete an unused volume, so a container holds those that the project declares as
+ * volumes. Nothing holds the data of bind mounts.
+ */
+async function prune({ model, machines, log }: Operator): Promise<void> {
+  log('docker container prune and docker volume prune --all, on each host');
+  const isDeclared = (store: Store) => store.storage.endsWith('volume');
+  for (const name of liveHosts(model)) {
+    const host = machines.host(name);
+    const held = storesOn(model, name).filter(isDeclared).flatMap(volumesOf);
+    await host.engine('container', 'prune', '--force');
+    await host.engine(
+      'create',
+      '--name=holder',
+      ...held.map((volume) => `-v${volume}:/${volume}`),
+      'busybox:lab',
+      'true',
+    );
+    await host.exec('docker', 'volume', 'prune', '--all', '--force');
+    await host.engine('rm', 'holder');
+  }
 }
 
 async function renameService(operator: Operator, store: Store): Promise<void> {
   const service = `${operator.model.settings[store.name]!.service}x`;
   const next = withSettings(operator.model, [store], () => ({ service }));
   const flags = `${build} --remove-orphans`;
-  if (store.mount !== 'image VOLUME') return up(operator, next, flags, !isReachable(next, store));
+  if (!isAnonymous(store)) return up(operator, next, { flags, mayBeRefused: !isReachable(next, store) });
   // The volume's name contains the service's name, so a renamed service would start with an empty volume, as it does with Compose.
-  await up(operator, next, `${flags} --scale ${service}=0`);
+  await up(operator, next, { flags: `${flags} --scale ${service}=0` });
   const volume = `${projectName}_${service}.data.1`;
   await operator.run(
     `shoal volume export ${store.volume} - | shoal volume import --node ${store.host} ${volume} -`,
   );
   await operator.run(`shoal volume rm ${store.volume}`);
   const withoutPast = withStores(operator.model, [store], () => ({ volume, snapshots: [], outdatedOn: [] }));
-  await up(operator, { ...withoutPast, deployments: [] });
+  operator.model = { ...withoutPast, deployments: [] };
+  await up(operator, operator.model);
 }
 
 function move(operator: Operator, store: Store, host: string): Promise<boolean> {
@@ -181,17 +218,40 @@ async function replaceManager(operator: Operator, host: string): Promise<void> {
 const table = {
   up: {
     targets: (model) => once(!model.isUp),
-    async run(operator) {
-      // The project's data may be on the node that is down.
-      await up(operator, operator.model, build, operator.model.off !== undefined);
-      operator.model = { ...operator.model, isUpRefused: !operator.model.isUp };
-    },
+    run: (operator) => upAfterDown(operator, operator.model, false),
   },
   down: {
     targets: (model) => once(model.isUp),
-    run: (operator) => operator.run('shoal compose down', stopped),
+    run: (operator) => operator.run(downCommands[operator.model.deployer], stopped),
+  },
+  'down, prune and up': {
+    targets: (model) => once(model.isUp && isHealthy(model)),
+    condition: 'all up',
+    async run(operator) {
+      const before = operator.model;
+      const backsUpFirst = before.deployer !== 'service create';
+      await operator.run(downCommands[before.deployer], stopped);
+      await checkState(operator);
+      await prune(operator);
+      await upAfterDown(operator, withNextSetting(operator.model, before.stores), backsUpFirst);
+      if (backsUpFirst) assertBackedUp(before, operator.model);
+    },
+  },
+  prune: { targets: () => once(true), run: prune },
+  'declare what is refused': {
+    targets: (model) =>
+      eachStore(model, (store) => model.isUp && store.mount === 'named volume' && hasVolume(store)).flatMap(
+        (target) => refusedFormsOf(model.deployer).map((form) => ({ ...target, form })),
+      ),
+    async run(operator, { store, step }) {
+      const next = withSettings(operator.model, [store], () => ({ refusedForm: step.form! }));
+      operator.edit(next);
+      await operator.mustBeRefused(upCommand(operator, next, true, {}));
+      operator.edit();
+    },
   },
   'down -v': {
+    deployers: onlyCompose,
     targets: (model) => once(model.isUp),
     run(operator) {
       const stores = removedWithVolumes(operator.model);
@@ -207,23 +267,21 @@ const table = {
       const next = withSettings(operator.model, stores, ({ release }, { image }) => ({
         release: image === 'built' ? release + 1 : releases.find((one) => one !== release)!,
       }));
-      return up(operator, next, build);
+      return up(operator, next, { flags: build });
     },
   },
   change: {
     targets: eachImage,
-    run: (operator, { stores }) =>
-      up(
-        operator,
-        withSettings(operator.model, stores, ({ setting }) => ({ setting: setting + 1 })),
-      ),
+    run: (operator, { stores }) => up(operator, withNextSetting(operator.model, stores)),
   },
   'rename service': {
+    deployers: onlyCompose,
     targets: (model) =>
-      eachStore(model, (store) => runs(model, store) || (model.isUp && store.mount !== 'image VOLUME')),
+      eachStore(model, (store) => runs(model, store) || (model.isUp && !isAnonymous(store))),
     run: (operator, { store }) => renameService(operator, store),
   },
   'rename directory': {
+    deployers: onlyCompose,
     targets: (model) => once(model.isUp),
     run(operator) {
       const { home } = operator.machines.workstation;
@@ -234,6 +292,7 @@ const table = {
     },
   },
   'roll back': {
+    deployers: ['compose up', 'stack deploy'],
     targets: (model) => once(model.deployments.length > 1),
     concerns: ({ stores, settings, deployments }) =>
       stores.filter(({ name }) => !isDeepStrictEqual(settings[name], deployments[1]?.settings[name])),
@@ -260,18 +319,22 @@ const table = {
     },
   },
   'stop and start': {
+    deployers: onlyCompose,
     targets: whenAllRun,
     run: (operator) => operator.run('shoal compose stop && shoal compose start --wait'),
   },
   'kill and up': {
+    deployers: onlyCompose,
     targets: whenAllRun,
     run: (operator) => operator.run('shoal compose kill').then(() => up(operator, operator.model)),
   },
   restart: {
+    deployers: onlyCompose,
     targets: whenAllRun,
     run: (operator) => operator.run('shoal compose restart && shoal compose start --wait'),
   },
   'build and up': {
+    deployers: onlyCompose,
     targets: (model) => eachImage(model).filter(({ image }) => image === 'built'),
     async run(operator, { stores }) {
       const next = withSettings(operator.model, stores, ({ release }) => ({ release: release + 1 }));
@@ -281,14 +344,14 @@ const table = {
     },
   },
   'run and copy': {
-    targets: (model) => eachStore(model, (store) => runs(model, store)),
+    deployers: onlyCompose,
+    targets: (model) => eachStore(model, (store) => runs(model, store) && store.storage !== 'host file'),
     async run(operator, { store }) {
       const { service } = operator.model.settings[store.name]!;
       // Only `service run` shares the replica's anonymous volumes.
-      const run =
-        store.mount === 'image VOLUME'
-          ? `service run --entrypoint sh ${projectName}_`
-          : 'compose run --with-registry-auth --entrypoint sh ';
+      const run = isAnonymous(store)
+        ? `service run --entrypoint sh ${projectName}_`
+        : 'compose run --with-registry-auth --entrypoint sh ';
       await operator.run(
         `date +%N >~/note && shoal compose cp ~/note ${service}:/data/ && shoal ${run}${service} -c 'cat /data/note' | cmp - ~/note`,
       );
@@ -306,27 +369,26 @@ const table = {
   'back up': {
     targets: (model) => eachStore(model, hasVolume),
     run(operator, { store }) {
-      // A PostgreSQL backup is a dump, and so needs a running task.
-      const isPossible = (store.isPostgres ? runs : isReachable)(operator.model, store);
-      return operator.attempt(`shoal volume backup ${store.volume}`, !isPossible, (model, result) =>
-        backedUp(model, store, result),
-      );
+      // A dump needs a running task.
+      const isPossible = (hasDump(store) ? runs : isReachable)(operator.model, store);
+      return operator.attempt(`shoal volume backup ${store.volume}`, !isPossible, (model) => model);
     },
   },
   restore: {
     targets: (model) => placesFor(model, hasSnapshot),
     run(operator, { store, host }) {
-      const { id, contents } = store.snapshots[0]!;
+      const { id, contents } = lastSnapshot(store)!;
       const command = `shoal volume restore ${store.volume} ${store.hasStartedAgain ? id : 'latest'} --force${host === store.host ? '' : ` --node ${host}`}`;
       // The service itself loads a dump, so the restore may be refused while the project is down.
-      const mayBeRefused = store.isPostgres === true && !operator.model.isUp;
+      const mayBeRefused = hasDump(store) && !operator.model.isUp;
       return operator.attempt(command, mayBeRefused, (model, interval) =>
         replaced(model, store, contents, interval, host),
       );
     },
   },
   export: {
-    targets: (model) => eachStore(model, hasVolume),
+    // An archive has one volume, so it can't bring back a store with two.
+    targets: (model) => eachStore(model, (store) => hasVolume(store) && volumesOf(store).length === 1),
     run(operator, { store }) {
       const command = `shoal volume export --stop ${store.volume} ~/new.tar && mv ~/new.tar ~/${store.name}.tar`;
       return operator.attempt(command, !isReachable(operator.model, store), (model, interval) =>
@@ -405,5 +467,5 @@ export function storesOf(model: Model, { store, image, host }: Step): readonly S
 
 export function perform(operator: Operator, step: Step): Promise<unknown> {
   const stores = storesOf(operator.model, step);
-  return operations[step.operation].run(operator, { store: stores[0]!, stores, host: step.host ?? '' });
+  return operations[step.operation].run(operator, { store: stores[0]!, stores, host: step.host ?? '', step });
 }

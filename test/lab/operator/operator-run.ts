@@ -1,13 +1,14 @@
 /** Performs steps on a new cluster, and checks the data, the status and doctor's advice after each step. */
 import type { Lab } from '../lab.ts';
-import { checkAnswersSince, checkRoute, checkState } from './checks.ts';
+import { checkAnswersSince, checkNewSnapshots, checkRoute, checkState } from './checks.ts';
 import { Client, nowMs } from './client.ts';
 import { type Coverage, combinationsOf } from './coverage.ts';
 import { Machines } from './machines.ts';
-import { firstModel, type Model, type StoreKind } from './model.ts';
+import { firstModel, type Model } from './model.ts';
 import { perform, type Step } from './operations.ts';
 import { Operator } from './operator.ts';
 import { followAdvice } from './remedies.ts';
+import type { Round } from './rounds.ts';
 
 /** While all nodes are up, the route must pass on every request during these operations. */
 const losslessOperations: readonly Step['operation'][] = [
@@ -33,11 +34,11 @@ export class OperatorRun {
   /** Starts a run on `lab`, which must have four hosts. */
   static async start(
     lab: Lab,
-    stores: readonly StoreKind[],
+    { stores, deployer }: Round,
     print: (line: string) => void,
   ): Promise<OperatorRun> {
     const log = (line: string) => print(`${String(nowMs()).padStart(8)} ms  ${line}`);
-    const model = firstModel(stores);
+    const model = firstModel(stores, deployer);
     const machines = await Machines.prepare(lab, model);
     const client = await Client.start(
       lab,
@@ -72,6 +73,7 @@ export class OperatorRun {
     await checkRoute(operator, isLossless ? sinceMs : Infinity);
     checkAnswersSince(operator, before, sinceMs);
     await followAdvice(operator, { waitsForNode: true });
+    await checkNewSnapshots(operator, before);
     for (const combination of combinationsOf(before, step)) this.#covered.add(combination);
   }
 

@@ -18,7 +18,11 @@ describe('lab: an operator’s routine operations', function () {
   before(async function () {
     if (workstationMissing() || isOldestRsyncMissing()) return this.skip();
     lab = await Lab.up(4, 'shoal-operator');
-    run = await OperatorRun.start(lab, allStores.slice(0, 4), console.log);
+    run = await OperatorRun.start(
+      lab,
+      { deployer: 'compose up', stores: allStores.slice(0, 4) },
+      console.log,
+    );
     await run.step({ operation: 'up' });
   });
 

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { safety } from '../safety.ts';
 import { type Client, nowMs } from './client.ts';
 import type { Machines } from './machines.ts';
-import { type Interval, liveHosts, type Model, type Moment } from './model.ts';
+import { backedUp, type Interval, liveHosts, type Model, type Moment } from './model.ts';
 import { projectFiles } from './project.ts';
 
 const commandLimitSeconds = 240;
@@ -44,8 +45,8 @@ export class Operator {
 
   /** Writes the project's files as `model` describes them. */
   edit(model = this.model): void {
-    const { home } = this.machines.workstation;
-    writeFiles(join(home, model.folder), projectFiles(model, home));
+    const { roots } = this.machines;
+    writeFiles(join(roots.home, model.folder), projectFiles(model, roots));
   }
 
   /** Runs a command line in the project's directory, against a manager that is up. */
@@ -75,10 +76,17 @@ export class Operator {
     return stdout.split('\n').flatMap((line) => (line ? [JSON.parse(line) as Row] : []));
   }
 
-  /** Runs a command that must succeed. Resolves with its output. */
-  async run(command: string, effect: Effect = (model) => model): Promise<string> {
+  /** Runs a command that may change something. A snapshot counts once it is reported, also if the command then fails. */
+  async #perform(command: string): Promise<Result> {
     this.log(`$ ${command}`);
     const result = await this.shell(command);
+    this.model = backedUp(this.model, result);
+    return result;
+  }
+
+  /** Runs a command that must succeed. Resolves with its output. */
+  async run(command: string, effect: Effect = (model) => model): Promise<string> {
+    const result = await this.#perform(command);
     assert.ok(result.isDone, `\`${command}\` has failed:\n${result.output}`);
     this.model = effect(this.model, result);
     return result.output;
@@ -95,15 +103,27 @@ export class Operator {
     hasWorked?: RegExp,
   ): Promise<boolean> {
     const before = mayBeRefused ? await this.#configuration() : undefined;
-    this.log(`$ ${command}`);
-    const result = await this.shell(command);
+    const result = await this.#perform(command);
     if (result.isDone || hasWorked?.test(result.output)) {
       this.model = effect(this.model, result);
       return true;
     }
     assert.ok(before, `\`${command}\` has failed:\n${result.output}`);
-    this.log(`refused: ${result.output.split('\n').at(-1)}`);
     assert.match(result.output, wayOut, `\`${command}\` was refused without a way out:\n${result.output}`);
+    await this.#checkUnchanged(before, command, result);
+    return false;
+  }
+
+  /** Runs a command that must be refused before it changes anything. */
+  async mustBeRefused(command: string): Promise<void> {
+    const before = await this.#configuration();
+    const result = await this.#perform(command);
+    safety.ok(!result.isDone, `\`${command}\` was not refused:\n${result.output}`);
+    await this.#checkUnchanged(before, command, result);
+  }
+
+  async #checkUnchanged(before: readonly string[], command: string, result: Result): Promise<void> {
+    this.log(`refused: ${result.output.split('\n').at(-1)}`);
     const after = await this.#configuration();
     const changes = [...before, ...after].filter((line) => !(before.includes(line) && after.includes(line)));
     assert.deepEqual(
@@ -111,7 +131,6 @@ export class Operator {
       [],
       `\`${command}\` was refused:\n${result.output}\nIt has changed:\n${changes.join('\n')}`,
     );
-    return false;
   }
 
   /** Returns the configuration that a refused command must not change. The data is checked after the step. */

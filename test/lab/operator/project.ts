@@ -1,11 +1,9 @@
-/**
- * The Compose project. The service `web` has the route, and passes each request on to a store. A store is a small
- * HTTP server in front of SQLite or PostgreSQL, with its data in /data.
- */
+/** The project, as a compose file and as commands of `shoal service`. The service `web` has the route, and each other service is a store. */
 import { registryAddress } from '../images/registry.ts';
-import type { Model, ServiceSettings, StoreKind } from './model.ts';
+import { type Declaration, forms, type Place, projectName, refusedForms } from './forms.ts';
+import type { Model, StoreKind } from './model.ts';
+import { webImageFiles } from './store-image.ts';
 
-export const projectName = 'shop';
 export const routeHost = 'shop.example.com';
 export const webReplicas = 2;
 /** The tags of each image in the registry. */
@@ -22,73 +20,40 @@ export const allStores: readonly StoreKind[] = [
   { name: 'uploads', image: 'built', mount: 'new ./data' },
   { name: 'media', image: 'registry', mount: 'absolute path', firstHost: 'h3' },
   { name: 'reports', image: 'built', mount: 'absolute path' },
+  { name: 'ledger', image: 'registry', mount: 'long volume' },
+  { name: 'archive', image: 'registry', mount: 'external volume', firstHost: 'h2' },
+  { name: 'tenant', image: 'registry', mount: 'subpath', firstHost: 'h3' },
+  { name: 'sessions', image: 'registry', mount: 'beside tmpfs' },
+  { name: 'blog', image: 'registry', mount: 'beside a dump' },
+  { name: 'jobs', image: 'registry', mount: 'anonymous volume' },
+  { name: 'events', image: 'registry', mount: 'long anonymous volume' },
+  { name: 'films', image: 'registry', mount: 'bind options' },
+  { name: 'music', image: 'registry', mount: 'driver and bind options', firstHost: 'h2' },
+  { name: 'notes', image: 'registry', mount: 'long bind' },
+  { name: 'counter', image: 'registry', mount: 'single file', firstHost: 'h1' },
+  { name: 'photos', image: 'registry', mount: 'options of a share' },
 ];
 
-/**
- * On shutdown, a store overwrites the end of the file `tail` with zeros. During a move, this happens between two rsync passes. rsync before 3.3.0 skips
- * such zeros when it writes sparse files in place.
- */
-const serve = `#!/bin/sh
-cd /data
-[ ! -e stopped ] || [ "$(tail -c 8192 tail | tr -d '\\0' | wc -c)" = 0 ] || touch damaged
-rm -f stopped
-head -c 65536 /dev/zero | tr '\\0' x >tail
-stop() {
-  killall httpd
-  [ -z "$PGDATA" ] || { kill -INT $server; wait $server; }
-  dd if=/dev/zero of=tail bs=8192 seek=7 count=1 conv=notrunc && touch stopped
-  exit 0
+/** The directories of the lab that the project's paths begin with. */
+export interface Roots {
+  /** The user's home, which contains the project's directory. */
+  readonly home: string;
+  readonly shares: string;
 }
-trap stop TERM INT
-httpd -h /www
-if [ -n "$PGDATA" ]; then chmod 755 .; docker-entrypoint.sh postgres & else sleep 1000000 & fi
-server=$!
-wait $server
-`;
-
-/** With a query string, this script adds that row and prints the number of rows. Otherwise it prints the store's state and all rows. */
-const rows = `#!/bin/sh
-sql() {
-  set -- "create table if not exists rows (n bigint); $1"
-  if [ -n "$PGDATA" ]; then psql -h 127.0.0.1 -qAtc "$1"; else sqlite3 -cmd '.timeout 5000' /data/rows.db "$1"; fi
-}
-printf 'Content-Type: text/plain\\r\\n\\r\\n'
-if [ -n "$QUERY_STRING" ]; then
-  sql "insert into rows values ($QUERY_STRING); select count(*) from rows" && echo done
-else
-  echo "release $(cat /release), setting $SETTING"
-  if [ -e /data/damaged ]; then echo damaged; else echo intact; fi
-  sql 'select n from rows' && echo done
-fi
-`;
-
-const forward = `#!/bin/sh
-printf 'Content-Type: text/plain\\r\\n\\r\\n'
-exec timeout 20 wget -qO- "http://\${PATH_INFO#/}.store/cgi-bin/rows?$QUERY_STRING"
-`;
-
-/** The build context for the registry's images. The stores that the project builds use the same image as their base. */
-export const storeImageFiles = {
-  serve,
-  rows,
-  Dockerfile: `ARG BASE
-FROM $BASE
-COPY --chmod=755 serve /
-COPY --chmod=755 rows /www/cgi-bin/
-COPY release /
-VOLUME /data
-ENTRYPOINT ["/serve"]
-`,
-};
 
 export function baseOf({ isPostgres }: StoreKind): 'postgres' | 'sqlite' {
   return isPostgres ? 'postgres' : 'sqlite';
 }
 
-/** The source of the store's bind mount. `home` contains the project's directory. */
-export function directoryOf({ name, mount }: StoreKind, home: string): string {
-  if (mount === 'absolute path') return `${home}/srv/${name}`;
-  return name === 'app' ? './data' : `./${name}-data`;
+export function placeOf({ name }: StoreKind, { home, shares }: Roots): Place {
+  return { name, path: `${home}/srv/${name}`, share: `${shares}/${name}` };
+}
+
+/** The directory on the hosts that a store with a path has its data in. A relative path stays below the project's first directory. */
+export function directoryOf(store: StoreKind, roots: Roots): string {
+  const { storage } = forms[store.mount];
+  if (storage === 'relative path') return `${roots.home}/${projectName}/${store.name}-data`;
+  return placeOf(store, roots)[storage === 'share' ? 'share' : 'path'];
 }
 
 const postgres = {
@@ -98,42 +63,53 @@ const postgres = {
     start_period: '120s',
     start_interval: '500ms',
   },
-  deploy: {
-    labels: {
-      'shoal.backup.dump': 'pg_dump --clean --if-exists',
-      'shoal.backup.load': 'psql -h 127.0.0.1 -v ON_ERROR_STOP=1',
-    },
+  labels: {
+    'shoal.backup.dump': 'pg_dump --clean --if-exists',
+    'shoal.backup.load': 'psql -h 127.0.0.1 -v ON_ERROR_STOP=1',
   },
 };
 
-function serviceOf(store: StoreKind, { release, setting }: ServiceSettings, home: string): object {
-  const { name, image, mount, isPostgres } = store;
-  const source = mount === 'named volume' ? name : directoryOf(store, home);
+/** All that the project says about a store. */
+function declarationOf(store: StoreKind, { settings }: Model, roots: Roots) {
+  const { release, setting, refusedForm } = settings[store.name]!;
+  const declare = refusedForm ? refusedForms[refusedForm] : forms[store.mount].declare;
+  const form: Declaration = declare(placeOf(store, roots));
   return {
-    ...(image === 'built'
-      ? { build: name }
-      : { image: `${registryAddress}/${baseOf(store)}-store:${release}` }),
-    restart: 'always',
-    environment: { SETTING: String(setting), ...(isPostgres && { PGDATA: '/data/postgres' }) },
-    // The alias stays when the service is renamed.
-    networks: { default: { aliases: [`${name}.store`] } },
-    volumes: mount === 'image VOLUME' ? [] : [`${source}:/data`],
-    ...(isPostgres && postgres),
+    ...form,
+    image: `${registryAddress}/${baseOf(store)}-store:${release}`,
+    environment: {
+      SETTING: String(setting),
+      ...form.environment,
+      ...(store.isPostgres && { PGDATA: '/data/postgres' }),
+    },
+    labels: { ...form.labels, ...(store.isPostgres && postgres.labels) },
   };
 }
 
-export function projectFiles({ stores, settings }: Model, home: string): Record<string, string | object> {
+function serviceOf(store: StoreKind, model: Model, roots: Roots): object {
+  const { service, image, environment, labels } = declarationOf(store, model, roots);
+  return {
+    ...(store.image === 'built' ? { build: store.name } : { image }),
+    restart: 'always',
+    environment,
+    // The alias stays when the service is renamed.
+    networks: { default: { aliases: [`${store.name}.store`] } },
+    deploy: { labels },
+    ...(store.isPostgres && { healthcheck: postgres.healthcheck }),
+    ...service,
+  };
+}
+
+export function projectFiles(model: Model, roots: Roots): Record<string, string | object> {
+  const { stores, settings, deployer } = model;
   const web = {
-    build: 'web',
+    ...(deployer === 'compose up' ? { build: 'web' } : { image: `${registryAddress}/web:1` }),
     init: true,
     restart: 'always',
     deploy: { replicas: webReplicas, labels: { 'shoal.route': `${routeHost}=80` } },
   };
-  const services = stores.map((one) => [
-    settings[one.name]!.service,
-    serviceOf(one, settings[one.name]!, home),
-  ]);
-  const volumes = stores.filter(({ mount }) => mount === 'named volume').map(({ name }) => [name, {}]);
+  const services = stores.map((store) => [settings[store.name]!.service, serviceOf(store, model, roots)]);
+  const volumes = stores.flatMap((store) => Object.entries(declarationOf(store, model, roots).volumes ?? {}));
   const contexts = stores
     .filter(({ image }) => image === 'built')
     .flatMap((store) => [
@@ -146,9 +122,42 @@ export function projectFiles({ stores, settings }: Model, home: string): Record<
       services: { web, ...Object.fromEntries(services) },
       volumes: Object.fromEntries(volumes),
     },
-    'web/forward': forward,
-    'web/Dockerfile':
-      'FROM busybox:lab\nCOPY --chmod=755 forward /www/cgi-bin/\nCMD ["httpd", "-f", "-h", "/www"]\n',
+    ...webImageFiles,
     ...Object.fromEntries(contexts),
   };
+}
+
+const network = `${projectName}_default`;
+const create = 'shoal service create --detach --with-registry-auth';
+
+function creation(store: StoreKind, model: Model, roots: Roots): string {
+  const { flags, image, environment, labels } = declarationOf(store, model, roots);
+  const { test, interval, start_period, start_interval } = postgres.healthcheck;
+  const health = `--health-cmd '${test}' --health-interval ${interval} --health-start-period ${start_period} --health-start-interval ${start_interval}`;
+  return [
+    `${create} --name ${projectName}_${store.name} --network name=${network},alias=${store.name}.store`,
+    ...Object.entries(environment).map(([name, value]) => `--env '${name}=${value}'`),
+    ...Object.entries(labels).map(([name, value]) => `--label '${name}=${value}'`),
+    ...(store.isPostgres ? [health] : []),
+    flags,
+    image,
+  ].join(' ');
+}
+
+function update(store: StoreKind, model: Model, roots: Roots): string {
+  const { flags, image, environment } = declarationOf(store, model, roots);
+  const isMountChanged = model.settings[store.name]!.refusedForm !== undefined;
+  const change = isMountChanged ? flags : `--image ${image} --env-add SETTING=${environment.SETTING}`;
+  return `shoal service update --detach --with-registry-auth ${change} ${projectName}_${store.name}`;
+}
+
+/** The command line that turns the services of `before` into those of `after`, without a compose file. */
+export function serviceCommands(before: Model, after: Model, roots: Roots): string {
+  const changed = after.stores.filter(({ name }) => before.settings[name] !== after.settings[name]);
+  if (before.isUp) return changed.map((store) => update(store, after, roots)).join(' && ');
+  return [
+    `{ shoal network inspect ${network} >/dev/null 2>&1 || shoal network create -d overlay ${network}; }`,
+    `${create} --name ${projectName}_web --network ${network} --init --replicas ${webReplicas} --route ${routeHost}=80 ${registryAddress}/web:1`,
+    ...after.stores.map((store) => creation(store, after, roots)),
+  ].join(' && ');
 }

@@ -4,20 +4,21 @@ import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { waitFor } from '../lab.ts';
 import { checkAnswersSince, checkState, settleMs } from './checks.ts';
+import { projectName } from './forms.ts';
 import {
-  backedUp,
   type Contents,
   contentsAt,
   isHealthy,
+  lastSnapshot,
   type Model,
   removed,
   replaced,
   runs,
   type Store,
+  volumesOf,
   withStores,
 } from './model.ts';
 import type { Operator, Result } from './operator.ts';
-import { projectName } from './project.ts';
 
 /**
  * Applies a recommended command's effect to the model. Unknown commands are assumed to change nothing, and the later checks verify that. `copyOf`
@@ -27,7 +28,7 @@ function effectOf(command: string, model: Model, result: Result, copyOf: (store:
   const [, noun, verb, ...words] = command.split(' ');
   const host = words.find((word) => /^h\d$/.test(word));
   if (noun === 'node' && command.includes('--availability active')) return { ...model, drained: undefined };
-  const store = model.stores.find(({ volume }) => words.includes(volume!));
+  const store = model.stores.find((one) => volumesOf(one).some((volume) => words.includes(volume)));
   if (noun !== 'volume' || !store) return model;
   const withData = (contents: Contents | undefined) =>
     replaced(
@@ -40,12 +41,12 @@ function effectOf(command: string, model: Model, result: Result, copyOf: (store:
   switch (verb) {
     case 'move':
       return withStores(model, [store], () => ({ host }));
-    case 'backup':
-      return backedUp(model, store, result);
     case 'rm':
       return removed(model, [store], result);
     case 'restore':
-      return withData((store.snapshots.find(({ id }) => words.includes(id)) ?? store.snapshots[0])?.contents);
+      return withData(
+        (store.snapshots.find(({ id }) => words.includes(id)) ?? lastSnapshot(store))?.contents,
+      );
     case 'export':
       return withData(copyOf(store));
     case 'assign': {
@@ -73,7 +74,10 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
   const waiting = model.stores.filter((store) => model.isUp && !runs(model, store));
   const services = waiting.map(({ name }) => `service ${projectName}_${model.settings[name]!.service}`);
   const required = [...services, ...(model.off ? [model.off] : [])];
-  const volumes = model.stores.filter((store) => !runs(model, store)).map(({ volume }) => `volume ${volume}`);
+  const volumes = model.stores
+    .filter((store) => !runs(model, store))
+    .flatMap(volumesOf)
+    .map((volume) => `volume ${volume}`);
   const allowed = isHealthy(model) ? [] : [...required, ...volumes, 'cluster'];
   return waitFor('doctor to report what is wrong, and nothing else', settleMs, async () => {
     const findings = await askDoctor(operator);
