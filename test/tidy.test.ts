@@ -408,7 +408,7 @@ describe('architecture rules', () => {
   it('only durable-file.ts writes files, except for files that need not be durable', () => {
     const others = [
       // These modules rename a complete file or directory, and flush the parent directory.
-      /\/(certificate-files|left-swarms|data-swap)\.ts$/,
+      /\/(certificate-files|left-swarms|data-swap|linked-data)\.ts$/,
       // These modules write only to a tmpfs, /proc, an input file for openssl, an empty file or the simulated engine's state.
       /\/(secret-files|stale-containers|process-name|access\/user|shoald-program)\.ts$/,
       // These modules write only to staging directories.

@@ -152,6 +152,7 @@ export function namedVolumes(task: WireTask, node: NodeForTasks) {
       name: expand(source, templateValues(task, node)),
       isWritable: readonly !== true,
       labels: volume_options?.labels ?? {},
+      driver: volume_options?.driver_config?.name,
       options: volume_options?.driver_config?.options ?? {},
     }));
 }

@@ -8,6 +8,8 @@ export interface EngineVolume {
   readonly labels: Readonly<Record<string, string>>;
   /** Whether the volume uses a driver other than `local`, or mounts another file system. It then has no `directory` or `marker`. */
   readonly isExternal: boolean;
+  /** The hash of the options, if the driver is `local` and the volume has any. */
+  readonly optionsHash?: string;
   /**
    * The volume's data directory. Absent when this process can't see it, and on a simulated engine. Tasks control its contents, so
    * symlinks in it must never be followed.
@@ -70,6 +72,8 @@ export interface EngineVolumes {
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume>;
   /** Throws 'not-found' when the volume is missing, and 'already-exists' while any container mounts it. */
   remove(name: string): Promise<void>;
+  /** Keeps prunes from removing a volume that was created without options. Absent on a simulated engine. */
+  protect?: ((name: string) => Promise<void>) | undefined;
   /** Lists the running and stopped containers that mount the volume. If `showsData` is given, mounts are matched with that function instead of by `name`. */
   containersUsing(name: string, showsData?: (mount: ContainerMount) => boolean): Promise<VolumeContainer[]>;
   /**

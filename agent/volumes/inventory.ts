@@ -98,6 +98,7 @@ export class Inventory {
       const send = this.#send;
       if (!send) return;
       try {
+        if (!this.#lastKnown) await this.#volumes.protectAll(this.#log);
         const listed = await this.#volumes.list();
         this.#lastKnown = listed;
         if (this.#volumes.hasFreeBytes) await this.#measure();
@@ -149,11 +150,20 @@ export class Inventory {
   }
 }
 
-export function copyOf({ name, labels, isExternal, marker, hostPath, isFile }: EngineVolume): VolumeCopy {
+export function copyOf({
+  name,
+  labels,
+  isExternal,
+  optionsHash,
+  marker,
+  hostPath,
+  isFile,
+}: EngineVolume): VolumeCopy {
   const [Stack, FormerMarker] = [labels[stackLabel], formerMarkerOf(labels)];
   return {
     Name: name,
     ...(isExternal && { IsExternal: true }),
+    ...(optionsHash && { Options: optionsHash }),
     ...(Stack && { Stack }),
     ...(marker && { Marker: marker }),
     ...(FormerMarker && { FormerMarker }),

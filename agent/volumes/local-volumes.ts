@@ -4,11 +4,14 @@
  */
 
 import pLimit from 'p-limit';
-import type { Labels } from '../../proto/objects/objects.ts';
+import { type Labels, stackLabel } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Log } from '../../proto/runtime/runtime.ts';
+import { oldCopyLabel, stagingLabel } from '../../proto/volumes/copy-names.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
+import { replacesBindMount, unprunableOptions } from '../../proto/volumes/volume-options.ts';
 import { measureDirectory } from '../engine/docker/volume-directory.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
@@ -72,9 +75,32 @@ export class LocalVolumes {
     return volume;
   }
 
-  /** An existing volume is left unchanged, including its labels. */
+  /** An existing volume is left unchanged, including its labels. No prune removes a new volume with the data of a bind mount. */
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
-    return this.#engine.volumes.create(name, labels, options);
+    const isBindData = replacesBindMount(labels[stagingLabel] ?? labels[oldCopyLabel] ?? name);
+    const needsOption = isBindData && Object.keys(options ?? {}).length === 0;
+    return this.#engine.volumes.create(name, labels, needsOption ? unprunableOptions : options);
+  }
+
+  /** Keeps prunes from removing the data of a bind mount whose volume 0.6.0 has created. Other volumes are left alone. */
+  async protect(name: string, log: Log): Promise<void> {
+    if (!replacesBindMount(name)) return;
+    await this.#engine.volumes
+      .protect?.(name)
+      .catch((error) =>
+        log.warn(
+          { volume: name, reason: messageOf(error) },
+          'a prune of Docker could delete this volume: a move to another node and back protects it',
+        ),
+      );
+  }
+
+  async protectAll(log: Log): Promise<void> {
+    if (!this.#engine.volumes.protect) return;
+    for (const { name, labels, marker, directory } of await this.#engine.volumes.list()) {
+      // Without a directory, a crash may have interrupted the last attempt.
+      if (marker || stackLabel in labels || !directory) await this.protect(name, log);
+    }
   }
 
   /** Like `create`, but the staged data may be in a mirror, or beside a host directory. */

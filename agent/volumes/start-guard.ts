@@ -2,14 +2,16 @@
  * Protects a task's named volumes when its container is created, starts and ends. In: the task, with the records of its volumes. Out: new volumes and
  * their markers. The task may also be rejected, or made to wait for the previous writer. A task without named volumes causes no request to the engine.
  */
+
 import pLimit from 'p-limit';
 import { nodeIdLabel } from '../../proto/objects/container-labels.ts';
 import { isSameData, type VolumeMarker } from '../../proto/objects/volume.ts';
-import { allowsOverlap } from '../../proto/options/volume-mounts.ts';
+import { allowsOverlap, isLocalVolume } from '../../proto/options/volume-mounts.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ClockAndLog, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
+import { replacesBindMount } from '../../proto/volumes/volume-options.ts';
 import { containerLabels, type NodeForTasks, namedVolumes } from '../engine/container-spec.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { VolumeContainer } from '../engine/engine-volumes.ts';
@@ -75,6 +77,7 @@ export class StartGuard {
     for (const record of records.filter((_, at) => !found[at])) {
       await this.#firstUses(() => this.#create(task, record));
     }
+    for (const mount of namedVolumes(task, this.#options.node())) await this.#prepare(mount);
     await this.#awaitMirrors(task, waiting);
   }
 
@@ -158,6 +161,19 @@ export class StartGuard {
       await volumes.create(name, labels, options);
       await volumes.writeMarker(name, unused, (stored) => !stored);
     });
+  }
+
+  /** Steps in where the engine would create or reuse the wrong kind of volume. */
+  async #prepare({ name, labels, driver, options }: ReturnType<typeof namedVolumes>[number]): Promise<void> {
+    const { volumes } = this.#options;
+    if (!isLocalVolume(driver, options)) {
+      // The engine ignores the options for an existing volume, even if no task has started on it.
+      await this.#firstUses(async () => {
+        if ((await volumes.readMarker(name))?.Generation === 0) await volumes.remove(name);
+      });
+    } else if (replacesBindMount(name) && !(await volumes.inspect(name))) {
+      await volumes.create(name, labels, options);
+    }
   }
 
   #removeUnusedMarker(name: string): Promise<boolean> {

@@ -27,6 +27,7 @@ import {
 import { backupTargetProblems } from './backup-target-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { nodeProblems } from './node-problems.ts';
+import { optionProblems } from './option-problems.ts';
 import { routeProblems } from './route-problems.ts';
 import { selfTestProblems } from './self-test-problems.ts';
 import { serviceProblems } from './service-problems.ts';
@@ -64,6 +65,7 @@ export function problemsOf(
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
     ...view.list('volume').flatMap((volume) => laterCopyProblems(view, volume, nodes, now)),
+    ...optionProblems(view, now),
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),

@@ -65,6 +65,7 @@ const mirror = z.object({
 const copy = message<VolumeInventoryEntry>({
   name: word,
   is_external: anyValue,
+  options: word,
   marker_id: word,
   marker_generation: anyValue,
   stack: text(maxWordLength),

@@ -29,7 +29,7 @@ import {
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
 import { nodes, nodesHave, whyUnable } from './unschedulable-reason.ts';
-import { removedData } from './volume-placement.ts';
+import { removedData, sameStorage } from './volume-placement.ts';
 
 /** The filter factories, in the order in which their filters are applied. */
 const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | undefined)[] = [
@@ -49,6 +49,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   workingNetworks,
   publishablePorts,
   removedData,
+  sameStorage,
   processors,
   memory,
   genericResources,

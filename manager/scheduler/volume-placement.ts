@@ -9,17 +9,25 @@ import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { isRemovedCopy, reportsVolumes } from '../model/volumes/copies.ts';
+import {
+  copyOn,
+  isRemovedCopy,
+  isStoredOnNodes,
+  nodesWithData,
+  reportsVolumes,
+} from '../model/volumes/copies.ts';
+import { lastStartedTask } from '../model/volumes/last-use.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { labelledCopies, refusalOfMirrors } from '../model/volumes/pairs.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { placedWith } from '../model/volumes/users.ts';
-import type { NodeFilter, PlacementRequest } from './filter-types.ts';
+import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
 export class VolumePlacement {
@@ -97,4 +105,31 @@ function removedDataOn(view: View, node: ClusterNode, name: string): string | un
   // A machine that rejoins as a new node may hold the removed volume, and becomes ready before it reports its volumes.
   const isNew = view.find('removedVolume', 'name', name).some(({ CreatedAt }) => CreatedAt < node.CreatedAt);
   return isNew ? `node ${host} has not reported yet whether it has the removed volume ${name}` : undefined;
+}
+
+/**
+ * Some nodes may have a volume without the options that the spec names, and tasks there see other data. A service that has used those copies stays on
+ * their nodes, and a service that has used the options avoids them.
+ */
+export function sameStorage({ view, task, spec }: PlacementRequest): NodeFilter | undefined {
+  if (task.Slot === undefined) return undefined;
+  const rules = volumeMountsOf(spec, task.ServiceID).flatMap(({ isLocal, isBind, path, scope, nameIn }) => {
+    if (isLocal || isBind || path || scope !== 'service') return [];
+    const name = nameIn(1);
+    const plainIds = nodesWithData(view, name).flatMap((node) =>
+      copyOn(node, name)?.IsExternal ? [] : node.ID,
+    );
+    if (plainIds.length === 0 || (volumeNamed(view, name) && isStoredOnNodes(view, name))) return [];
+    const slots = groupBy(view.find('task', 'service', task.ServiceID), ({ Slot }) => Slot);
+    const usedIds = [...slots.values()].flatMap((tasks) => lastStartedTask(tasks)?.NodeID ?? []);
+    const usesPlain = isStoredOnNodes(view, name) || usedIds.some((id) => plainIds.includes(id));
+    return [{ name, plainIds, usesPlain }];
+  });
+  if (rules.length === 0) return undefined;
+  return obstacleFilter(
+    'dynamic',
+    ({ id }) => rules.find(({ plainIds, usesPlain }) => plainIds.includes(id) !== usesPlain)?.name,
+    (name) =>
+      `volume ${name} lacks its options on some nodes, so its data is not the same everywhere: "shoal doctor" shows how to move it`,
+  );
 }

@@ -28,6 +28,7 @@ import {
 import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
 import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts';
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
+import { deployedMountsOf } from '../model/volumes/option-conflicts.ts';
 import { mountedPath, newVolume } from '../model/volumes/records.ts';
 import { generationOn, mayHaveLostEntries } from '../model/volumes/recovery.ts';
 import { liveTasksOf, usersOf, volumeEviction } from '../model/volumes/users.ts';
@@ -180,6 +181,9 @@ function correct(view: View, volume: Volume, now: number): Change | undefined {
     const { Pair: _, ...unpaired } = volume;
     return update({ ...unpaired, NodeID: holder.ID, Hostname: nodeName(holder), Generation });
   }
+  const IgnoredOptions = deployedMountsOf(view, volume.Spec.Name).find(({ isLocal }) => !isLocal)?.options;
+  if (IgnoredOptions && IgnoredOptions !== volume.IgnoredOptions)
+    return update({ ...volume, IgnoredOptions });
   const owner = view.get('node', volume.NodeID);
   const { Seen } = volume;
   const evidence = evidenceOn(owner, volume);

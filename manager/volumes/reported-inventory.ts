@@ -7,7 +7,7 @@ import type { VolumeCopy } from '../../proto/objects/volume.ts';
 export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[] {
   const byName = new Map<string, VolumeCopy>();
   for (const entry of volumes) {
-    const { name, is_external, stack, path, mirror } = entry;
+    const { name, is_external, options, stack, path, mirror } = entry;
     if (!name) continue;
     const { marker_id: id, marker_generation: Generation = 0 } = entry;
     const { former_marker_id: formerId, former_marker_generation: formerGeneration = 0 } = entry;
@@ -16,6 +16,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
       ...(mirror && { Mirror: JSON.parse(mirror) }),
       ...(path ? { Path: path } : is_external && { IsExternal: true }),
       ...(path && entry.is_file && { IsFile: true }),
+      ...(options && { Options: options }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id && { Marker: { ID: asId<VolumeId>(id), Generation } }),
       ...(formerId && { FormerMarker: { ID: asId<VolumeId>(formerId), Generation: formerGeneration } }),

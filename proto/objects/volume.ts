@@ -28,6 +28,8 @@ export interface Volume extends Meta<VolumeId> {
   IsReserved?: true;
   /** The evidence that the owner has this generation. Once this field is set, tasks start only while that evidence exists. */
   Seen?: VolumeEvidence;
+  /** The hash of the options with which a service has run on the volume, although the volume lacks them. The service may return with these options. */
+  IgnoredOptions?: string;
   /** Set while the volume is replicated. `Pair` is absent until the owner's mirror has the current generation. */
   Copies?: 2;
   Pair?: Pair;
@@ -165,6 +167,8 @@ export interface VolumeCopy {
   Name: string;
   /** Set when the data is stored elsewhere: the driver is not `local`, or the options name something like an NFS server. */
   IsExternal?: true;
+  /** The hash of the options, if the driver is `local` and the volume has any. Agents of 0.6.0 don't report it. */
+  Options?: string;
   /** The host directory that the volume's name refers to. */
   Path?: string;
   /** Set when `Path` is a single file. */

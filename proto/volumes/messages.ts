@@ -10,19 +10,22 @@ export const maxReportedVolumes = 5_000;
 export function wireInventory(copies: readonly VolumeCopy[], freeBytes?: number): VolumeInventory {
   return {
     ...(freeBytes !== undefined && { disk: { free_bytes: freeBytes } }),
-    volumes: copies.map(({ Name, IsExternal, Stack, Marker, FormerMarker, Path, IsFile, Mirror }) => ({
-      name: Name,
-      ...(Mirror && { mirror: JSON.stringify(Mirror) }),
-      ...(IsExternal && { is_external: true }),
-      ...(Path && { is_external: true, path: Path }),
-      ...(IsFile && { is_file: true }),
-      ...(Stack && { stack: Stack }),
-      ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
-      ...(FormerMarker && {
-        former_marker_id: FormerMarker.ID,
-        former_marker_generation: FormerMarker.Generation,
+    volumes: copies.map(
+      ({ Name, IsExternal, Options, Stack, Marker, FormerMarker, Path, IsFile, Mirror }) => ({
+        name: Name,
+        ...(Mirror && { mirror: JSON.stringify(Mirror) }),
+        ...(IsExternal && { is_external: true }),
+        ...(Path && { is_external: true, path: Path }),
+        ...(IsFile && { is_file: true }),
+        ...(Options && { options: Options }),
+        ...(Stack && { stack: Stack }),
+        ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
+        ...(FormerMarker && {
+          former_marker_id: FormerMarker.ID,
+          former_marker_generation: FormerMarker.Generation,
+        }),
       }),
-    })),
+    ),
   };
 }
 

@@ -261,6 +261,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/volumes/compose-mounts': { seconds: 90, campaignTests: ['mounts an absolute path'] },
   'lab/volumes/engine-mounts': { seconds: 25, hasTwoEngines: true },
   'lab/volumes/moves': { seconds: 66 },
+  'lab/volumes/options': { seconds: 90, hasTwoEngines: true },
   'lab/volumes/ownership': {
     seconds: 200,
     campaignTests: [

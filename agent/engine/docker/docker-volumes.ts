@@ -8,8 +8,10 @@ import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
+import { hashOfOptions, isLocalDriver } from '../../../proto/volumes/volume-options.ts';
 import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import type { InspectAnswer } from './container-state.ts';
+import { linkData, linkedDirectory, removeLinked } from './linked-data.ts';
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
 
 /**
@@ -75,8 +77,18 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
-    const listed = await this.#api.get<ListedVolume>(volumePath(name)).catch(ignoring('not-found'));
+    const listed = await this.#listed(name);
     return listed && this.#withMarker(listed);
+  }
+
+  #listed(name: string): Promise<ListedVolume | undefined> {
+    return this.#api.get<ListedVolume>(volumePath(name)).catch(ignoring('not-found'));
+  }
+
+  async protect(name: string): Promise<void> {
+    const { Driver, Options, Mountpoint } = (await this.#listed(name)) ?? {};
+    const isPrunable = Driver === 'local' && Object.keys(Options ?? {}).length === 0;
+    if (isPrunable && Mountpoint && this.#isOnThisHost) await linkData(Mountpoint);
   }
 
   async create(Name: string, Labels: Labels, DriverOpts?: Labels): Promise<EngineVolume> {
@@ -86,6 +98,12 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async remove(name: string): Promise<void> {
+    const mountPoint = this.#isOnThisHost ? (await this.#listed(name))?.Mountpoint : undefined;
+    const remove = () => this.#remove(name);
+    await (mountPoint && (await linkedDirectory(mountPoint)) ? removeLinked(mountPoint, remove) : remove());
+  }
+
+  async #remove(name: string): Promise<void> {
     await this.#api.delete(volumePath(name)).catch((cause: unknown) => {
       if (!messageOf(cause).includes('volume has active mounts')) throw cause;
       throw new ShoalError(
@@ -140,8 +158,9 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean> {
-    const directory = (await this.inspect(name))?.directory;
-    return directory !== undefined && writeMarker(directory, marker);
+    const listed = await this.#listed(name);
+    if (!listed?.Mountpoint || (await this.#withMarker(listed)).directory === undefined) return false;
+    return writeMarker(listed.Mountpoint, marker);
   }
 
   async measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
@@ -169,11 +188,13 @@ export class DockerVolumes implements EngineVolumes {
 
   async #withMarker({ Name, Driver, Mountpoint = '', Labels, Options }: ListedVolume): Promise<EngineVolume> {
     const isExternal = !isLocalVolume(Driver, Options ?? {});
-    const volume = { name: Name, labels: Labels ?? {}, isExternal };
+    const optionsHash = isLocalDriver(Driver) ? hashOfOptions(Driver, Options ?? {}) : undefined;
+    const volume = { name: Name, labels: Labels ?? {}, isExternal, ...(optionsHash && { optionsHash }) };
     if (Options?.o === 'bind') return { ...volume, mountPoint: Mountpoint };
     if (isExternal || !this.#isOnThisHost || !(await isDataDirectory(Mountpoint))) return volume;
     const marker = await readMarker(Mountpoint);
-    return { ...volume, directory: Mountpoint, ...(marker && { marker }) };
+    const directory = (await linkedDirectory(Mountpoint)) ?? Mountpoint;
+    return { ...volume, directory, ...(marker && { marker }) };
   }
 }
 

@@ -12,8 +12,10 @@
  *     label `shoal.simulated.health-after-ms`               when it gets that health
  *     label `shoal.simulated.stop-ms`                       how long it takes to stop; after the grace it is killed
  */
+
 import type { Labels } from '../../../proto/objects/objects.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { hashOfOptions, isLocalDriver } from '../../../proto/volumes/volume-options.ts';
 import type { ContainerRequest, ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 
@@ -91,6 +93,8 @@ export function namedVolumesOf(request: ContainerRequest) {
     if (Type !== 'volume' || !Source) return [];
     const { Name, Options = {} } = VolumeOptions?.DriverConfig ?? {};
     const isExternal = !isLocalVolume(Name, Options);
-    return [{ name: Source, labels: VolumeOptions?.Labels ?? {}, isExternal, isWritable: !ReadOnly }];
+    const optionsHash = isLocalDriver(Name) ? hashOfOptions(Name, Options) : undefined;
+    const labels = VolumeOptions?.Labels ?? {};
+    return [{ name: Source, labels, isExternal, ...(optionsHash && { optionsHash }), isWritable: !ReadOnly }];
   });
 }

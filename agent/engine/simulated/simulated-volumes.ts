@@ -1,9 +1,11 @@
 /** The named volumes of the simulated engine, with their markers and files in memory. */
+
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
+import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { ContainerRequest, ContainerState, EngineEvent } from '../engine.ts';
 import type { EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import { namedVolumesOf } from './simulated-requests.ts';
@@ -54,7 +56,9 @@ export class SimulatedVolumes implements EngineVolumes {
 
   async create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
     this.#host.requireRunning();
-    return this.#shown(this.#ensure({ name, labels, isExternal: false, ...(options && { options }) }));
+    const optionsHash = hashOfOptions('local', options);
+    const volume = { name, labels, isExternal: false, ...(optionsHash && { optionsHash }) };
+    return this.#shown(this.#ensure({ ...volume, ...(options && { options }) }));
   }
 
   async remove(name: string): Promise<void> {
@@ -108,8 +112,7 @@ export class SimulatedVolumes implements EngineVolumes {
 
   /** Creates the missing volumes that a new container mounts, as real engines do. */
   createMissing(request: ContainerRequest): void {
-    for (const { name, labels, isExternal } of namedVolumesOf(request))
-      this.#ensure({ name, labels, isExternal });
+    for (const { isWritable: _, ...volume } of namedVolumesOf(request)) this.#ensure(volume);
   }
 
   #ensure(wanted: EngineVolume & Pick<SimulatedVolume, 'options'>): SimulatedVolume {
@@ -127,8 +130,14 @@ export class SimulatedVolumes implements EngineVolumes {
     return this.areVisible && !volume?.isExternal ? volume : undefined;
   }
 
-  #shown({ name, labels, isExternal, marker }: SimulatedVolume): EngineVolume {
-    return { name, labels, isExternal, ...(marker && this.areVisible && { marker }) };
+  #shown({ name, labels, isExternal, optionsHash, marker }: SimulatedVolume): EngineVolume {
+    return {
+      name,
+      labels,
+      isExternal,
+      ...(optionsHash && { optionsHash }),
+      ...(marker && this.areVisible && { marker }),
+    };
   }
 
   #using(volume: string): VolumeContainer[] {

@@ -2,7 +2,7 @@
  * Replaces a volume's data with a staging volume's data, and keeps replaced data as old copies. Engines can't rename volumes, so the data directories
  * are renamed. Each function resumes correctly after a crash at any point.
  */
-import { mkdir, opendir, rename } from 'node:fs/promises';
+import { mkdir, opendir, rename, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts';
@@ -54,7 +54,10 @@ export async function activate(context: Context, name: string, staging: string, 
     } else if (staged.directory !== undefined) {
       if (present) await makeRoom(context, present, labels);
       await volumes.create(name, labels);
-      await moveData(staged.directory, name);
+      const destination = join(dirname(dirname(staged.directory)), name, '_data');
+      // This removes only the link of a protected volume, whose data has become an old copy.
+      await unlink(destination).catch(() => {});
+      await moveData(staged.directory, destination);
     }
     if (!(await volumes.writeMarker(name, marker)))
       throw new ShoalError('not-found', `volume ${name} was removed while its data was being replaced`);
@@ -112,15 +115,14 @@ async function keepAsOldCopy(
     if (await volumes.inspect(old)) continue;
     const labels = oldCopyLabels(name, marker);
     if (mirrorFolder) return volumes.mirrors?.changeName(name, { name: old, labels, marker: undefined });
-    await volumes.create(old, labels);
-    return moveData(directory!, old);
+    return moveData(directory!, directoryOf(await volumes.create(old, labels)));
   }
 }
 
 /** Renames the data directory. The kernel refuses the rename if the destination already has files. */
-async function moveData(directory: string, to: string): Promise<void> {
-  const folder = join(dirname(dirname(directory)), to);
-  await rename(directory, join(folder, '_data'));
+async function moveData(directory: string, destination: string): Promise<void> {
+  const folder = dirname(destination);
+  await rename(directory, destination);
   for (const changed of [folder, dirname(directory), dirname(folder)]) await flushDirectory(changed);
 }
 

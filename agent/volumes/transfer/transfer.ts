@@ -83,7 +83,14 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof T
     'flush-staging': ({ staging }, { signal }) =>
       done(inTurn(staging, async () => flushFileSystem(await stagingDirectory(context, staging), signal))),
     activate: ({ name, staging, marker }) =>
-      done(inTurn(staging, () => inTurn(name, () => activate(context, name, staging, marker)))),
+      done(
+        inTurn(staging, () =>
+          inTurn(name, async () => {
+            await activate(context, name, staging, marker);
+            await volumes.protect(name, context.log);
+          }),
+        ),
+      ),
     retire: ({ name, marker }) => done(inTurn(name, () => retire(context, name, marker))),
     'remove-copy': ({ name }) =>
       done(

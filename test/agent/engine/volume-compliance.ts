@@ -1,7 +1,9 @@
 /** The part of the compliance suite for an engine's volumes. */
+
 import assert from 'node:assert/strict';
 import type { ContainerRequest, EngineEvent } from '../../../agent/engine/engine.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
+import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { EngineUnderTest } from './engine-under-test.ts';
 
 const marker = { ID: asId<VolumeId>('v1'), Generation: 3 };
@@ -66,7 +68,8 @@ export function volumeCompliance(
     const Options = { type: 'tmpfs', device: 'tmpfs' };
     await mounting(name, { VolumeOptions: { DriverConfig: { Name: 'local', Options } } });
     assert.equal((await volumes.list()).length, before + 1);
-    assert.deepEqual(await volumes.inspect(name), { name, labels: {}, isExternal: true });
+    const optionsHash = hashOfOptions('local', Options);
+    assert.deepEqual(await volumes.inspect(name), { name, labels: {}, isExternal: true, optionsHash });
     assert.equal(await volumes.writeMarker(name, marker), false);
   });
 

@@ -13,19 +13,20 @@ interface TaskOptions extends Partial<WireTask> {
   readonly record?: Partial<TaskVolume>;
   readonly image?: string;
   readonly readonly?: boolean;
+  readonly options?: Record<string, string>;
 }
 
 /** A task that mounts the volume `data`, and takes 20 s to stop. */
 function task(
   taskId: string,
-  { record, image = 'db:1', readonly = false, ...over }: TaskOptions = {},
+  { record, image = 'db:1', readonly = false, options = { size: '1g' }, ...over }: TaskOptions = {},
 ): WireTask {
   const mount = {
     type: 'VOLUME',
     source: 'data',
     target: '/data',
     readonly,
-    volume_options: { labels: { a: 'b' }, driver_config: { options: { size: '1g' } } },
+    volume_options: { labels: { a: 'b' }, driver_config: { options } },
   } as const;
   const labels = { 'shoal.simulated.stop-ms': '20000' };
   const records = JSON.stringify([{ name: 'data', id, generation: 2, ...record }]);
@@ -62,6 +63,14 @@ async function foreign(node: TestNode, name: string, labels: Record<string, stri
 }
 
 describe('agent: the check of a task’s volumes', () => {
+  it('replaces an unused volume that lacks the task’s options, but no volume with data', async () => {
+    for (const generation of [0, 2]) {
+      const node = await nodeWith(marker(generation));
+      await run(node, task('first', { options: { type: 'tmpfs', device: 'tmpfs' } }));
+      assert.equal(node.engine.volumes.stored.get('data')?.isExternal, generation === 0);
+    }
+  });
+
   for (const [expected, found, refusal] of [
     [undefined, 'missing'],
     [undefined, 'unmarked'],

@@ -1,6 +1,7 @@
 /** Tests volumes whose options on a node differ from those of a spec. */
 
 import assert from 'node:assert/strict';
+import { newConflicts } from '../../../manager/model/volumes/option-conflicts.ts';
 import type { Labels, Mount } from '../../../proto/objects/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -26,9 +27,27 @@ describe('a volume that 0.6.0 created without its options', () => {
     assert.deepEqual(world.nodes('app'), []);
   });
 
-  it('does not take a task away from a node that has the options', () => {
+  it('keeps replicas on the nodes that have their data', () => {
+    world.scale('app', 2).run();
+    world.has('n1', { Name: 'files' }).has('n2', { Name: 'files' }).run();
+    world.setNode('n2', { Spec: { Availability: 'drain' } }).runFor(10_000);
+    assert.deepEqual(world.nodes('app'), ['n1', 'n1']);
+  });
+
+  it('may return with the same options after its service was removed, but not with others', () => {
+    world.has('n1', { Name: 'files' }).run();
+    const service = world.store.list('service')[0]!;
+    world.removeService('app').run();
+    assert.deepEqual(newConflicts(world.store, service), []);
+    const Spec = structuredClone(service.Spec);
+    Spec.TaskTemplate.ContainerSpec.Mounts = [withOptions({ ...nfs, device: ':/other' })];
+    assert.equal(newConflicts(world.store, { ...service, Spec }).length, 1);
+  });
+
+  it('gets no task of a service that has used the options elsewhere', () => {
     world.has('n1', { Name: 'files', IsExternal: true }).has('n2', { Name: 'files' }).run();
     assert.equal(world.volume('files'), undefined);
-    assert.deepEqual(world.force('app').runFor(10_000).nodes('app'), ['n1']);
+    world.setNode('n1', { Spec: { Availability: 'drain' } }).runFor(10_000);
+    assert.deepEqual(world.nodes('app'), ['n3']);
   });
 });

@@ -1,0 +1,198 @@
+/** Describes a conflict over a volume's options, and writes the commands that end it. Pure. */
+import type { Remedy } from '../../../proto/api/problems.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import { type Mount, type Service, stackLabel } from '../../../proto/objects/objects.ts';
+import { hashOf } from '../../../proto/syntax/host-directory.ts';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { nounWithNames } from '../../../proto/syntax/wording.ts';
+import { isLocalDriver } from '../../../proto/volumes/volume-options.ts';
+import { namedNodes } from '../named-nodes.ts';
+import type { View } from '../view.ts';
+import { volumeNamed } from './claims.ts';
+import { deployedMountsOf, type OptionConflict } from './option-conflicts.ts';
+
+/** Each node adds a long command to the message. */
+const offeredNodes = 3;
+const copyTarget = '/shoal-target';
+/** Files in the new place may be the better data, and two sets of files must never be mixed. */
+const copyScript = `if ls -A ${copyTarget} | grep -vx lost+found; then echo the new place is not empty; exit 1; fi; cp -a "$0/." ${copyTarget} && sync`;
+/** Every user can read problems, so a command takes such an option from the shell. */
+const secretPattern = /pass|secret|token|key|:[^/]*@/i;
+
+export function describeConflict({ holders }: OptionConflict): string {
+  const names = holders.map(({ node }) => nodeName(node));
+  const nodes = nounWithNames('node', names);
+  return holders.every(({ copy }) => copy.IsExternal)
+    ? `exists with other options on ${nodes}`
+    : `has its data on the disk of ${nodes}`;
+}
+
+/** `view` has the services as they are deployed. */
+export function conflictRemedies(view: View, conflict: OptionConflict): Remedy[] {
+  const { name, holders, mount } = conflict;
+  // Other drivers may delete the data together with the volume.
+  if (holders.some(({ copy }) => copy.IsExternal && copy.Options === undefined))
+    return [{ Text: 'to use the new options, give the volume another name' }];
+  const steps = new Steps(view, conflict);
+  const { Name, Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
+  const hasPlace =
+    conflict.options === undefined || (Options.device !== undefined && Options.type !== 'tmpfs');
+  const sources = hasPlace && isLocalDriver(Name) ? steps.sources() : [];
+  const secrets = Object.keys(Options).filter((key) => isSecret(key, Options[key]!));
+  const variables = secrets
+    .map((key) => `, with the option ${key} in the variable ${variableOf(key)}`)
+    .join('');
+  const then = steps.removesServices ? ' before you deploy again' : '';
+  return [
+    ...sources.map((node) => ({
+      Text: `to stop its services and move the data of ${node} to the new, empty place${then}${variables}`,
+      Command: steps.move(node),
+    })),
+    {
+      Text: `to use what is in the new place, and ${steps.isOnDisk ? `keep the present data only in ${name}.tar` : 'leave the present data where it is'}${then}`,
+      Command: steps.leave(),
+    },
+  ];
+}
+
+class Steps {
+  readonly isOnDisk: boolean;
+  readonly #conflict: OptionConflict;
+  readonly #ownerId: string | undefined;
+  /** The holders' names in commands. */
+  readonly #nodes: readonly { reference: string; id: string; isOnDisk: boolean }[];
+  readonly #users: readonly { service: Service; mount: Mount }[];
+
+  constructor(view: View, conflict: OptionConflict) {
+    const named = namedNodes(view.list('node'));
+    this.#conflict = conflict;
+    this.#nodes = conflict.holders.map(({ node: { ID: id }, copy }) => {
+      const { reference } = named.find(({ node }) => node.ID === id)!;
+      return { reference, id, isOnDisk: !copy.IsExternal };
+    });
+    this.isOnDisk = this.#nodes.some(({ isOnDisk }) => isOnDisk);
+    this.#ownerId = volumeNamed(view, conflict.name)?.NodeID;
+    this.#users = deployedMountsOf(view, conflict.name);
+  }
+
+  get removesServices(): boolean {
+    return this.#users.length === 0 || this.#users.some(({ service }) => !isKept(service));
+  }
+
+  /** The nodes whose data can be moved. Without an owner, the user chooses. */
+  sources(): string[] {
+    const nodes = this.#nodes.filter(({ id, isOnDisk }) =>
+      this.#ownerId ? id === this.#ownerId : isOnDisk === this.isOnDisk,
+    );
+    return nodes.slice(0, offeredNodes).map(({ reference }) => reference);
+  }
+
+  /** A job copies the data, so that the engine mounts the new place exactly as it will for the service. */
+  move(node: string): string {
+    const { name, mount, service, options } = this.#conflict;
+    const job = jobName(name);
+    const next = `${name}.new`;
+    const { Image } = (this.#users[0]?.service ?? service).Spec.TaskTemplate.ContainerSpec;
+    const { id } = this.#nodes.find(({ reference }) => reference === node)!;
+    const { DriverConfig } = mount.VolumeOptions ?? {};
+    const target = { ...mount, Source: next, Target: copyTarget, ReadOnly: false };
+    const copy = [
+      `shoal service create --quiet --name ${job} --mode replicated-job --restart-condition none --constraint node.id==${id}`,
+      // The job waits for the service's containers to stop only if its mount is writable.
+      `--mount ${mountFlag({ Type: 'volume', Source: name, Target: mount.Target })}`,
+      `--mount ${mountFlag({ ...target, VolumeOptions: { NoCopy: true, ...(DriverConfig && { DriverConfig }) } })}`,
+      `--no-resolve-image --no-healthcheck --user 0 --entrypoint sh ${shellLine([Image, '-c', copyScript, mount.Target])}`,
+    ].join(' ');
+    const finish =
+      options === undefined
+        ? [
+            `shoal volume export ${next} - | shoal volume import --node ${node} ${name} -`,
+            `shoal volume rm ${next}`,
+          ]
+        : [`shoal volume rm --node ${node} ${next}`];
+    return this.#around(node, [copy, `shoal service rm ${job}`], finish);
+  }
+
+  leave(): string {
+    const { name } = this.#conflict;
+    const save = this.isOnDisk ? [`shoal volume export --stop ${name} ${name}.tar`] : [];
+    return this.#around(this.sources()[0] ?? 'NODE', save, []);
+  }
+
+  /** Stops the services, runs `before`, removes the volume, runs `after`, and starts the services that were kept. */
+  #around(node: string, before: readonly string[], after: readonly string[]): string {
+    const { name, mount: wanted } = this.#conflict;
+    const kept = this.#users.filter(({ service }) => isKept(service));
+    const removed = this.#users.filter(({ service }) => !isKept(service));
+    const replicated = this.#users.filter(({ service }) => service.Spec.Mode.Replicated);
+    // A failed attempt leaves its job, and the services without replicas.
+    const isRetry = this.#users.some(({ service }) => service.Spec.Name === jobName(name));
+    const update = 'shoal service update --quiet';
+    const { DriverConfig } = wanted.VolumeOptions ?? {};
+    return [
+      ...new Set([
+        ...replicated.map(({ service }) => `${update} --replicas 0 ${service.Spec.Name}`),
+        ...removed.map(({ service }) => `shoal service rm ${service.Spec.Name}`),
+      ]),
+      ...(this.isOnDisk && !this.#ownerId ? [`shoal volume assign ${name} ${node}`] : []),
+      ...before,
+      ...kept.map(
+        ({ service, mount }) => `${update} ${shellLine(['--mount-rm', mount.Target, service.Spec.Name])}`,
+      ),
+      // The copies on other disks stay, and are not used again.
+      ...(this.isOnDisk ? [`shoal volume rm ${name}`] : []),
+      ...this.#nodes.flatMap(({ reference, isOnDisk }) =>
+        isOnDisk ? [] : `shoal volume rm --node ${reference} ${name}`,
+      ),
+      ...after,
+      ...kept.map(({ service: { Spec }, mount }) => {
+        const { DriverConfig: _, ...others } = mount.VolumeOptions ?? {};
+        const flag = mountFlag({
+          ...mount,
+          VolumeOptions: { ...others, ...(DriverConfig && { DriverConfig }) },
+        });
+        return `${update} --mount-add ${flag} --replicas ${Spec.Mode.Replicated?.Replicas || Number(isRetry)} ${Spec.Name}`;
+      }),
+    ].join(' && ');
+  }
+}
+
+/** No service may mount a volume that is removed. A stack's file brings its services back, and other services only lose the mount for a while. */
+function isKept({ Spec }: Service): boolean {
+  return Spec.Mode.Replicated !== undefined && !(stackLabel in Spec.Labels);
+}
+
+function jobName(volume: string): string {
+  return `copy-${hashOf(volume)}`;
+}
+
+function isSecret(key: string, value: string): boolean {
+  return secretPattern.test(`${key}=${value}`);
+}
+
+function variableOf(key: string): string {
+  return `VOLUME_${key.replace(/\W/g, '_').toUpperCase()}`;
+}
+
+/** Returns the value of `--mount` as one shell word. */
+function mountFlag({ Source, Target, ReadOnly, VolumeOptions = {} }: Mount): string {
+  const { NoCopy, Subpath, Labels = {}, DriverConfig } = VolumeOptions;
+  const options = Object.entries(DriverConfig?.Options ?? {});
+  const fields = [
+    `src=${Source}`,
+    `dst=${Target}`,
+    ...(ReadOnly ? ['readonly'] : []),
+    ...(NoCopy ? ['volume-nocopy'] : []),
+    ...(Subpath ? [`volume-subpath=${Subpath}`] : []),
+    ...Object.entries(Labels).map(([key, value]) => `volume-label=${key}=${value}`),
+    ...(DriverConfig?.Name ? [`volume-driver=${DriverConfig.Name}`] : []),
+    ...options.flatMap(([key, value]) => (isSecret(key, value) ? [] : `volume-opt=${key}=${value}`)),
+  ];
+  const text = fields
+    .map((field) => (/[,"]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field))
+    .join(',');
+  const secrets = options.flatMap(([key, value]) =>
+    isSecret(key, value) ? `${shellLine([`,"volume-opt=${key}=`])}"\${${variableOf(key)}:?}"'"'` : [],
+  );
+  return shellLine([text]) + secrets.join('');
+}
