@@ -42,6 +42,8 @@ export interface AgentStatus {
   readonly ports?: ContainerState['ports'];
   /** The digests of the container's image. Absent when the task's image reference already has a digest. */
   readonly imageDigests?: readonly string[];
+  /** The paths that the image declares with `VOLUME`, while the task waits for their mounts. */
+  readonly imageVolumes?: readonly string[];
   /** Why the task uses the node's local image, which may be outdated. */
   readonly pullWarning?: string | undefined;
   /** Set when the task failed before its program was executed. */
@@ -97,6 +99,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
     wire.runtime_status = 'container';
   }
   if (status.imageDigests !== undefined) wire.image_digests = [...status.imageDigests];
+  if (status.imageVolumes !== undefined) wire.image_volumes = [...status.imageVolumes];
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.isStartFailure) wire.is_start_failure = true;
   if (status.isUnhealthy) wire.is_unhealthy = true;

@@ -2,14 +2,17 @@
  * Prepares everything that a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
  * files, image and container. To add a preparation step, add an entry to `work`.
  */
-import { clusterDigestOf } from '../../proto/images/cluster-images.ts';
+import { clusterDigestOf, engineImageName } from '../../proto/images/cluster-images.ts';
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
+import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
+import { cleanPath, maxImageVolumes } from '../../proto/volumes/kept-volumes.ts';
 import type { DockerSocket } from '../docker-socket/docker-socket.ts';
 import {
   type Attachment,
   containerOf,
   containerRequest,
+  hasOwnFileAt,
   type NodeForTasks,
 } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
@@ -24,8 +27,11 @@ import type { ProgressReporter } from './progress-reporter.ts';
 import { networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
 
 const shortIdLength = 12;
+/** The managers answer within a few log entries, and the poll reads only memory. */
+const answerPollMs = 50;
 
 export interface PreparationOptions {
+  readonly clock: Clock;
   readonly engine: Engine;
   readonly node: () => NodeForTasks;
   readonly networks: TaskNetworks;
@@ -46,12 +52,18 @@ export interface PreparedContainer {
   onCreated(containerId: string): Promise<void>;
 }
 
+interface Preparing {
+  readonly signal: AbortSignal;
+  /** Reports the paths that the image declares with `VOLUME`. Absent for a container that the managers don't know as a task. */
+  readonly onImageVolumes?: (paths: readonly string[]) => void;
+}
+
 /** `currentTask` is a function, because the managers may send the task again while its image is pulled. */
 export async function prepareContainer(
   currentTask: () => WireTask,
   options: PreparationOptions,
   progress: ProgressReporter,
-  signal: AbortSignal,
+  preparing: Preparing,
 ): Promise<PreparedContainer> {
   const { engine, networks, files, payloads, dockerSocket } = options;
   const task = currentTask();
@@ -63,6 +75,15 @@ export async function prepareContainer(
     return [...planned, ...networkFiles(task, attachment), ...(hosts ? [hosts] : [])];
   };
   const attached = progress.during('joining its networks', networks.attach(task));
+  const pulling = progress.during(
+    `pulling image ${containerOf(task).image}`,
+    pullImage(task, options, progress, preparing.signal),
+  );
+  const withMounts = async () => {
+    await pulling;
+    await awaitImageVolumes(currentTask, options, progress, preparing);
+    return dockerSocket?.attach(currentTask());
+  };
   const work = [
     attached,
     attached.then((attachment) =>
@@ -71,8 +92,8 @@ export async function prepareContainer(
         files.write(taskId, allFiles(attachment, '')),
       ),
     ),
-    progress.during(`pulling image ${containerOf(task).image}`, pullImage(task, options, progress, signal)),
-    dockerSocket?.attach(task),
+    pulling,
+    withMounts(),
   ] as const;
   // Wait for all steps, because a file or network that is created after the task was abandoned would never be removed.
   await Promise.allSettled(work);
@@ -89,6 +110,27 @@ export async function prepareContainer(
     if (user && user.uid !== 0) await files.giveTo(taskId, planned, user);
   };
   return { request, pullWarning: pulled.warning, onCreated };
+}
+
+/**
+ * The engine would give a `VOLUME` of the image an anonymous volume, which no later task finds. Only a node that has the image knows
+ * these paths, so it reports them, and the managers send the task again with named volumes.
+ */
+async function awaitImageVolumes(
+  currentTask: () => WireTask,
+  { engine, clock }: PreparationOptions,
+  progress: ProgressReporter,
+  { signal, onImageVolumes }: Preparing,
+): Promise<void> {
+  if (!onImageVolumes || !currentTask().awaits_image_volumes) return;
+  const declared = (await engine.imageVolumes(engineImageName(containerOf(currentTask()).image ?? ''))) ?? [];
+  const unmounted = declared.map(cleanPath).filter((path) => !hasOwnFileAt(currentTask(), path));
+  if (unmounted.length === 0) return;
+  onImageVolumes(unmounted.slice(0, maxImageVolumes));
+  const answered = async () => {
+    while (currentTask().awaits_image_volumes) await untilAborted(delay(clock, answerPollMs), signal);
+  };
+  await progress.during('waiting for the managers to name the volumes of its image', answered());
 }
 
 async function pullImage(

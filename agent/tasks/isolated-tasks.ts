@@ -43,7 +43,9 @@ export class IsolatedTasks implements IsolatedContainers {
     this.#running.add(taskId);
     try {
       const silent = new ProgressReporter(clock, () => {});
-      const { request } = await prepareContainer(() => task, { ...this.#options, payloads }, silent, signal);
+      const { request } = await prepareContainer(() => task, { ...this.#options, payloads }, silent, {
+        signal,
+      });
       const { id } = await engine.create(request);
       await this.#options.volumeGuard.withMirrorsMounted(task, id, () => engine.start(id));
       await work(id);

@@ -277,7 +277,10 @@ export class TaskController {
     const abort = new AbortController();
     this.#preparing = abort;
     try {
-      const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, abort.signal);
+      const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, {
+        signal: abort.signal,
+        onImageVolumes: (imageVolumes) => this.#status.update({ imageVolumes }),
+      });
       if (abort.signal.aborted) return;
       this.#status.setPullWarning(prepared.pullWarning);
       const made = this.#options.semaphore(() => this.#create(prepared, abort.signal));

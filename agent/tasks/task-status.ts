@@ -30,7 +30,7 @@ export class TaskStatus {
   advance(state: AgentStatus['state'], message: string, err: string, isEngineUnavailable: boolean): void {
     if (taskStateRank[state] < taskStateRank[this.#current.state]) return;
     const keepsReason = isEngineUnavailable && !isTerminal(state) && this.#isWaiting();
-    const { isUnhealthy: _, ...kept } = this.#current;
+    const { isUnhealthy: _, imageVolumes: __, ...kept } = this.#current;
     this.#current = kept;
     this.update({ state, message, err: keepsReason ? err || this.#current.err : err });
   }

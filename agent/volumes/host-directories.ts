@@ -4,7 +4,7 @@
  * a directory that holds a user's data.
  */
 import { readFileSync } from 'node:fs';
-import { mkdir, readdir, readFile, rmdir, stat } from 'node:fs/promises';
+import { mkdir, readdir, rmdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import { type Labels, stackLabel } from '../../proto/objects/objects.ts';
@@ -21,6 +21,7 @@ import { pathState } from '../../proto/volumes/path-state.ts';
 import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
 import type { ContainerMount, EngineHost, EngineVolume } from '../engine/engine-volumes.ts';
+import { isOnNetwork, mountTable } from './mount-table.ts';
 
 /** This timeout is long enough for a disk to spin up. */
 const answerTimeoutMs = 30_000;
@@ -35,6 +36,8 @@ interface Entry {
   readonly isFile?: true | undefined;
   /** Whether a file system was mounted on the directory when it last had data. */
   readonly isMountPoint?: boolean;
+  /** Whether the path is on a network file system now. Absent if the directory is treated as the node's own in either case. */
+  readonly isShared?: boolean;
   /** Set only for a staging volume. `folder` contains the staged `_data`, and `replaces` is the sibling directory that this data will replace. */
   readonly staging?: { readonly folder: string; readonly replaces: string };
 }
@@ -104,6 +107,15 @@ export class HostDirectories {
 
   /** Records whether the directory is missing. An empty mount point counts as missing when its disk is not mounted. */
   async #examine(name: string, entry: Entry): Promise<string | undefined> {
+    const isShared = entry.isShared === undefined ? undefined : await this.#isShared(entry.path);
+    if (isShared !== entry.isShared) {
+      await this.#change(name, (stored) => stored && { ...stored, isShared: isShared === true });
+      this.#onChange();
+    }
+    if (isShared) {
+      if (this.#missing.delete(name)) this.#onChange();
+      return undefined;
+    }
     const found = await (entry.isFile ? this.#resolveFile(entry.path) : this.#resolve(entry.path));
     const isMountPoint = found !== undefined && (await mountPoints()).includes(found);
     const lacksDisk =
@@ -121,8 +133,27 @@ export class HostDirectories {
     return directory;
   }
 
-  async add({ name, path, labels, contents, mayBeFile }: VolumeRequestOf<'add-directory'>): Promise<void> {
+  /** A path that is a file, or doesn't exist yet, is on the file system of the directory above it. */
+  async #isShared(path: string): Promise<boolean> {
+    const found = await this.#resolve(path);
+    if (found) return isOnNetwork(await mountTable(), found);
+    return dirname(path) !== path && this.#isShared(dirname(path));
+  }
+
+  async add({
+    name,
+    path,
+    labels,
+    contents,
+    mayBeFile,
+    mayBeShared,
+  }: VolumeRequestOf<'add-directory'>): Promise<void> {
     await this.#requireHostFiles();
+    if (mayBeShared && (await this.#isShared(path))) {
+      await this.#change(name, (entry) => (entry?.isShared ? entry : { path, labels, isShared: true }));
+      this.#missing.delete(name);
+      return;
+    }
     const isFile = mayBeFile && (await this.#resolveFile(path)) ? true : undefined;
     if (contents === 'none' && !isFile && !(await this.#resolve(path)))
       await mkdir(path, { recursive: true }).catch((error) => refuse(messageOf(error)));
@@ -134,7 +165,8 @@ export class HostDirectories {
       refuse(`${path} holds data. Leave out --empty to use that data, or move it away first`);
     if (!directory && !isFile) refuse(`${path} is neither a directory nor a regular file`);
     await this.#change(name, (entry) => {
-      if (entry?.path !== path || entry.isFile !== isFile) return { path, labels, isFile };
+      if (entry?.path !== path || entry.isFile !== isFile)
+        return { path, labels, isFile, ...(mayBeShared && { isShared: false }) };
       return contents ? { ...entry, isMountPoint: false } : entry;
     });
     await this.inspect(name);
@@ -328,8 +360,11 @@ function storedEntries(file: string, log: Log): Map<string, Entry> {
   }
 }
 
-function volumeOf(name: string, { path, labels, marker, staging, isFile }: Entry): EngineVolume {
-  if (staging) return { name, labels, isExternal: false };
+function volumeOf(
+  name: string,
+  { path, labels, marker, staging, isFile, isShared = false }: Entry,
+): EngineVolume {
+  if (staging || isShared) return { name, labels, isExternal: isShared };
   return {
     name,
     labels: { ...labels, [hostPathLabel]: path },
@@ -352,10 +387,7 @@ function exists(path: string): Promise<boolean> {
 }
 
 async function mountPoints(): Promise<string[]> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trim().split('\n');
-  const unescaped = (text: string) =>
-    text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number.parseInt(code, 8)));
-  return lines.map((line) => unescaped(line.split(' ')[4] ?? ''));
+  return (await mountTable()).map(({ point }) => point);
 }
 
 /**

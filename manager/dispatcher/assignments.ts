@@ -204,6 +204,7 @@ function matters(before: Task, after: Task): boolean {
   return (
     before.DesiredState !== after.DesiredState ||
     before.RevisionID !== after.RevisionID ||
+    before.Private.HasImageVolumes !== after.Private.HasImageVolumes ||
     before.NetworksAttachments !== after.NetworksAttachments ||
     before.AssignedGenericResources !== after.AssignedGenericResources ||
     before.Private.Isolation?.LimitMs !== after.Private.Isolation?.LimitMs ||

@@ -41,6 +41,7 @@ import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
 import { type ClusterBackupOptions, ClusterBackups } from '../volumes/backups/cluster-backups.ts';
 import { RepositoryChecks } from '../volumes/backups/repository-checks.ts';
 import { TargetTests } from '../volumes/backups/target-tests.ts';
+import { declaredVolumes } from '../volumes/declared-volumes.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
@@ -91,6 +92,7 @@ export function decisions(usage: UsageOf): Decisions {
       deploymentOutcomes,
       ...reconcilers,
       pairReconciler(),
+      declaredVolumes,
       volumeOwnership,
       autoscaler(usage),
       schedulerReconciler(),

@@ -28,6 +28,7 @@ import {
   daemonVersionLabel,
   dataPathLabel,
 } from '../../proto/objects/node-labels.ts';
+import { maxImageVolumes } from '../../proto/volumes/kept-volumes.ts';
 import {
   address,
   anyValue,
@@ -106,6 +107,7 @@ const taskStatus = message<TaskStatus>({
   applied_by: unused,
   applied_at: unused,
   image_digests: list(100, word),
+  image_volumes: list(maxImageVolumes, text(1_024)),
   pull_warning: text(1_024),
   is_start_failure: anyValue,
   is_unhealthy: anyValue,

@@ -39,6 +39,7 @@ import {
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
+import { withDataRules } from './data-rules.ts';
 import {
   emptySummary,
   type NewDeployment,
@@ -182,7 +183,11 @@ class Plan {
       compiledSpec,
       (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),
     );
-    const resolved = withStoredValues(referring, existing);
+    const resolved = withDataRules(
+      this.#view,
+      withStoredValues(referring, existing),
+      this.#compiled.services,
+    );
     const spec = existing ? withAutoscaledReplicas(existing, resolved) : resolved;
     if (existing && sameServiceSpec(existing.Spec, spec)) {
       this.#summary.unchanged.push({ kind: 'service', name: Name });

@@ -25,13 +25,14 @@ import {
   volumeNamed,
   volumesOfTask,
 } from '../model/volumes/claims.ts';
-import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
-import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts';
+import { copyOn, evidenceOn, isExternal, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
+import { unrecordedPaths } from '../model/volumes/directories.ts';
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
 import { deployedMountsOf } from '../model/volumes/option-conflicts.ts';
 import { mountedPath, newVolume } from '../model/volumes/records.ts';
 import { generationOn, mayHaveLostEntries } from '../model/volumes/recovery.ts';
-import { liveTasksOf, usersOf, volumeEviction } from '../model/volumes/users.ts';
+import { isSingle } from '../model/volumes/rules.ts';
+import { boundUsersOf, liveTasksOf, usersOf, volumeEviction } from '../model/volumes/users.ts';
 import { refusalOn, stopsUsers } from '../model/volumes/wait-reasons.ts';
 
 const noKeys: readonly string[] = [];
@@ -59,7 +60,10 @@ export const volumeOwnership: Reconciler = {
 function keysFor(event: StoreEvent, view: View): readonly string[] {
   switch (event.kind) {
     case 'volume':
-      return [event.object.Spec.Name, ...(event.object.Path ? keysForUsers(view, event.object) : noKeys)];
+      return [
+        event.object.Spec.Name,
+        ...(event.object.Path ? keysForUsers(view, event.object.Spec.Name) : noKeys),
+      ];
     case 'task': {
       const [claims, paths] = [claimsOfTask(view, event.object), unrecordedPaths(view, event.object)];
       return paths.length === 0 ? claims : [...claims, ...paths.map(({ nameIn }) => nameIn(1))];
@@ -96,8 +100,8 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
 }
 
 /** Returns the reconcile keys for the volume's services. The keys include slot pins, because a directory's record replaces those pins. */
-function keysForUsers(view: View, { Spec }: Volume): string[] {
-  const services = usersOf(view, Spec.Name).map(({ service }) => service);
+function keysForUsers(view: View, name: string): string[] {
+  const services = usersOf(view, name).map(({ service }) => service);
   return keysForServices(view, services);
 }
 
@@ -108,7 +112,10 @@ function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node
   const owned = view.find('volume', 'node', object.ID).map(({ Spec }) => Spec.Name);
   // A node's first report may show that its machine has rejoined without its copy of a removed volume.
   const removed = object.Volumes && !previous?.Volumes ? view.list('removedVolume') : [];
-  return [...owned, ...copies.map(({ Name }) => Name), ...removed.map(({ Spec }) => Spec.Name)];
+  // A path on a network file system needs no pin.
+  const shared = copies.filter(({ Name, IsExternal }) => IsExternal && isDirectoryName(Name));
+  const pins = shared.flatMap(({ Name }) => keysForUsers(view, Name));
+  return [...owned, ...copies.map(({ Name }) => Name), ...removed.map(({ Spec }) => Spec.Name), ...pins];
 }
 
 /**
@@ -151,7 +158,10 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
 
 /** Returns the nodes where tasks use a host path and the path is known to be a directory. */
 function usesOfDirectory(view: View, name: string): VolumeUse[] {
-  return usersOf(view, name)
+  const users = usersOf(view, name);
+  // Replicas may share a directory that is local only on its file server.
+  if (isExternal(view, name) && !(users.length === 1 && isSingle(users[0]!.service.Spec))) return [];
+  return users
     .flatMap(({ service }) => view.find('task', 'service', service.ID))
     .filter((task) => {
       const found = copyOn(view.get('node', task.NodeID), name)?.Path;
@@ -170,7 +180,7 @@ function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volu
 function correct(view: View, volume: Volume, now: number): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
-  if (isDeclined(view, volume.Spec.Name) || isReplacedPin(view, volume.Spec.Name)) return removal;
+  if (isDeclined(view, volume.Spec.Name) || isOnNetwork(view, volume)) return removal;
   if (volume.IsReserved) {
     const { IsReserved: _, ...confirmed } = volume;
     return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];
@@ -191,12 +201,17 @@ function correct(view: View, volume: Volume, now: number): Change | undefined {
   return update({ ...volume, Seen: evidence });
 }
 
-/** Whether all services of the volume have turned `sticky` off. Their tasks may move, which would make a record outdated. */
+/** Whether the volume's services have turned `sticky` off, or no longer need a pin. Their tasks may move, which would make a record outdated. */
 function isDeclined(view: View, name: string): boolean {
-  const labels = usersOf(view, name).map(({ service }) =>
-    serviceOption(service.Spec.Labels, 'volume.sticky'),
-  );
-  return labels.length > 0 && labels.every((sticky) => (isSlotPin(name) ? !sticky : sticky === false));
+  const users = usersOf(view, name);
+  if (users.length === 0) return false;
+  if (isSlotPin(name)) return boundUsersOf(view, name).length === 0;
+  return users.every(({ service }) => serviceOption(service.Spec.Labels, 'volume.sticky') === false);
+}
+
+/** Whether a network file system has been mounted at the path of a recorded directory. */
+function isOnNetwork(view: View, { Path, NodeID, Spec }: Volume): boolean {
+  return Path !== undefined && copyOn(view.get('node', NodeID), Spec.Name)?.IsExternal === true;
 }
 
 /**

@@ -23,8 +23,15 @@ import type {
 import type { ComponentOptions } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
-import { copyOn, mayHoldData, reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
-import { unrecordedPaths } from '../model/volumes/directories.ts';
+import { mayClaim } from '../model/volumes/claims.ts';
+import {
+  copyOn,
+  examinesPaths,
+  mayHoldData,
+  reportsCopiesOf,
+  reportsVolumes,
+} from '../model/volumes/copies.ts';
+import { pathsToExamine } from '../model/volumes/directories.ts';
 import { refusalOfMirrors } from '../model/volumes/pairs.ts';
 import type { NodeStream } from '../node-streams/node-streams.ts';
 import { errorAbout, type RequestOptions, RequestStreams } from '../node-streams/request-streams.ts';
@@ -71,6 +78,8 @@ export class VolumeHosts {
       if (kind === 'volume' && op !== 'remove') this.#mark(object);
       if (kind === 'task' && op === 'update' && object.Status.State !== previous?.Status.State)
         this.#addDirectories(object);
+      if (kind === 'service' && op === 'update' && object.Spec !== previous?.Spec && mayClaim(object.Spec))
+        for (const task of this.#options.store.find('task', 'service', object.ID)) this.#addDirectories(task);
       if (kind === 'cluster' && object.FeatureVersion !== previous?.FeatureVersion)
         for (const nodeId of this.#watchers.byNode.keys()) this.#addDirectoriesOn(nodeId);
       if (kind !== 'node') continue;
@@ -187,14 +196,20 @@ export class VolumeHosts {
   /** Only the node knows what a task's host path is. The node reports each directory and regular file as a copy, which then gets a record. */
   #addDirectories(task: Task): void {
     const { store, log } = this.#options;
-    for (const { path = '', nameIn } of unrecordedPaths(store, task)) {
+    for (const { path = '', pin, nameIn } of pathsToExamine(store, task)) {
       const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
       if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
+      if (pin && !examinesPaths(node)) return;
       const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
       const labels = stack ? { [stackLabel]: stack } : {};
-      this.request(node.ID, 'add-directory', { name, path, labels, mayBeFile: true }).catch(
-        (error: unknown) =>
-          log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
+      this.request(node.ID, 'add-directory', {
+        name,
+        path,
+        labels,
+        mayBeFile: true,
+        mayBeShared: pin !== undefined,
+      }).catch((error: unknown) =>
+        log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
       );
     }
   }

@@ -35,6 +35,7 @@ import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, namesPlacedWith } from '../model/volumes/users.ts';
+import { pathsOfPin } from '../model/volumes/wait-reasons.ts';
 import { mayRestart } from '../orchestrator/slot/restart-policy.ts';
 import type { ServiceContext } from '../orchestrator/slot/service-context.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
@@ -140,6 +141,12 @@ function dataObstacles(scene: Scene, service: Service, task: Task): Obstacle[] {
   const group = namesPlacedWith(before, name).flatMap((one) => volumeNamed(before, one) ?? []);
   const directories = group.filter(({ Path }) => Path);
   if (directories.length > 0) return directories.map((one) => directoryObstacle(before, one));
+  const paths = isSlotPin(name) ? pathsOfPin(after, name) : [];
+  if (paths.length > 0) {
+    const Text = 'if all nodes share that data, or it may be lost, let the service start elsewhere';
+    const Advice = [{ Text, Command: updateCommand(service, '--volume-sticky', 'false') }];
+    return [{ Cause: 'directory', Reason: `it has its data in ${paths.join(', ')} of that node`, Advice }];
+  }
   if (isSlotPin(name)) {
     const label = optionLabel('volume.sticky');
     const Text = 'to let it start elsewhere, without the files of that node';

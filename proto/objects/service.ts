@@ -41,6 +41,8 @@ export interface Service extends Meta<ServiceId> {
     IsDeployedByShoal?: true;
     /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
     History?: ServiceChangeRecord[];
+    /** Set if `shoal` created the service, which then follows the rules of `compose up` for data (manager/model/volumes/rules.ts). */
+    KeepsData?: true;
     /** The task whose failure last paused an update or a rollback. */
     PausedBy?: TaskId;
     /** The iteration of a job that counts as complete without running, because a rollback has skipped it. */

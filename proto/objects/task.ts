@@ -23,6 +23,8 @@ export interface TaskStatus {
    * digest. The API does not return them.
    */
   ImageDigests?: string[];
+  /** The paths that the image declares with `VOLUME`, while the node waits for their mounts. The API does not return them. */
+  ImageVolumes?: string[];
   /** Why the task uses its node's copy of the image, which may be outdated. The API returns it as Err while the task runs. */
   PullWarning?: string;
   /** Set when the task failed before its program was executed, and so wrote nothing. The API does not return this field. */
@@ -87,6 +89,8 @@ export interface Task extends Meta<TaskId> {
     Avoids?: readonly NodeId[];
     /** The host name of a project's replica (manager/model/services/host-name.ts). */
     Hostname?: string;
+    /** Set once the task's revision has mounts for the volumes of its image, so that its node no longer waits for them. */
+    HasImageVolumes?: true;
     /** The task of the same slot that this one replaces. */
     Replaces?: TaskId;
     /**
@@ -106,8 +110,15 @@ export interface Task extends Meta<TaskId> {
      * - `isUnreachable`: nothing can confirm that the task has stopped.
      * - `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.
      * - `isPreemption`: the task waits for its dependencies, and a task that can start needs its resources.
+     * - `isUnprepared`: its node waits for the mounts of the image's volumes, and won't get them.
      */
-    Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true; isPreemption?: true };
+    Eviction?: {
+      Reason: string;
+      isUnreachable?: true;
+      isForVolume?: true;
+      isPreemption?: true;
+      isUnprepared?: true;
+    };
     /** How long the task may run on an isolated node, although no label says so. `IsLate`: the limit came after the task, so the agent may not know it. */
     Isolation?: { LimitMs: number; IsLate?: true };
     /**

@@ -39,6 +39,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `reserved-pairs`: stores the pairs of replicated volumes on a full disk
  * - `dump-repositories`: saves a dump in a repository of its own
  * - `writable-files`: gives containers writable copies of configs, and gives files to a container's user
+ * - `network-paths`: reports a host path on a network file system as an external volume
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -70,6 +71,7 @@ export const agentCapabilities = [
   'dump-repositories',
   'default-isolation',
   'writable-files',
+  'network-paths',
 ] as const;
 /** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';

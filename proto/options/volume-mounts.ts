@@ -8,13 +8,15 @@ import {
   directoryName,
   hostPathLabel,
   isDirectoryName,
+  isOfProject,
   isOfSystem,
-  projectServiceLabel,
+  serviceDirectoryName,
 } from '../syntax/host-directory.ts';
 import { expand } from '../syntax/template.ts';
 import { optionLabel, serviceOption } from './service-options.ts';
+import { sharedPathOf } from './shared-paths.ts';
 
-/** A named volume that a service's tasks mount, or a host path that a Compose project mounts directly. */
+/** A named volume that a service's tasks mount, or a host path that they mount directly. */
 export interface VolumeMount {
   /**
    * What the volume's name depends on. With `service`, all tasks use the same name. With `node` and `task`, the name is not known
@@ -31,6 +33,8 @@ export interface VolumeMount {
   readonly copies?: number | undefined;
   /** Set for a bind mount, for which the engine has no volume of this name. */
   readonly isBind?: true;
+  /** The slot pin that stands in for the record of a host path, if the path ties its tasks. Projects have constraints instead. */
+  readonly pin?: string | undefined;
   /** Returns the volume's name in a slot. For a global service, the slot is the node's id. */
   nameIn(slot: number | string): string;
 }
@@ -43,11 +47,10 @@ export function volumeMountsOf(spec: ServiceSpec, serviceId: string): readonly V
   if (!all?.length) return noMounts;
   const cached = known.get(spec);
   if (cached?.serviceId === serviceId) return cached.mounts;
-  const mounts = all.flatMap((mount) =>
-    mount.Type === 'volume' && mount.Source
-      ? volumeMount(mount, spec, serviceId)
-      : directoryMount(mount, spec),
-  );
+  const mounts = all.flatMap((mount) => [
+    ...(mount.Type === 'volume' && mount.Source ? [volumeMount(mount, spec, serviceId)] : []),
+    ...directoryMount(mount, spec),
+  ]);
   known.set(spec, { serviceId, mounts });
   return mounts;
 }
@@ -83,19 +86,33 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
   };
 }
 
-/** Only services of Compose projects are tied to their directories. Other services may run on any node, as in Docker Swarm. */
-function directoryMount(mount: Mount, { Labels }: ServiceSpec): VolumeMount[] {
-  const [path, stack] = [hostPathOf(mount), Labels[stackLabel]];
-  if (!path || !stack || !(projectServiceLabel in Labels) || path.includes('{{')) return [];
-  const name = directoryName(stack, path);
-  const use = { isWritable: mount.ReadOnly !== true, target: mount.Target };
-  return [{ scope: 'service', isLocal: false, isBind: true, path, ...use, nameIn: () => name }];
+function directoryMount(mount: Mount, spec: ServiceSpec): VolumeMount[] {
+  const path = hostPathOf(mount);
+  // A volume that `compose up` has made for a path is recorded under its own name.
+  if (!path || mount.VolumeOptions?.Labels?.[hostPathLabel]) return [];
+  const isWritable = mount.ReadOnly !== true;
+  const use = { scope: 'service', isLocal: false, isBind: true, isWritable, target: mount.Target } as const;
+  if (isOfProject(spec.Labels)) {
+    const stack = spec.Labels[stackLabel];
+    if (!stack || path.includes('{{')) return [];
+    const name = directoryName(stack, path);
+    return [{ ...use, path, nameIn: () => name }];
+  }
+  const shared = sharedPathOf(spec, path);
+  if (!isWritable && !shared) return [];
+  const owned = shared ?? { service: spec.Name, path };
+  const name = serviceDirectoryName(owned.service, owned.path);
+  return [{ ...use, path: owned.path, pin: slotPinName(owned.service, 1), nameIn: () => name }];
 }
 
 /** Returns the host file or directory behind a mount, unless it is a system path. */
 export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | undefined {
-  if (Type === 'bind') return Source && !isOfSystem(Source) && !systemPath.test(Source) ? Source : undefined;
-  return VolumeOptions?.DriverConfig?.Options?.device && VolumeOptions.Labels?.[hostPathLabel];
+  const { Name: driver, Options: { device, o = '' } = {} } = VolumeOptions?.DriverConfig ?? {};
+  const labelled = device && VolumeOptions?.Labels?.[hostPathLabel];
+  if (labelled) return labelled;
+  const bound = isLocalVolume(driver, {}) && /(^|,)r?bind(,|$)/.test(o) ? device : undefined;
+  const path = (Type === 'bind' ? Source : bound)?.replace(/(?<=[^/])\/+$/, '');
+  return path && !isOfSystem(path) && !systemPath.test(path) ? path : undefined;
 }
 
 /** Whether a volume's data is in the engine's directory. With any `local` driver option other than a quota, the data is stored elsewhere. */

@@ -1,10 +1,14 @@
 /**
- * Names the host directories that Compose projects mount directly. Such a directory is recorded like a volume. The name shows that it is a directory,
+ * Names the host directories that services mount directly. Such a directory is recorded like a volume. The name shows that it is a directory,
  * even when only its snapshots are left. Pure.
  */
 
 /** The service label that holds the service's name in its project. */
 export const projectServiceLabel = 'com.docker.compose.service';
+
+export function isOfProject(serviceLabels: Readonly<Record<string, string>>): boolean {
+  return projectServiceLabel in serviceLabels;
+}
 
 /** The label of a volume that represents a host path. Its value is that path. */
 export const hostPathLabel = 'shoal.host-path';
@@ -16,12 +20,22 @@ export function hashOf(text: string): string {
   return (hash >>> 0).toString(16).padStart(8, '0');
 }
 
-/** Returns the name for a bind mount with an absolute path, such as `shop_srv-data.at-5f0e12ab`. A relative path uses its volume's name. */
+/** Returns the name for a project's bind mount with an absolute path, such as `shop_srv-data.at-5f0e12ab`. A relative path uses its volume's name. */
 export function directoryName(stack: string, path: string): string {
-  return `${stack}_${path
-    .slice(1)
-    .replace(/[^a-zA-Z0-9]+/g, '-')
-    .slice(-40)}.at-${hashOf(path)}`;
+  return `${stack}_${nameOfPath(path)}`;
+}
+
+/**
+ * Returns the name for a bind mount outside of projects, such as `shop_db.srv-data.at-5f0e12ab`. It contains the service, because the
+ * services of a stack may use one path on different nodes.
+ */
+export function serviceDirectoryName(service: string, path: string): string {
+  return `${service}.${nameOfPath(path)}`;
+}
+
+function nameOfPath(path: string): string {
+  const words = path.slice(1).replace(/[^a-zA-Z0-9]+/g, '-');
+  return `${words.slice(-40)}.at-${hashOf(path)}`;
 }
 
 export function isDirectoryName(name: string): boolean {

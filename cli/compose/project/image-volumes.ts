@@ -6,7 +6,16 @@ import { fullImageName } from '../../../proto/images/references.ts';
 import { imageOf, isPinnedFrom, withoutDigest } from '../../../proto/images/resolution.ts';
 import { type Mount, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { ImageAnswer } from '../../../proto/volumes/image-volumes.ts';
-import { anonymousVolumePrefix, hashOf, isAnonymousVolumeOf, projectServiceLabel } from './project.ts';
+import {
+  cleanPath,
+  keptMountsOf,
+  mountsOf,
+  newKeptMount,
+  slotTemplate,
+  unmountedPaths,
+  withMounts,
+} from '../../../proto/volumes/kept-volumes.ts';
+import { isAnonymousVolumeOf, projectServiceLabel } from './project.ts';
 
 export interface ServiceChange {
   readonly spec: ServiceSpec;
@@ -49,62 +58,32 @@ export function withImageVolumes(
 ): { spec: ServiceSpec; notes: string[]; refusals: string[] } {
   const { spec, deployed } = change;
   const name = spec.Labels[projectServiceLabel] ?? spec.Name;
-  const prefixOf = (target: string) =>
-    anonymousVolumePrefix(spec.Labels[stackLabel] ?? '', name, { type: 'volume', target });
   const before = deployed ? mountsOf(deployed.spec) : [];
-  const earlier = before.filter(({ Source, Target }) =>
-    [prefixOf(Target), prefixOf(withHash(Target))].some((prefix) => Source === prefix + slot),
-  );
+  const earlier = deployed ? keptMountsOf(deployed.spec) : [];
   const mounts = [...mountsOf(spec)];
   const isGlobal = spec.Mode.Global !== undefined;
   const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
   const refusals: string[] = [];
-  const covered = [...fileTargetsOf(spec), ...(change.targets ?? []).map(cleanPath)];
   const hadVolume = (path: string) => deployed?.declared?.map(cleanPath).includes(path) ?? true;
-  for (const path of (answer.Volumes ?? earlier.map(({ Target }) => Target)).map(cleanPath).sort()) {
+  for (const path of unmountedPaths(spec, answer.Volumes ?? earlier.map(({ Target }) => Target))) {
+    if (change.targets?.map(cleanPath).includes(path)) continue;
     const isThere = ({ Target }: Mount) => cleanPath(Target) === path;
-    if (mounts.some(isThere) || covered.includes(path)) continue;
     const kept = earlier.find(isThere);
-    // The name may be taken, because paths such as /a/b and /a-b map to the same name.
-    const isTaken = [...mounts, ...earlier].some(({ Source }) => Source === prefixOf(path) + slot);
-    const prefix = prefixOf(isTaken ? withHash(path) : path);
+    const added = newKeptMount(spec, path, [...mounts, ...earlier]);
+    const volumeOf = (replica: string) => added.Source.replace(slotTemplate, isGlobal ? 'NODE_ID' : replica);
     if (kept) mounts.push(kept);
     else if (runsUnforced(change) && !before.some(isThere) && hadVolume(path))
-      refusals.push(unnamedData(name, path, `${prefix}${isGlobal ? 'NODE_ID' : 1}`));
+      refusals.push(unnamedData(name, path, volumeOf('1')));
     else {
-      const VolumeOptions = { Labels: { [stackLabel]: spec.Labels[stackLabel] ?? '' } };
-      mounts.push({ Type: 'volume', Source: prefix + slot, Target: path, VolumeOptions });
+      mounts.push(added);
       notes.push(
-        `${name}: its image declares ${path} as a volume, which becomes volume ${prefix}${isGlobal ? 'NODE_ID on each node' : 'N for replica N, which stays on its node'}`,
+        `${name}: its image declares ${path} as a volume, which becomes volume ${volumeOf('N')} ${isGlobal ? 'on each node' : 'for replica N, which stays on its node'}`,
       );
     }
   }
   if (answer.Problem !== undefined && !keepsContainers(change))
     refusals.push(...unmountedData(name, change, mounts, answer.Problem));
-  if (mounts.length === mountsOf(spec).length) return { spec, notes, refusals };
-  const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Mounts: mounts };
-  return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes, refusals };
-}
-
-const slot = '{{.Task.Slot}}';
-
-function withHash(path: string): string {
-  return `${path}-${hashOf(path)}`;
-}
-
-function mountsOf(spec: ServiceSpec): readonly Mount[] {
-  return spec.TaskTemplate.ContainerSpec.Mounts ?? [];
-}
-
-function fileTargetsOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): string[] {
-  const { Configs = [], Secrets = [] } = ContainerSpec;
-  return [...Configs, ...Secrets].map(({ File }) => File?.Name ?? '');
-}
-
-/** Images may declare paths in forms such as `data` and `/data/`. */
-function cleanPath(path: string): string {
-  const parts = path.split('/').filter((part) => part !== '' && part !== '.');
-  return `/${parts.join('/')}`;
+  return { spec: mounts.length === mountsOf(spec).length ? spec : withMounts(spec, mounts), notes, refusals };
 }
 
 function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnswer): string {
@@ -124,7 +103,7 @@ function unmountedData(
   const left = (change.volumes ?? []).filter(
     (volume) =>
       isAnonymousVolumeOf(change.spec.Labels[stackLabel] ?? '', name, volume) &&
-      !mounts.some(({ Source }) => Source === volume.replace(/[^.]+$/, slot)),
+      !mounts.some(({ Source }) => Source === volume.replace(/[^.]+$/, slotTemplate)),
   );
   if (left.length === 0) return [];
   return [

@@ -2,6 +2,7 @@
  * A project as `docker compose config --format json` prints it: merged, with variables substituted, paths made absolute
  * and everything in its long form. The types name the keys that the translation reads. The compiler checks all others.
  */
+import { clusterName, longestName } from '../../../proto/syntax/cluster-name.ts';
 import { hashOf, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 
 export type Section = Readonly<Record<string, unknown>>;
@@ -127,7 +128,7 @@ interface DeviceRequest extends Section {
   readonly device_ids?: string[];
 }
 
-export { hashOf, projectServiceLabel };
+export { clusterName, hashOf, projectServiceLabel };
 
 /** In a project's strings, `$` is written as `$$`. */
 export function escaped(text: string): string {
@@ -144,19 +145,6 @@ export function withoutEscapes<T>(value: T): T {
   if (Array.isArray(value)) return value.map(withoutEscapes) as T;
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(Object.entries(value).map(withoutEscapes)) as T;
-}
-
-const longestName = 63;
-
-/** Converts a name to a valid DNS label, which the cluster requires. Compose allows dots and any length. */
-export function clusterName(name: string, longest = longestName): string {
-  const valid = name
-    .replace(/[^\w-]/g, '-')
-    .replace(/[_-]+$/, '')
-    .replace(/^[_-]+/, '');
-  if (valid.length <= longest && valid !== '') return valid;
-  const hash = hashOf(name);
-  return valid.slice(0, Math.max(0, longest - hash.length)) + hash;
 }
 
 /** The key of a service in the stack, whose name in the cluster is `STACK_KEY`. */

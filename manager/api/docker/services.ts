@@ -9,6 +9,7 @@ import { withEditedNetworks } from '../../../proto/objects/spec-normalization.ts
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
+import { withNamedVolumes } from '../../../proto/volumes/kept-volumes.ts';
 import type { Change } from '../../model/change.ts';
 import {
   createServiceChanges,
@@ -18,6 +19,7 @@ import {
 } from '../../model/services/service-changes.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
+import { keepsData } from '../../model/volumes/rules.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { serviceForVersion } from '../http/api-versions.ts';
 import {
@@ -198,18 +200,20 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   const credentials = registryAuthOf(request);
   const cluster = await managedCluster(host, request);
   const ofLimits = limitWarnings(request, cluster, named);
-  const spec = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
+  const accepted = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
+  const spec = isFromShoal(request) ? withNamedVolumes(accepted) : accepted;
   if (cluster.store.find('service', 'name', spec.Name).length > 0) {
     throw swarmError(
       'already-exists',
       `name conflicts with an existing object: service ${spec.Name} already exists`,
     );
   }
-  const { service, changes } = createServiceChanges(spec, host.clock.now(), idMaker(host), {
+  const { service, changes: creation } = createServiceChanges(spec, host.clock.now(), idMaker(host), {
     by: authorOf(request, cluster),
   });
+  const changes = withOrigin(request, creation);
   const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
-  await commit(cluster, withOrigin(request, changes));
+  await commit(cluster, changes);
   const Warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   Warnings.push(...expiringLoginWarnings([spec]));
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
@@ -226,12 +230,13 @@ async function planUpdate(host: ApiHost, request: Request) {
   const current = lookup(cluster.store, 'service', pathParameter(request, 'id'));
   if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
   const ofLimits = rollback === 'previous' ? [] : limitWarnings(request, cluster, read);
+  const asked = keepsData(current) ? withNamedVolumes(read, current.Spec) : read;
   const update: ServiceUpdate =
     rollback === 'previous'
       ? { rollback: 'previous' }
       : {
           spec: withCredentials(
-            acceptServiceSpec(cluster.store, withEditedNetworks(read, current.Spec), current.ID),
+            acceptServiceSpec(cluster.store, withEditedNetworks(asked, current.Spec), current.ID),
             inheritedCredentials(request, current),
           ),
         };

@@ -200,6 +200,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     Status: {
       BlockedAt: _blocked,
       ImageDigests: _digests,
+      ImageVolumes: _volumes,
       PullWarning: _warning,
       IsolationLimitMs: _limit,
       ...Status

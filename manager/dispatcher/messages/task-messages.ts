@@ -28,6 +28,7 @@ import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/r
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
 import { hostnameOf } from '../../model/services/host-name.ts';
 import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
+import { keepsData } from '../../model/volumes/rules.ts';
 import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
 import { type NetworkOf, wireAttachment, wireMeta, wirePredefined } from './object-messages.ts';
 
@@ -80,6 +81,7 @@ export function wireTask(parts: TaskParts): WireTask {
     assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
     ...(task.Private.Cause === 'update' && { is_update: true }),
     ...(task.Private.Isolation && { isolation_limit_ms: task.Private.Isolation.LimitMs }),
+    ...(service && keepsData(service) && !task.Private.HasImageVolumes && { awaits_image_volumes: true }),
   };
 }
 
@@ -227,6 +229,7 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     }),
     ...(ports?.ports && { PortStatus: { Ports: dockerPorts(ports.ports) } }),
     ...(status.image_digests?.length ? { ImageDigests: status.image_digests } : {}),
+    ...(status.image_volumes?.length ? { ImageVolumes: status.image_volumes } : {}),
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
     ...(status.is_start_failure && { IsStartFailure: true }),
     ...(status.is_unhealthy && { IsUnhealthy: true }),

@@ -58,12 +58,13 @@ export const service: StoredKind<Service> = {
     routeSecret: by(['Spec'], ({ Spec }) => unique(routeSecretNames(Spec.Labels))),
     /** Indexes services by the names of their possible dependencies; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
-    /** Indexes services by the names of the volumes that they mount, or by volumeKey if the name depends on the task. */
+    /** Indexes services by the names of the volumes that they mount and of their paths' pins, or by volumeKey if the name depends on the task. */
     volume: by(['ID', 'Spec'], ({ ID, Spec }) =>
       unique(
-        volumeMountsOf(Spec, ID).map(({ scope, nameIn }) =>
+        volumeMountsOf(Spec, ID).flatMap(({ scope, nameIn, pin }) => [
           scope === 'service' ? nameIn(1) : volumeKey(nameIn(1)),
-        ),
+          ...(pin ? [pin] : []),
+        ]),
       ),
     ),
     mode: by(['Spec'], ({ Spec }) => [modeName(Spec.Mode)]),

@@ -19,9 +19,10 @@ import {
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { slotKey } from '../tables.ts';
 import { nodeNameById, type View } from '../view.ts';
-import { claimsOfSlot, isSingle } from '../volumes/claims.ts';
+import { claimsOfSlot } from '../volumes/claims.ts';
 import { isExternal } from '../volumes/copies.ts';
 import { mayHaveStarted } from '../volumes/last-use.ts';
+import { isSingle } from '../volumes/rules.ts';
 import { isFenced } from './kept-tasks.ts';
 
 /** Whether the service is a single replica or a job that forbids overlap, and leaves the rule for partitions to Shoal. */

@@ -12,7 +12,7 @@ import { optionLabel, serviceOption } from '../../../proto/options/service-optio
 import { volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
-import { isSingle } from '../volumes/claims.ts';
+import { isSingle } from '../volumes/rules.ts';
 
 const keptOptions = [...privilegeOptions, 'dockerSocket', 'files.writable', 'files.userOwned'] as const;
 /** Other labels are left out, because proxies such as Traefik read them and would send the container requests. */

@@ -138,7 +138,12 @@ export function updateServiceChanges(
 export function deployedByShoal(change: Change): Change {
   if (change.kind !== 'service' || (change.op !== 'create' && change.op !== 'update')) return change;
   const { object } = change;
-  return { ...change, object: { ...object, Private: { ...object.Private, IsDeployedByShoal: true } } };
+  // Other rules for data would move or restart the tasks of an existing service.
+  const rules = change.op === 'create' && { KeepsData: true as const };
+  return {
+    ...change,
+    object: { ...object, Private: { ...object.Private, ...rules, IsDeployedByShoal: true } },
+  };
 }
 
 /** A job has no rolling update that would end its rollback. */

@@ -6,15 +6,15 @@
 import type { Service, ServiceSpec, Task, Volume } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
+  hostPathOf,
   slotPinName,
   type VolumeMount,
   volumeMountsOf,
   writableBinds,
 } from '../../../proto/options/volume-mounts.ts';
-import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
-import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 import { isExternal, isStoredOnNodes, nodesWithData } from './copies.ts';
+import { isSingle, pathTieOf, type RuledService, tieOf } from './rules.ts';
 
 const noNames: readonly string[] = [];
 
@@ -40,12 +40,13 @@ export function claimsOfSlot(
   spec: ServiceSpec,
 ): readonly string[] {
   if (Slot === undefined) return noNames;
-  const present = view.get('service', ServiceID)?.Spec ?? spec;
+  const service = view.get('service', ServiceID) ?? { Spec: spec };
+  const present = service.Spec;
   const sticky = serviceOption(present.Labels, 'volume.sticky');
   const mounts = volumeMountsOf(spec, ServiceID);
   if (sticky === false || (sticky === undefined && mounts.length === 0)) return noNames;
   const pin = slotPinName(present.Name, Slot);
-  const directories = mounts.filter((mount) => directoryOf(view, mount)).map(({ nameIn }) => nameIn(1));
+  const { directories, pins } = claimsOfPaths(view, service, Slot, mounts);
   // A host directory's record already keeps all slots on its node, so the slots need not be pinned separately.
   const isPinned = sticky === true && directories.length === 0 && volumeNamed(view, pin) !== undefined;
   const isClaimed = (mount: VolumeMount, name: string): boolean => {
@@ -54,15 +55,42 @@ export function claimsOfSlot(
     if (sticky && mount.scope === 'service' && (isPinned || Slot > 1)) return false;
     if (volumeNamed(view, name)) return true;
     if (isExternal(view, name)) return false;
-    if (mount.isWritable && (mount.scope === 'slot' || isSingle(present))) return true;
-    return !(sticky && !isSingle(present)) && hasSingleWriter(view, name);
+    if (mount.isWritable && (mount.scope === 'slot' || tieOf(service) === 'together')) return true;
+    return !(sticky && !isSingle(present)) && hasWriterOnOneNode(view, name);
   };
   const names = mounts.filter(hasFixedName).flatMap((mount) => {
     const name = mount.nameIn(Slot);
     return isClaimed(mount, name) ? [name] : [];
   });
-  names.push(...directories);
+  names.push(...directories, ...(sticky ? [] : pins));
   return [...new Set(isPinned || (sticky && names.length === 0) ? [...names, pin] : names)];
+}
+
+/**
+ * Returns the records that tie a slot because of its host paths. A pin ties the slot until its node has found either a directory, which
+ * gets a record of its own, or a network file system. Of replicas that run apart, only the first has the directory's record.
+ */
+function claimsOfPaths(view: View, service: RuledService, slot: number, mounts: readonly VolumeMount[]) {
+  const directories: string[] = [];
+  const pins: string[] = [];
+  for (const mount of pathMounts(view, mounts)) {
+    const name = mount.nameIn(1);
+    const tie = mount.pin ? pathTieOf(service) : 'together';
+    if (tie === 'none') continue;
+    const isOwnData = tie === 'apart' && slot > 1;
+    if (!isOwnData && directoryOf(view, mount)) directories.push(name);
+    else if (!mount.pin || isExternal(view, name)) continue;
+    else if (!isOwnData) pins.push(mount.pin);
+    else if (mount.isWritable) pins.push(slotPinName(service.Spec.Name, slot));
+  }
+  return { directories, pins };
+}
+
+/** Returns the mounts of host paths. A volume that lacks its options on a node doesn't use the path that they name. */
+export function pathMounts(view: View, mounts: readonly VolumeMount[]): VolumeMount[] {
+  const isBypassed = ({ target }: VolumeMount) =>
+    mounts.some((other) => other.target === target && !other.path && isStoredOnNodes(view, other.nameIn(1)));
+  return mounts.filter((mount) => mount.path && !isBypassed(mount));
 }
 
 /** Returns the record of the host directory that a mount refers to, if any. */
@@ -74,7 +102,7 @@ export function directoryOf(view: View, { path, nameIn }: VolumeMount): Volume |
 /** Returns false if the service's tasks can never claim a volume, whichever records exist. */
 export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
   const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(
-    ({ Type }) => Type === 'volume' || (Type === 'bind' && projectServiceLabel in Labels),
+    (mount) => mount.Type === 'volume' || hostPathOf(mount),
   );
   return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
 }
@@ -82,7 +110,8 @@ export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
 /** Returns every volume name that a slot could claim, regardless of labels, replica count and existing records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
   const mounts = volumeMountsOf(Spec, ID).filter((mount) => hasFixedName(mount) || mount.path);
-  return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];
+  const pins = [slotPinName(Spec.Name, slot), ...mounts.flatMap(({ pin }) => pin ?? [])];
+  return [...mounts.map(({ nameIn }) => nameIn(slot)), ...pins];
 }
 
 export function mayBeRecorded(mount: VolumeMount): boolean {
@@ -99,17 +128,6 @@ function lacksOptions(view: View, { scope }: VolumeMount, name: string, isOnlyTa
   if (!isStoredOnNodes(view, name)) return false;
   if (isOnlyTask || scope === 'slot' || volumeNamed(view, name)) return true;
   return nodesWithData(view, name).length === 1;
-}
-
-/** Whether a service runs one task at a time, or none. */
-export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
-  const { Replicated, ReplicatedJob } = Mode;
-  // Otherwise the container would become the owner of volumes of which each replica has its own copy.
-  if (serviceOption(Labels, 'oneOff') === 'shared') return false;
-  if (ReplicatedJob)
-    return Math.min(ReplicatedJob.MaxConcurrent || 1, ReplicatedJob.TotalCompletions || 1) <= 1;
-  const most = serviceOption(Labels, 'autoscale.max') ?? Replicated?.Replicas ?? 1;
-  return modeName(Mode) === 'Replicated' && most <= 1;
 }
 
 /** Whether a service's task prefers its previous node, because it writes to a directory on that host. */
@@ -138,15 +156,14 @@ function writtenNames(mounts: readonly VolumeMount[]): Set<string> {
   return knownWritten.get(mounts)!;
 }
 
-/** Whether a service with one replica writes to the volume. Other services that mount it then run on its node. */
-function hasSingleWriter(view: View, name: string): boolean {
+/** Whether a service whose replicas share a node writes to the volume. Other services that mount it then run on that node. */
+function hasWriterOnOneNode(view: View, name: string): boolean {
   return view
     .find('service', 'volume', name)
     .some(
       (service) =>
-        isSingle(service.Spec) &&
+        tieOf(service) === 'together' &&
         service.Spec.Mode.Replicated?.Replicas !== 0 &&
-        serviceOption(service.Spec.Labels, 'volume.sticky') !== false &&
         writtenNames(volumeMountsOf(service.Spec, service.ID)).has(name),
     );
 }

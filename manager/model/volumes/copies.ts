@@ -18,6 +18,11 @@ export function reportsCopiesOf(node: ClusterNode, { Path }: Pick<Volume, 'Path'
   return hasCapability(node.Description.Engine.Labels, Path ? 'host-directories' : 'volumes');
 }
 
+/** Whether the node can tell that a host path is on a network file system. */
+export function examinesPaths(node: ClusterNode): boolean {
+  return hasCapability(node.Description.Engine.Labels, 'network-paths');
+}
+
 /** Checks the nodes' reports, because a spec doesn't show that a volume was created by hand with a driver or an NFS server. */
 export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);

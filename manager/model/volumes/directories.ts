@@ -1,10 +1,16 @@
 /**
- * Decides how to handle the host directories that Compose projects mount: which directories get a volume record, where their services run, and what must
+ * Decides how to handle the host directories that services mount: which directories get a volume record, where their services run, and what must
  * stay on the same node as the directories. Pure.
  */
 
-import type { NodeId } from '../../../proto/objects/ids.ts';
-import { type ServiceSpec, stackLabel, type Task, type Volume } from '../../../proto/objects/objects.ts';
+import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
+import {
+  type Service,
+  type ServiceSpec,
+  stackLabel,
+  type Task,
+  type Volume,
+} from '../../../proto/objects/objects.ts';
 import { pinIndex } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
@@ -13,34 +19,49 @@ import {
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
-import { isDirectoryName, isWithin } from '../../../proto/syntax/host-directory.ts';
+import { isDirectoryName, isOfProject, isWithin } from '../../../proto/syntax/host-directory.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.ts';
-import { damageOf, ownerName } from './copies.ts';
+import { claimsOfSlot, directoryOf, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
+import { damageOf, isExternal, ownerName } from './copies.ts';
+import { pathTieOf } from './rules.ts';
 import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf, volumeEviction } from './users.ts';
 
-/** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
-export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {
+/** Returns the writable host paths that tie a service to one node. Paths that are directories get a volume record. */
+export function writtenPaths(view: View, spec: ServiceSpec, serviceId: ServiceId): VolumeMount[] {
   const { Mode, Labels } = spec;
-  if (pinIndex(spec) < 0 || Mode.Global || Mode.GlobalJob || serviceOption(Labels, 'volume.sticky') === false)
-    return [];
-  return volumeMountsOf(spec, serviceId).filter(({ path, isWritable }) => path && isWritable);
+  const service = view.get('service', serviceId) ?? { Spec: spec };
+  const isPinned = pinIndex(spec) >= 0 && !Mode.Global && !Mode.GlobalJob;
+  const isTied = isOfProject(Labels) ? isPinned : pathTieOf(service) !== 'none';
+  if (!isTied || serviceOption(Labels, 'volume.sticky') === false) return [];
+  return pathMounts(view, volumeMountsOf(spec, serviceId)).filter(({ isWritable }) => isWritable);
 }
 
 /** Returns the host paths that a task uses and that have no volume record. The paths may not exist until the task starts. */
 export function unrecordedPaths(view: View, task: Task): VolumeMount[] {
-  const { Status, DesiredState, RevisionID, ServiceID } = task;
+  const { Status, DesiredState } = task;
   const isInUse =
     DesiredState === 'complete'
       ? Status.State === 'complete'
       : DesiredState === 'running' && Status.State === 'running';
-  const spec = isInUse && featureVersionOf(view) >= 3 && view.get('revision', RevisionID)?.Spec;
-  const service = spec && view.get('service', ServiceID);
-  if (!spec || !service || serviceOption(service.Spec.Labels, 'volume.sticky') === false) return [];
-  return writtenPaths(spec, ServiceID).filter(({ nameIn }) => !volumeNamed(view, nameIn(1)));
+  return isInUse ? pathsWithoutRecord(view, task) : [];
+}
+
+/** Returns the host paths that a task's node must examine now. Replicas wait for the first answer, so a pin's path is examined early. */
+export function pathsToExamine(view: View, task: Task): VolumeMount[] {
+  if (task.Status.State !== 'assigned') return unrecordedPaths(view, task);
+  return pathsWithoutRecord(view, task).filter(({ pin }) => pin);
+}
+
+function pathsWithoutRecord(view: View, { RevisionID, ServiceID, Slot }: Task): VolumeMount[] {
+  const spec = view.get('revision', RevisionID)?.Spec;
+  if (!spec?.TaskTemplate.ContainerSpec?.Mounts || featureVersionOf(view) < 3) return [];
+  const service = view.get('service', ServiceID);
+  if (!service || serviceOption(service.Spec.Labels, 'volume.sticky') === false) return [];
+  if (Slot !== 1 && pathTieOf(service) === 'apart') return [];
+  return writtenPaths(view, spec, ServiceID).filter(({ nameIn }) => !volumeNamed(view, nameIn(1)));
 }
 
 /**
@@ -57,12 +78,6 @@ export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: Servi
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement: { ...Placement, Constraints } } };
 }
 
-/** Whether a slot's pin to a node is redundant, because a directory's volume record already keeps the slot there. */
-export function isReplacedPin(view: View, name: string): boolean {
-  const services = isSlotPin(name) ? usersOf(view, name).map(({ service }) => service) : [];
-  return services.some(({ ID, Spec }) => volumeMountsOf(Spec, ID).some((mount) => directoryOf(view, mount)));
-}
-
 /** Evicts the tasks that mount a missing directory. Their containers keep the deleted directory mounted, and wouldn't see a new directory. */
 export function evictionsFromMissing(view: View, name: string): Change[] {
   const volume = volumeNamed(view, name);
@@ -72,8 +87,12 @@ export function evictionsFromMissing(view: View, name: string): Change[] {
     .map((task) => volumeEviction(task, `the directory ${volume.Path} was missing`));
 }
 
-function pathsOf({ TaskTemplate }: ServiceSpec): string[] {
-  return (TaskTemplate.ContainerSpec.Mounts ?? []).flatMap((mount) => hostPathOf(mount) ?? []);
+/** Returns the host paths that a service mounts, except those that are known to be on a network file system. */
+export function pathsOf(view: View, { ID, Spec }: Service): string[] {
+  const shared = volumeMountsOf(Spec, ID).filter(({ pin, nameIn }) => pin && isExternal(view, nameIn(1)));
+  return (Spec.TaskTemplate.ContainerSpec.Mounts ?? [])
+    .filter(({ Target }) => !shared.some(({ target }) => target === Target))
+    .flatMap((mount) => hostPathOf(mount) ?? []);
 }
 
 /** Returns why a drain leaves this group of volumes on its node, as text that follows "because"; undefined if the drain moves it. */
@@ -84,7 +103,7 @@ export function reasonToStay(view: View, volumes: readonly Volume[]): string | u
   const users = volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name));
   const isPinned = volumes.some(({ Spec }) => isSlotPin(Spec.Name));
   for (const { service } of users) {
-    const paths = isPinned || pinIndex(service.Spec) >= 0 ? pathsOf(service.Spec) : [];
+    const paths = isPinned || pinIndex(service.Spec) >= 0 ? pathsOf(view, service) : [];
     if (paths.length > 0)
       return `service ${service.Spec.Name} uses ${paths.join(', ')} of that node, which is not moved`;
   }
@@ -95,7 +114,7 @@ export function reasonToStay(view: View, volumes: readonly Volume[]): string | u
 }
 
 /**
- * Whether a Compose project has data in host directories on the node. After `compose down`, only volume records and the node's
+ * Whether a stack has data in host directories on the node. After its removal, only volume records and the node's
  * report show this. An unused slot pin counts too, because it may represent a host path.
  */
 function hasDirectories(view: View, nodeId: NodeId, stack: string): boolean {
@@ -139,10 +158,13 @@ export function refusalOfNewDirectories(
 
 /** Describes an unrecorded path or volume that the directory's services would lose by moving to another node. */
 function leftBehind(view: View, name: string): string | undefined {
-  for (const { ID, Spec } of placedWith(view, name).services) {
+  for (const service of placedWith(view, name).services) {
+    const { ID, Spec } = service;
     const mounts = volumeMountsOf(Spec, ID);
     const recorded = mounts.flatMap((mount) => directoryOf(view, mount)?.Path ?? []);
-    const path = pathsOf(Spec).find((one) => !recorded.some((directory) => isWithin(directory, one)));
+    const path = pathsOf(view, service).find(
+      (one) => !recorded.some((directory) => isWithin(directory, one)),
+    );
     const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
     const volume = mounts.find((mount) => mayBeRecorded(mount) && !claims.includes(mount.nameIn(1)));
     if (path ?? volume) return `service ${Spec.Name} also uses ${path ?? `volume ${volume?.nameIn(1)}`}`;

@@ -39,6 +39,7 @@ export function hasStarted(view: View, task: Task): boolean {
 function isAboutToStart(task: Task): boolean {
   const { State } = task.Status;
   if (compareTaskStates(State, 'assigned') < 0 || isTerminal(State)) return false;
+  if (task.Private.Eviction?.isUnprepared) return false;
   return task.DesiredState === 'ready' || mayHaveStarted(task);
 }
 

@@ -1,12 +1,13 @@
 /** Decides on which node a task must run because of its volumes, or why it can't run on any node. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
-import { allowsOverlap } from '../../../proto/options/volume-mounts.ts';
+import { allowsOverlap, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfTask, volumeNamed } from './claims.ts';
-import { damageOf, nodesWithData } from './copies.ts';
+import { copyOn, damageOf, examinesPaths, nodesWithData } from './copies.ts';
 import { lastUseInSlot, lastUses, reservationState } from './last-use.ts';
+import { isSingle } from './rules.ts';
 import { liveTasksOf } from './users.ts';
 import * as reasons from './wait-reasons.ts';
 
@@ -39,7 +40,7 @@ export function locate(
 ): VolumeLocation {
   let found: Extract<VolumeLocation, { kind: 'node' }> | undefined;
   for (const name of names) {
-    const reason = obstacleOf(view, name);
+    const reason = obstacleOf(view, name) ?? openQuestion(view, task, name, reservations);
     if (reason !== undefined) return { kind: 'blocked', reason };
     const reserved = reservations.get(name);
     const [nodeId, ...others] = reserved ? [reserved] : nodesFor(view, task, name);
@@ -69,12 +70,24 @@ function obstacleOf(view: View, name: string): string | undefined {
   if (volume.IsReserved && !volume.Operation && reservationState(view, volume) === 'unused')
     return reasons.release(view, volume);
   const node = view.get('node', volume.NodeID);
-  if (!node) return reasons.ownerRemoved(volume);
+  if (!node) return reasons.ownerRemoved(view, volume);
   const damage = damageOf(view, volume);
   if (damage) return reasons.damaged(view, volume, damage);
   if (node.Status.State === 'down') return undefined;
   const writer = liveTasksOf(view, volume).find((task) => isOfRemovedService(view, task));
   return writer && reasons.removedWriter(view, volume, writer);
+}
+
+/** A replica doesn't join the first replica until that one's node has said that their path is not on a network file system. */
+function openQuestion(view: View, task: Task, name: string, reservations: Reservations): string | undefined {
+  const record = volumeNamed(view, name);
+  const node = view.get('node', record?.IsReserved ? record.NodeID : reservations.get(name));
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  if (!node || !spec || isSingle(spec) || !examinesPaths(node)) return undefined;
+  const paths = volumeMountsOf(spec, task.ServiceID).filter(({ pin }) => pin === name);
+  if (!paths[0]?.path || paths.some(({ nameIn }) => copyOn(node, nameIn(1))?.Path)) return undefined;
+  const isFirst = record && liveTasksOf(view, record).some((other) => slotKey(other) === slotKey(task));
+  return isFirst ? undefined : reasons.examination(node, paths[0].path);
 }
 
 function isOfRemovedService(view: View, { ServiceID, RevisionID }: Task): boolean {

@@ -5,12 +5,13 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
-import { exclusiveVolume, volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
+import { exclusiveVolume, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { namedNodes } from '../named-nodes.ts';
 import type { View } from '../view.ts';
-import { claimsOfSlot, isSingle, volumeNamed } from './claims.ts';
+import { claimsOfSlot, volumeNamed } from './claims.ts';
 import { isExternal, ownerName } from './copies.ts';
+import { pathTieOf, tieOf } from './rules.ts';
 import { labelWarning } from './unsaved-data.ts';
 
 const anyNode = 'node.hostname==NODE';
@@ -51,14 +52,14 @@ function placementWarnings(view: View, service: Service): Warning[] {
     .filter((name) => !isExternal(view, name));
   if (Spec.Mode.Global || Spec.Mode.GlobalJob) return written.length > 0 ? [globalWarning(written)] : [];
   // With `sticky`, the user has chosen to keep every slot on its node with its own data.
-  if (sticky) return [];
+  if (sticky || tieOf(service) === 'together') return [];
   const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
-  const binds = claims.length === 0 ? writableBinds(Spec) : [];
-  const bindWarnings = binds.length > 0 ? [bindWarning(binds, constraintOfTasks(view, service))] : [];
-  if (isSingle(Spec)) return bindWarnings;
   const common = shared.map(({ nameIn }) => nameIn(1)).find((name) => claims.includes(name));
   if (common !== undefined) return [oneNodeWarning(view, common)];
-  return [...(written.length > 0 ? [replicasWarning(written)] : []), ...bindWarnings];
+  const hasFreePaths = claims.length === 0 && pathTieOf(service) === 'none';
+  const paths = hasFreePaths ? volumeMountsOf(Spec, ID).filter(({ isWritable }) => isWritable) : [];
+  const untied = paths.flatMap(({ path, nameIn }) => (path && !isExternal(view, nameIn(1)) ? path : []));
+  return written.length + untied.length > 0 ? [untiedWarning(written, untied)] : [];
 }
 
 /** Nodes that are down are counted too, because they may come back. */
@@ -83,10 +84,13 @@ function globalWarning(names: readonly string[]): Warning {
   ];
 }
 
-function replicasWarning(names: readonly string[]): Warning {
+/** Only replicas that follow Swarm's rules, or that their spec spreads, can leave their data behind. */
+function untiedWarning(names: readonly string[], paths: readonly string[]): Warning {
+  const places = [...(names.length > 0 ? [volumesText(names)] : []), ...paths].join(', ');
+  const own = `${names[0] ?? 'data'}-{{.Task.Slot}}`;
   return [
-    `its replicas have different data in ${volumesText(names)} on each node, and a task that moves leaves its data behind`,
-    `give each replica its own volume (${names[0]}-{{.Task.Slot}}), use a network volume, or ${optOut} if the data is a cache`,
+    `its replicas have different data in ${places} on each node, and a task that moves leaves its data behind`,
+    `give each replica its own volume (${own}), use a network volume, or ${optOut} if the data is a cache${paths.length > 0 ? ' or all nodes share the path' : ''}`,
   ];
 }
 
@@ -98,21 +102,6 @@ function oneNodeWarning(view: View, name: string): Warning {
     `use a network volume or a volume for each replica to spread them, or confirm this with the constraint ${constraint ?? anyNode}`,
     constraint,
   ];
-}
-
-function bindWarning(paths: readonly string[], constraint: string | undefined): Warning {
-  return [
-    `it writes to ${paths.join(', ')} on its node, and a task that runs on another node doesn't find that data`,
-    `use a named volume or the constraint ${constraint ?? anyNode}, or ${optOut} if all nodes share the path`,
-    constraint,
-  ];
-}
-
-/** Returns a constraint for the node that runs all of the service's running tasks; undefined if there is no such node. */
-function constraintOfTasks(view: View, { ID }: Service): string | undefined {
-  const running = view.find('task', 'service', ID).filter(({ Status }) => Status.State === 'running');
-  const [nodeId, ...others] = new Set(running.map(({ NodeID }) => NodeID));
-  return others.length === 0 ? constraintFor(view, nodeId) : undefined;
 }
 
 function constraintFor(view: View, id: NodeId | undefined): string | undefined {

@@ -80,7 +80,7 @@ export function keptAs({ Path }: Pick<Volume, 'Path'>): string {
 export function refusalOfSource(view: View, volume: Volume): string | undefined {
   const { Name } = volume.Spec;
   const owner = view.get('node', volume.NodeID);
-  if (!owner) return ownerRemoved(volume);
+  if (!owner) return ownerRemoved(view, volume);
   const refusal = refusalOfHost(owner) ?? refusalOfDirectories(owner, volume);
   if (refusal) return `volume ${Name} can't be read, because ${refusal}`;
   const damage = damageOf(view, volume);

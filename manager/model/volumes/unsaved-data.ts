@@ -15,9 +15,10 @@ import {
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { type Disagreement, dataMountsOf, scheduleOfLabels } from './backup-policy.ts';
-import { claimsOfSlot, directoryOf, isSingle, volumeNamed } from './claims.ts';
+import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
 import { isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
 import { unrecordedPaths, writtenPaths } from './directories.ts';
+import { isSingle } from './rules.ts';
 
 export const backupLabel = /^shoal\.backup(\.|$)/;
 const placementLabel = /^shoal\.volume\.(sticky|overlap)$/;
@@ -163,11 +164,13 @@ function faultOfPath(
   const { path = '' } = mount;
   if (!mount.isWritable)
     return [`${path} is mounted read-only`, 'set the schedule on the service that writes to it'];
-  if (!writtenPaths(Spec, ID).includes(mount)) return [`${path} is not tied to one node`, useVolume];
+  if (!writtenPaths(view, Spec, ID).includes(mount)) return [`${path} is not tied to one node`, useVolume];
   if (featureVersionOf(view) < 3)
     return [`${path} is a host directory, and a manager runs a release before 0.4.0`, 'upgrade all managers'];
   const constraints = parseConstraints(Spec.TaskTemplate.Placement?.Constraints);
-  const node = view.list('node').find((one) => matchesConstraints(constraints, one));
+  const node = mount.pin
+    ? view.get('node', volumeNamed(view, mount.pin)?.NodeID)
+    : view.list('node').find((one) => matchesConstraints(constraints, one));
   if (node && !reportsCopiesOf(node, { Path: path }))
     return [
       `${path} is on node ${nodeName(node)}, which runs a stock engine or a shoald before 0.4.0`,

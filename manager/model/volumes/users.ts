@@ -7,6 +7,7 @@ import type { Change } from '../change.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, claimsOfTask, volumeNamed } from './claims.ts';
+import { pathTieOf } from './rules.ts';
 
 /** A service whose spec mounts a volume, whether or not the service has tasks. */
 export interface VolumeUser {
@@ -18,11 +19,7 @@ export interface VolumeUser {
 
 /** Returns all services that mount the volume, including services whose placement ignores it, such as global services. */
 export function usersOf(view: View, name: string): VolumeUser[] {
-  if (isSlotPin(name)) {
-    const [, serviceName = '', slot] = /^slot:(.*)\.(\d+)$/.exec(name) ?? [];
-    const services = view.find('service', 'name', serviceName);
-    return services.map((service) => ({ service, slot: Number(slot), isWritable: true }));
-  }
+  if (isSlotPin(name)) return usersOfPin(view, name);
   const found = [name, volumeKey(name)].flatMap((key) => view.find('service', 'volume', key));
   const services = [...new Map(found.map((one) => [one.ID, one])).values()];
   services.sort(
@@ -36,6 +33,16 @@ export function usersOf(view: View, name: string): VolumeUser[] {
     if (!first) return [];
     const slot = first.scope === 'slot' ? slotWith(first, name) : undefined;
     return [{ service, slot, isWritable: mounts.some(({ isWritable }) => isWritable) }];
+  });
+}
+
+/** The pin of a host path holds all replicas that run together, also those of other services that share the path. */
+function usersOfPin(view: View, name: string): VolumeUser[] {
+  const [, serviceName = '', slot] = /^slot:(.*)\.(\d+)$/.exec(name) ?? [];
+  const mounting = view.find('service', 'volume', name);
+  return [...new Set([...view.find('service', 'name', serviceName), ...mounting])].map((service) => {
+    const isForAll = mounting.includes(service) && pathTieOf(service) === 'together';
+    return { service, slot: isForAll ? undefined : Number(slot), isWritable: true };
   });
 }
 

@@ -2,10 +2,12 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.ts';
-import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { nodeNameById, nodeReferenceById, type View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { ownerName } from './copies.ts';
+import { isExternal, ownerName } from './copies.ts';
+import { boundUsersOf } from './users.ts';
 
 interface Place {
   readonly name: string;
@@ -13,10 +15,29 @@ interface Place {
 }
 
 /** Says where a volume is, for example "volume data is on node h1". */
-export function whereabouts(name: string, node: string): string {
-  return isSlotPin(name)
-    ? `slot ${name.slice(name.indexOf(':') + 1)} is pinned (shoal.volume.sticky) to node ${node}`
-    : `volume ${name} is on node ${node}`;
+function whereabouts(view: View, name: string, node: string): string {
+  if (!isSlotPin(name)) {
+    const path = volumeNamed(view, name)?.Path;
+    return `volume ${name}${path ? ` (${path})` : ''} is on node ${node}`;
+  }
+  const slot = name.slice(name.indexOf(':') + 1);
+  const paths = pathsOfPin(view, name);
+  return paths.length > 0
+    ? `slot ${slot} has its data in ${paths.join(', ')} on node ${node}`
+    : `slot ${slot} is pinned (shoal.volume.sticky) to node ${node}`;
+}
+
+/** Returns the host paths for which a slot pin stands in; none if only the label `sticky` asks for the pin. */
+export function pathsOfPin(view: View, name: string): string[] {
+  const mounts = boundUsersOf(view, name)
+    .filter(({ service }) => !serviceOption(service.Spec.Labels, 'volume.sticky'))
+    .flatMap(({ service }) => volumeMountsOf(service.Spec, service.ID))
+    .filter(({ pin, nameIn }) => pin && !isExternal(view, nameIn(1)));
+  return [...new Set(mounts.flatMap(({ path }) => path ?? []))];
+}
+
+export function examination(node: ClusterNode, path: string): string {
+  return `waiting for the first replica to start on node ${nodeName(node)}, because the replicas share a node unless ${path} is on a network file system`;
 }
 
 /** Returns the command that lists the remedies. The remedies themselves are left out, because this text is stored and would become outdated. */
@@ -31,24 +52,31 @@ export function ownerDown(view: View, name: string, node: ClusterNode): string {
   const state = node.Status.IsHostUp
     ? 'is down, but its host answers, so its containers may still work. Restart shoald there'
     : 'is down. The task continues when the node is back';
-  return `${whereabouts(name, nodeName(node))}, which ${state}. If the node is lost, ${ways}`;
+  return `${whereabouts(view, name, nodeName(node))}, which ${state}. If the node is lost, ${ways}`;
 }
 
 /** Explains that the volume's node is up but can't run the task. `refusal` gives the reason. */
 export function ownerUnsuitable(view: View, name: string, node: ClusterNode, refusal: string): string {
-  const place = whereabouts(name, nodeName(node));
-  const move = volumeNamed(view, name)
-    ? `move ${isSlotPin(name) ? 'the slot' : 'the volume'} with "shoal volume move ${name} NODE"`
-    : 'let the task start without its data with the label shoal.volume.sticky=false';
+  const place = whereabouts(view, name, nodeName(node));
+  const move = wayToLeave(view, name);
   const { Availability } = node.Spec;
   if (Availability === 'active')
     return `${place}, which cannot take the task (${refusal}). Correct that, or ${move}`;
   return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeReference(node)}", or ${move}`;
 }
 
-export function ownerRemoved({ Spec: { Name }, Hostname }: Volume): string {
+function wayToLeave(view: View, name: string): string {
+  if (!volumeNamed(view, name))
+    return 'let the task start without its data with the label shoal.volume.sticky=false';
+  if (!isSlotPin(name)) return `move the volume with "shoal volume move ${name} NODE"`;
+  return pathsOfPin(view, name).length > 0
+    ? `copy the data to another node and run "shoal volume assign ${name} NODE"`
+    : `move the slot with "shoal volume move ${name} NODE"`;
+}
+
+export function ownerRemoved(view: View, { Spec: { Name }, Hostname }: Volume): string {
   const rejoin = isSlotPin(Name) ? '' : 'Join that machine to the cluster. If it is lost or stolen, ';
-  return `${whereabouts(Name, Hostname)}, which is not in the cluster. ${rejoin}${waysFor(Name)}`;
+  return `${whereabouts(view, Name, Hostname)}, which is not in the cluster. ${rejoin}${waysFor(Name)}`;
 }
 
 export function damaged(view: View, volume: Volume, damage: 'missing' | 'replaced'): string {
@@ -66,7 +94,7 @@ export function choice(view: View, name: string, nodes: readonly NodeId[]): stri
 
 export function apart(view: View, one: Place, other: Place): string {
   const node = nodeNameById(view, one.nodeId);
-  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
+  return `${whereabouts(view, one.name, node)}, but ${whereabouts(view, other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
 }
 
 export function operation({ Spec, Operation }: Volume): string {
@@ -92,5 +120,5 @@ export function refusalOn(view: View, volume: Volume, nodeId: NodeId | undefined
   if (stopsUsers(volume)) return operation(volume);
   return volume.NodeID === nodeId
     ? undefined
-    : `${whereabouts(volume.Spec.Name, ownerName(view, volume))} now`;
+    : `${whereabouts(view, volume.Spec.Name, ownerName(view, volume))} now`;
 }

@@ -6,13 +6,16 @@ import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { hostPathOf, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { restartRemedy } from '../../../proto/problems/remedies.ts';
+import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { mountsOf } from '../../../proto/volumes/kept-volumes.ts';
 import { fullDiskRemedy, hasFullDisk } from '../../model/full-disk.ts';
 import { nodeReferenceById, type View } from '../../model/view.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
 import { failedPullOn, startedServices, wantedTasks } from '../../model/volumes/member-images.ts';
-import { volumesPlacedWith } from '../../model/volumes/users.ts';
+import { boundUsersOf, volumesPlacedWith } from '../../model/volumes/users.ts';
 
 export function failoverAdvice(view: View, volume: Volume): Remedy[] {
   const node = view.get('node', volume.Pair?.Secondary);
@@ -61,8 +64,37 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
   const name = Name.replace(/\.at-[0-9a-f]+$/, '');
   const key = name.replace(`${Labels[stackLabel]}_`, '');
   const copy = `shoal volume export ${Name} - | shoal volume import --node ${nodeReferenceById(view, directory.NodeID)} ${name} -`;
+  const services = boundUsersOf(view, Name).map(({ service }) => service);
+  if (services.some(({ Spec }) => !isOfProject(Spec.Labels))) {
+    const names = services.map(({ Spec }) => Spec.Name).join(' ');
+    const updates = services.map((service) => volumeInPlaceOf(service, directory, name));
+    const inFile = stackLabel in Labels ? '. Then change the file of its stack likewise' : '';
+    return {
+      Text: `to replicate ${directory.Path}, copy it into a volume and mount that in its place${inFile}`,
+      Command: [`shoal service stop ${names}`, copy, ...updates, `shoal service start ${names}`].join(' && '),
+    };
+  }
   return {
     Text: `to replicate ${directory.Path}, mount the volume ${key} in its place in the compose file, and add it to the file's "volumes". Then stop the project, copy the data and deploy`,
     Command: `shoal compose down && ${copy} && shoal compose up -d --volume-copies 2`,
   };
+}
+
+/** Returns the command that replaces a service's mounts of the directory, and of paths in it, by mounts of the volume `source`. */
+function volumeInPlaceOf(
+  { ID, Spec }: Service,
+  { Path = '', Spec: { Name } }: Volume,
+  source: string,
+): string {
+  const targets = volumeMountsOf(Spec, ID).flatMap(({ nameIn, target }) =>
+    nameIn(1) === Name ? target : [],
+  );
+  const flags = mountsOf(Spec)
+    .filter(({ Target }) => targets.includes(Target))
+    .flatMap((mount) => {
+      const subpath = hostPathOf(mount)?.slice(Path.length + 1);
+      const options = `${subpath ? `,volume-subpath=${subpath}` : ''}${mount.ReadOnly ? ',readonly' : ''}`;
+      return ['--mount-add', `source=${source},target=${mount.Target}${options}`];
+    });
+  return shellLine(['shoal', 'service', 'update', ...flags, '--volume-copies', '2', Spec.Name]);
 }

@@ -52,6 +52,16 @@ volumes: {data: {}}`;
     assert.equal((await run('volume rm --force shop_data')).status, 0);
   });
 
+  it('service create keeps the VOLUME of an image that only the node gets, also through updates', async () => {
+    await out('service create -q --name queue --no-resolve-image --mount target=/spool stateful:1');
+    await out('service update -q --force --mount-add target=/logs queue');
+    const names = ['queue.data.1', 'queue.logs.1', 'queue.spool.1'];
+    assert.deepEqual((await out('volume ls -q')).split('\n').sort(), names);
+    assert.equal((await out('service ps -q queue')).split('\n').length, 2);
+    await out('service rm queue');
+    await out(`volume rm ${names.join(' ')}`);
+  });
+
   it('drain --wait does not wait forever, and names the services whose tasks are blocked or stay on the node', async () => {
     await out('volume assign shop_data w1 --empty');
     await stack('deploy --detach');

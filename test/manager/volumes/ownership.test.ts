@@ -411,7 +411,7 @@ describe('manager/volumes/ownership', () => {
     ['a volume that is only read', [mount('data', { ReadOnly: true })], {}],
     ['an anonymous volume', [mount('')], {}],
     ['a volume per task', [mount('data-{{.Task.ID}}')], {}],
-    ['a bind mount', [mount('/srv', { Type: 'bind' })], {}],
+    ['a bind mount of a system path', [mount('/var/log', { Type: 'bind' })], {}],
   ] as const) {
     it(`replaces the task of a lost node at once with ${what}`, () => {
       world
@@ -433,9 +433,9 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual([world.nodes('db'), world.volume('data')], [['n2'], undefined]);
   });
 
-  it('prefers the previous node for a single replica with a writable bind mount', () => {
+  it('prefers the previous node for a single replica that writes to a system path', () => {
     world
-      .add('db', [mount('/srv', { Type: 'bind' })])
+      .add('db', [mount('/tmp', { Type: 'bind' })])
       .run()
       .load('n1');
     assert.deepEqual(world.force('db').runFor(10_000).nodes('db'), ['n1']);

@@ -19,7 +19,7 @@ import { waitFor } from '../../agent/wait.ts';
 import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
 import { base64, succeeds } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
-import { TestApi, testTask } from '../api/host.ts';
+import { TestApi } from '../api/host.ts';
 import { TransferCluster } from './operations/transfer-cluster.ts';
 
 const minute = 60_000;
@@ -279,17 +279,12 @@ describe('the advice for a volume’s problem', function () {
 
   it('suggests a constraint with the node’s name to resolve a warning about mounts', async () => {
     await cluster.create('web', ['orders'], { Mode: { Replicated: { Replicas: 2 } } });
-    const spec = mountingSpec('app', [{ Type: 'bind', Source: '/srv/app', Target: '/data' }]);
-    const { ID } = (await succeeds(cluster.api.post('/services/create', spec))).json;
-    const object = testTask(cluster.host, ID, { NodeID: cluster.node('h2').ID });
-    cluster.host.apply([{ op: 'create', kind: 'task', object }]);
     const advice = () =>
       cluster.host.problems.list().flatMap((one) => (one.ID.endsWith('mounts') ? one.Advice : []));
     assert.doesNotMatch(JSON.stringify(advice()), /NODE/);
     const remedies = advice().filter(({ Command }) => Command);
     assert.deepEqual(remedies.map(({ Command }) => Command).sort(), [
       'shoal service update --constraint-add node.hostname==h1 web',
-      'shoal service update --constraint-add node.hostname==h2 app',
     ]);
     for (const remedy of remedies) await run({ ...remedy, Command: `${remedy.Command} --detach` });
     assert.deepEqual(advice(), []);

@@ -234,6 +234,16 @@ describe('api: what-if', () => {
       );
     });
 
+    it('names the path that keeps a single replica on its node, and the way to let it move', async () => {
+      const Mounts = [{ Type: 'bind', Source: '/srv/media', Target: '/media' }];
+      const { Outcome, Obstacles } = await outcomeOf({ Mounts }, {});
+      assert.deepEqual(
+        [Outcome, Obstacles[0]?.Reason],
+        ['down', 'it has its data in /srv/media of that node'],
+      );
+      assert.match(Obstacles[0]!.Advice[0]!.Command!, /--volume-sticky false/);
+    });
+
     it('does not advise to separate a proxy from its services', async () => {
       const labels = { [stackLabel]: 'shop', [projectServiceLabel]: 'web' };
       const Constraints = [`node.id==${api.host.store.find('node', 'name', 'w1')[0]!.ID}`];

@@ -56,7 +56,13 @@ describe('API: warnings about mounts', () => {
     ['sticky=false', [data, bind], { ...three, ...startFirst, ...label('sticky', false) }],
     ['sticky=true', [data, bind], { ...three, ...label('sticky', true) }],
     ['no replicas', [bind], { Mode: { Replicated: { Replicas: 0 } } }],
-    ['a writable bind mount', [bind], {}, /it writes to \/srv\/db on its node/],
+    ['one replica with a writable bind mount', [bind], {}],
+    [
+      'several replicas with a writable bind mount',
+      [bind],
+      three,
+      /different data in \/srv\/db on each node/,
+    ],
     ['a bind mount beside a volume that keeps the task on its node', [bind, data], {}],
     ['a bind mount in a global service', [bind], global],
     ['the Docker socket', [{ ...bind, Source: '/var/run/docker.sock' }], {}],
@@ -116,7 +122,10 @@ describe('API: warnings about mounts', () => {
   it('checks the services of a stack together, in the plan and in the deploy', async () => {
     const Labels = labelsOf('app');
     const Services = [
-      mountingSpec('app_web', [data], { ...three, Labels }),
+      mountingSpec('app_web', [data], {
+        ...three,
+        Labels: { ...Labels, 'com.docker.compose.service': 'web' },
+      }),
       mountingSpec('app_db', [data], { Labels }),
     ];
     const body = { Source: '', Compiled: { Services, Networks: [], Secrets: [], Configs: [] } };

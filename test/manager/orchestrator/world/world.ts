@@ -14,6 +14,7 @@ import { avoidanceReconciler } from '../../../../manager/scheduler/avoidance.ts'
 import { schedulerReconciler } from '../../../../manager/scheduler/scheduler.ts';
 import { deploymentOutcomes } from '../../../../manager/stack/outcomes.ts';
 import { Store } from '../../../../manager/store/store.ts';
+import { declaredVolumes } from '../../../../manager/volumes/declared-volumes.ts';
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../../proto/objects/objects.ts';
@@ -48,6 +49,7 @@ export class World {
   readonly #reconcilers = [
     deploymentOutcomes,
     ...plain,
+    declaredVolumes,
     volumeOwnership,
     autoscaler((id) => this.usage.get(id)),
   ];
