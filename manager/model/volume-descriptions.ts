@@ -151,6 +151,7 @@ export function listedUsers(view: View, name: string): ListedVolumeUser[] {
     ...(slot === undefined ? {} : { Slot: slot }),
     IsWritable: isWritable,
     IsBound: bound.has(service.ID),
+    ...(service.JobStatus && { IsJob: true }),
   }));
 }
 

@@ -112,6 +112,7 @@ export interface ListedVolumeUser {
   readonly IsWritable: boolean;
   /** Whether the service's tasks run only on the volume's node. This is false for global services, for example. */
   readonly IsBound: boolean;
+  readonly IsJob?: true;
 }
 
 /** The response of GET /swarm/volumes/NAME. A volume that exists on nodes but has no record gets the state `unrecorded`. */

@@ -141,11 +141,10 @@ const table = {
     'replace',
     'when tasks of a lost node are replaced: replace (at once), wait:10m or never',
   ),
-  'partition.stopOnIsolation': withDefault(
+  'partition.stopOnIsolation': optional(
     '<how>',
     values.parseStopOnIsolation,
-    'false',
-    'stop tasks on an isolated node before their replacements start: true, after:30s or false',
+    'stop tasks on an isolated node before their replacements start: true, after:30s or false (default: only tasks that must not run twice)',
     '--stop-on-isolation',
   ),
   drain: optional(

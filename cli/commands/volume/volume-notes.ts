@@ -81,10 +81,11 @@ export async function warnOfWaitingServices(
     const names = user.volumes.map(({ Name }) => Name);
     const subject = `its ${nounWithNames('volume', names)} ${plural(names.length, 'is', 'are')}`;
     const reason = names.every(isSlotPin) ? 'it is pinned to that node' : `${subject} there`;
+    const end = isAtOnce ? 'stops' : user.IsJob ? 'finishes its running tasks' : 'stops in about 10 s';
     const effect =
       user.staysOnDrain && !isAtOnce
         ? `keeps running on node ${Node} (shoal.drain=start-first)`
-        : `stops${isAtOnce ? '' : ' in about 10 s'} and does not run while node ${Node} is drained`;
+        : `${end} and does not run while node ${Node} is drained`;
     printNote(`Warning: ${userName(user)} ${effect}, because ${reason}.`);
   }
   for (const way of await waysToLeave(client, users, pinned))

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { deployedByShoal } from '../../../manager/model/services/service-changes.ts';
 import { explainTask } from '../../../manager/model/task-reason.ts';
+import { whatIf } from '../../../manager/what-if/what-if.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Mount } from '../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { VirtualClock } from '../../simulation/effects/clock.ts';
+import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeNode, makeSpec, overlay } from './world/objects.ts';
 import { World } from './world/world.ts';
 
@@ -219,6 +222,50 @@ describe('tasks that must never run twice by default', () => {
       world.service('db').Private.Cron!.Runs.map(({ Outcome }) => Outcome),
       ['running', 'skipped', 'skipped'],
     );
+  });
+});
+
+describe('node what-if, about a task that must never run twice', () => {
+  async function without(world: SharedWorld, nodeId: string) {
+    const probes = {
+      hasImage: async () => true,
+      askRegistry: async () => ({}),
+      managersWith: async () => [],
+      hasKeepalived: async () => false,
+    };
+    const question = {
+      nodeIds: [nodeId as NodeId],
+      isShown: () => true,
+      probes,
+      signal: new AbortController().signal,
+    };
+    const { Losses } = await whatIf(world.store, question, {
+      clock: new VirtualClock(),
+      random: seededRandom(1),
+    });
+    const [affected] = Losses[0]!.Services;
+    return affected && [affected.Outcome, affected.DelayMs, ...affected.Obstacles.map(({ Cause }) => Cause)];
+  }
+
+  it('includes the wait for its stop', async () => {
+    assert.deepEqual(await without(new SharedWorld().deploy(), 'w'), ['moves', holdMs]);
+  });
+
+  it('says that it is waited for with one manager, or while a manager is away', async () => {
+    for (const world of [new SharedWorld(1).deploy(), new SharedWorld().deploy().lose('m3')])
+      assert.deepEqual(await without(world, 'w'), ['down', 0, 'partition-policy']);
+  });
+
+  it('says that it outlasts the quorum only if another node has a manager', async () => {
+    assert.equal(await without(new SharedWorld(1).deploy(), 'm1'), undefined);
+    const withoutM3 = (world: SharedWorld) => {
+      const ManagerStatus = { Reachability: 'unreachable', Addr: '10.0.0.1:2377' } as const;
+      world.apply([{ op: 'merge', kind: 'node', id: 'm3' as NodeId, fields: { ManagerStatus } }]);
+      return world.lose('m3');
+    };
+    assert.equal(await without(withoutM3(new SharedWorld().deploy()), 'm2'), undefined);
+    const onManager = withoutM3(new SharedWorld().lose().deploy());
+    assert.deepEqual(await without(onManager, 'm2'), ['down', 0, 'quorum', 'isolation']);
   });
 });
 
