@@ -2,9 +2,9 @@
  * Keeps the marks of tasks that must never run twice. In: their services, volumes and nodes, and the time. Out: each task's isolation limit for its agent
  * (Private.Isolation), and whether a task on a down node has certainly stopped (Private.Silence). slot/partition-policy.ts waits for the latter.
  *
- * The reconcile key is a service's id.
+ * The reconcile key is a service's id, or `all` after a change that may affect any service.
  */
-import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
+import type { NodeId, ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
@@ -25,22 +25,23 @@ import type { EventOf } from './service-reconciler.ts';
 
 type Silence = NonNullable<Task['Private']['Silence']>;
 
+const everyService = 'all';
+
 export const isolation: Reconciler = {
   name: 'isolation',
   keysFor(event, view) {
     if (event.kind === 'service') return event.object.Private.IsDeployedByShoal ? [event.object.ID] : [];
     if (event.kind === 'task') return servicesOf(view, [event.object]);
-    if (event.kind === 'volume') return event.op === 'update' ? [] : allServices(view);
+    if (event.kind === 'volume') return event.op === 'update' ? [] : [everyService];
     if (event.kind !== 'node') return [];
-    return concernsAll(event)
-      ? allServices(view)
-      : servicesOf(view, view.find('task', 'node', event.object.ID));
+    return concernsAll(event) ? [everyService] : servicesOf(view, view.find('task', 'node', event.object.ID));
   },
-  allKeys: (view) => view.list('service').flatMap(({ ID, Private }) => (Private.IsDeployedByShoal ? ID : [])),
+  allKeys: () => [everyService],
+  distinct: (keys) => (keys.has(everyService) ? [everyService] : [...keys]),
   reconcile(view, key, now, _newId, steadySince) {
     const changes: Change[] = [];
     let wakeAt: number | undefined;
-    for (const task of view.find('task', 'service', asId<ServiceId>(key))) {
+    for (const task of tasksOf(view, key)) {
       if (isTerminal(task.Status.State)) continue;
       const { marked, stopsAt } = withSilence(view, withLimit(view, task), { now, steadySince });
       wakeAt = earlier(wakeAt, stopsAt);
@@ -50,8 +51,10 @@ export const isolation: Reconciler = {
   },
 };
 
-function allServices(view: View): ServiceId[] {
-  return view.list('service').flatMap((service) => (mayForbidTwo(service) ? service.ID : []));
+function tasksOf(view: View, key: string): readonly Task[] {
+  if (key !== everyService) return view.find('task', 'service', key);
+  const services = view.list('service').filter(({ Private }) => Private.IsDeployedByShoal);
+  return services.flatMap(({ ID }) => view.find('task', 'service', ID));
 }
 
 function servicesOf(view: View, tasks: readonly Task[]): ServiceId[] {
@@ -70,9 +73,9 @@ function concernsAll({ op, object, previous }: EventOf<'node'>): boolean {
 
 /** A limit can be withdrawn at any time, but only a connected agent can confirm a new one. */
 function withLimit(view: View, task: Task): Task {
-  const { Isolation, ...others } = task.Private;
   const LimitMs = defaultIsolationLimitMs(view, task);
-  if (LimitMs === Isolation?.LimitMs) return task;
+  if (LimitMs === task.Private.Isolation?.LimitMs) return task;
+  const { Isolation: _earlier, ...others } = task.Private;
   if (LimitMs === undefined) return { ...task, Private: others };
   const node = view.get('node', task.NodeID);
   if (node && node.Status.State !== 'ready') return task;
