@@ -190,6 +190,22 @@ describe('the steps of a mirror on the host', () => {
     }
   });
 
+  it('count flushes in the volume, but follow no link that the peer has put there', function () {
+    needRoot(this);
+    mountDisk('mkfs.ext4');
+    // The flusher ends when its second pause fails.
+    program('sleep', `mkdir ${root}/slept 2>/dev/null`);
+    const flushOnce = () =>
+      sh(`rm -rf slept; DEVICE=$(findmnt -no SOURCE disk) FOLDER=${root} LOCKS=${root} RESOURCE=one \
+        sh ${repositoryRoot}/agent/volumes/mirrors/flusher.sh`);
+    sh('ln -s disk mount; echo 99 >disk/tick; echo 7 >of-host');
+    flushOnce();
+    assert.equal(sh('cat disk/tick').trim(), '100');
+    sh(`ln -sf ${root}/of-host disk/tick`);
+    flushOnce();
+    assert.equal(sh('cat of-host'), '7\n');
+  });
+
   it('flush only their own files, and flush again when the link is already off', async () => {
     program('sync');
     await run('create');
