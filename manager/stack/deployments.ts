@@ -6,7 +6,7 @@ import type { Service, Stack } from '../../proto/objects/objects.ts';
 import type { DeployBackup, DeploymentOutcome, StackDeployment } from '../../proto/objects/stack.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../model/change.ts';
-import { hasOnlyImages } from '../model/images/project-images.ts';
+import { isRemovedStack } from '../model/images/project-images.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import { isDeployed, probationMs, verdictOf } from './verdict.ts';
@@ -67,7 +67,7 @@ function isGood({ Outcome }: StackDeployment): boolean {
 
 /** Returns the deployments that a further one would follow, newest first. */
 function earlierDeployments(stack: Stack): StackDeployment[] {
-  const isNew = !stack.Deployment && (stack.Version.Index === 0 || hasOnlyImages(stack));
+  const isNew = !stack.Deployment && (stack.Version.Index === 0 || isRemovedStack(stack));
   return isNew ? [] : deploymentsOf(stack);
 }
 

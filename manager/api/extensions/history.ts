@@ -5,7 +5,7 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
+import { deployedStack, isRemovedStack } from '../../model/images/project-images.ts';
 import { deployedByShoal, updateServiceChanges } from '../../model/services/service-changes.ts';
 import type { View } from '../../model/view.ts';
 import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
@@ -77,7 +77,7 @@ function stackHistory(host: ApiHost, store: View, name: string): HistoryEntry[] 
     return inferredDeployments(services).map((one): HistoryEntry => ({ ...one, Number: 0, IsKept: false }));
   }
   const stack = lookup(store, 'stack', name);
-  if (hasOnlyImages(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
+  if (isRemovedStack(stack)) throw new ShoalError('not-found', `stack ${name} not found`);
   const isReady = (one: StackDeployment) =>
     one.Outcome?.State === 'pending' &&
     ['ready', 'good'].includes(verdictOf(store, one, { now: host.clock.now() }).kind);

@@ -11,7 +11,7 @@ import { type CompiledStack, checkStackName } from '../../../proto/api/stacks.ts
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
-import { deployedStack, hasOnlyImages } from '../../model/images/project-images.ts';
+import { deployedStack, isRemovedStack } from '../../model/images/project-images.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
@@ -252,7 +252,7 @@ function stackNames(view: View): string[] {
   const labelled = parts.flatMap((kind) =>
     view.list(kind).map((object) => (object.Spec.Labels as Labels)[stackLabel] ?? ''),
   );
-  const withObject = view.list('stack').flatMap((stack) => (hasOnlyImages(stack) ? [] : [stack.Spec.Name]));
+  const withObject = view.list('stack').flatMap((stack) => (isRemovedStack(stack) ? [] : [stack.Spec.Name]));
   return [...new Set([...withObject, ...labelled])].filter((name) => name !== '').sort();
 }
 

@@ -16,7 +16,7 @@ import type { StoreEvent } from '../store-event.ts';
 import { beganAt } from '../stored-time.ts';
 import type { View } from '../view.ts';
 import { imagesFor, referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
-import { hasOnlyImages } from './project-images.ts';
+import { isRemovedStack } from './project-images.ts';
 
 /** How long a pushed image is kept while it waits to be deployed. */
 export const pushGraceMs = 3_600_000;
@@ -155,7 +155,7 @@ export const imageExpiry: Reconciler = {
       beganAt(Date.parse(UpdatedAt), { now, steadySince });
     const projectEnds = view
       .find('stack', 'image', reference)
-      .map((stack) => (hasOnlyImages(stack) ? since(stack) + downGraceMs : Infinity));
+      .map((stack) => (isRemovedStack(stack) ? since(stack) + downGraceMs : Infinity));
     const endOf = (image: Image) => Math.max(since(image) + pushGraceMs, ...projectEnds);
     const later = unused.map(endOf).filter((endMs) => endMs > now && endMs < Infinity);
     const due = unused.filter((image) => endOf(image) <= now);

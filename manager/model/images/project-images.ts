@@ -21,12 +21,12 @@ const maxOtherTags = 30;
 export const keptTagsMs = 365 * 24 * 3_600_000;
 
 /** Whether the object holds only the images and snapshots of a stack that is not deployed. Clients don't see such a stack. */
-export function hasOnlyImages({ Images, Backups, Source, Deployment }: Stack): boolean {
+export function isRemovedStack({ Images, Backups, Source, Deployment }: Stack): boolean {
   return (Images ?? Backups) !== undefined && Source === '' && !Deployment;
 }
 
 export function deployedStack(view: View, name: string): Stack | undefined {
-  return view.find('stack', 'name', name).find((stack) => !hasOnlyImages(stack));
+  return view.find('stack', 'name', name).find((stack) => !isRemovedStack(stack));
 }
 
 /** The snapshots of `--backup-first` stay until a later deploy is good. They belong to no deployment, because the numbers begin anew. */
@@ -79,7 +79,7 @@ function chosenImage(view: View, { Spec, Private }: Service): ProjectImage {
 export const projectImages: Reconciler = {
   name: 'project-images',
   keysFor(event) {
-    if (event.kind === 'stack') return hasOnlyImages(event.object) ? [event.object.Spec.Name] : [];
+    if (event.kind === 'stack') return isRemovedStack(event.object) ? [event.object.Spec.Name] : [];
     const isChanged = event.kind === 'service' && event.object.Spec !== event.previous?.Spec;
     return isChanged ? [stackByLabel(event.object) ?? []].flat() : [];
   },
@@ -89,7 +89,7 @@ export const projectImages: Reconciler = {
     if (!stack) return nothing;
     const object = withImages(view, stack);
     if (object !== stack) return { changes: [{ op: 'update', kind: 'stack', object }] };
-    if (!hasOnlyImages(stack)) return nothing;
+    if (!isRemovedStack(stack)) return nothing;
     const wakeAt = beganAt(Date.parse(stack.UpdatedAt), { now, steadySince }) + keptTagsMs;
     return wakeAt > now
       ? { changes: [], wakeAt }

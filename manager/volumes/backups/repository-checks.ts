@@ -88,7 +88,7 @@ export class RepositoryChecks {
     await propose(withBackupState(store, name, afterCheck(state, result, new Date(now).toISOString())));
   }
 
-  /** The node that writes the backups also checks them, because the target can be a local directory on each node. */
+  /** The node that writes the backups also checks them, because other nodes may lack a directory that is the target. */
   async #check(name: string, state: BackupState, check: 'all' | number): Promise<CheckResult> {
     const { store, hosts, clock } = this.#context;
     const { signal } = this.#stopped;
