@@ -1,6 +1,7 @@
 /** Tests that a real PostgreSQL without labels keeps every acknowledged row, and that nodes protect volumes from other writers. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { containersOn, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
@@ -42,6 +43,15 @@ const sharing = `
 services:
   web: {image: "busybox:lab", init: true, command: [sleep, "9999"], volumes: ["uploads:/u"]}
   worker: {image: "busybox:lab", init: true, command: [sleep, "9999"], volumes: ["uploads:/u"]}
+volumes: {uploads: }
+`;
+
+const unlabelled = (path: string) => `
+x-idle: &idle {image: "busybox:lab", init: true, command: [sleep, "9999"]}
+services:
+  notes: {<<: *idle, volumes: ["${path}:/notes"]}
+  queue: {<<: *idle, image: "stateful:lab"}
+  web: {<<: *idle, volumes: ["uploads:/u"], deploy: {replicas: 2}}
 volumes: {uploads: }
 `;
 
@@ -301,6 +311,36 @@ describe('lab: volumes stay with their tasks', () => {
     await client.shoal('stack', 'rm', 'files');
     // `volume rm` must succeed even though the node is still removing the tasks' containers.
     await client.shoal('volume', 'rm', 'files_uploads');
+  });
+
+  it('a stack keeps the data of a path, of an image’s VOLUME and of a volume that replicas share', async () => {
+    const path = `${dirname(client.dataDir)}/notes`;
+    await client.exec('mkdir', '-p', path);
+    await Promise.all(
+      lab.hosts.map(async (host) => {
+        await host.engine('create', '--name', 'base', 'busybox:lab', 'true');
+        await host.engine('commit', '-c', 'VOLUME /data', 'base', 'stateful:lab');
+        await host.engine('rm', 'base');
+      }),
+    );
+    await deploy('kept', unlabelled(path));
+    const [first, second] = await waitForRunning(client, 'kept_web', 2);
+    safety.equal(first!.NodeID, second!.NodeID);
+    const queue = await running('kept_queue');
+    await (await hostOf(queue)).engine('exec', containerOf(queue), 'touch', '/data/job');
+    const directory = new RegExp(
+      `kept_notes\\.\\S+ +${(await hostOf(await running('kept_notes'))).name} .*${path}`,
+    );
+    await waitFor('the directory’s record', 30_000, async () =>
+      directory.test((await client.shoal('volume', 'ls')).stdout),
+    );
+    await client.shoal('service', 'update', '--detach', '--force', 'kept_queue');
+    const next = await running('kept_queue', queue);
+    safety.equal(
+      (await (await hostOf(next)).engine('exec', containerOf(next), 'ls', '/data')).stdout,
+      'job\n',
+    );
+    await client.shoal('stack', 'rm', 'kept');
   });
 
   it('a redeployed stack starts only after the removed stack’s tasks have stopped', async () => {
