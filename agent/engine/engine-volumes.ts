@@ -18,6 +18,8 @@ export interface EngineVolume {
   readonly marker?: VolumeMarker;
   /** Where the engine mounts the directory of a volume with the option `bind`. */
   readonly mountPoint?: string;
+  /** The host path that a volume with the option `bind` stands for. */
+  readonly boundPath?: string | undefined;
   /** The host directory that is registered under this volume name. `directory` is absent while the host directory is missing. */
   readonly hostPath?: string;
   /** Set when `hostPath`, and so `directory`, is a single file. */

@@ -131,7 +131,17 @@ export class LocalVolumes {
 
   async containersUsing(name: string): Promise<VolumeContainer[]> {
     const mountTest = this.directories && (await this.directories.mountTest(name));
-    return this.#engine.volumes.containersUsing(name, mountTest);
+    if (!mountTest) return this.#engine.volumes.containersUsing(name);
+    // A container also reaches the directory through a volume that binds it.
+    const bound = new Map(
+      (await this.#engine.volumes.list()).map((volume) => [volume.name, volume.boundPath]),
+    );
+    return this.#engine.volumes.containersUsing(name, (mount) => {
+      const source = bound.get(mount.name ?? '');
+      return (
+        mountTest(mount) || (source !== undefined && mountTest({ source, isWritable: mount.isWritable }))
+      );
+    });
   }
 
   async readMarker(name: string): Promise<VolumeMarker | undefined> {

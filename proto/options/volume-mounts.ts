@@ -107,12 +107,16 @@ function directoryMount(mount: Mount, spec: ServiceSpec): VolumeMount[] {
 
 /** Returns the host file or directory behind a mount, unless it is a system path. */
 export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | undefined {
-  const { Name: driver, Options: { device, o = '' } = {} } = VolumeOptions?.DriverConfig ?? {};
-  const labelled = device && VolumeOptions?.Labels?.[hostPathLabel];
+  const { Name: driver, Options = {} } = VolumeOptions?.DriverConfig ?? {};
+  const labelled = Options.device && VolumeOptions?.Labels?.[hostPathLabel];
   if (labelled) return labelled;
-  const bound = isLocalVolume(driver, {}) && /(^|,)r?bind(,|$)/.test(o) ? device : undefined;
-  const path = (Type === 'bind' ? Source : bound)?.replace(/(?<=[^/])\/+$/, '');
+  const path = (Type === 'bind' ? Source : boundPathOf(driver, Options))?.replace(/(?<=[^/])\/+$/, '');
   return path && !isOfSystem(path) && !systemPath.test(path) ? path : undefined;
+}
+
+/** Returns the host path that a volume with these options binds, if any. */
+export function boundPathOf(driver: string | undefined, { o = '', device }: Labels): string | undefined {
+  return isLocalVolume(driver, {}) && /(^|,)r?bind(,|$)/.test(o) ? device : undefined;
 }
 
 /** Whether a volume's data is in the engine's directory. With any `local` driver option other than a quota, the data is stored elsewhere. */

@@ -4,7 +4,7 @@ import { statfs } from 'node:fs/promises';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
-import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { boundPathOf, isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
@@ -189,7 +189,14 @@ export class DockerVolumes implements EngineVolumes {
   async #withMarker({ Name, Driver, Mountpoint = '', Labels, Options }: ListedVolume): Promise<EngineVolume> {
     const isExternal = !isLocalVolume(Driver, Options ?? {});
     const optionsHash = isLocalDriver(Driver) ? hashOfOptions(Driver, Options ?? {}) : undefined;
-    const volume = { name: Name, labels: Labels ?? {}, isExternal, ...(optionsHash && { optionsHash }) };
+    const boundPath = boundPathOf(Driver, Options ?? {});
+    const volume = {
+      name: Name,
+      labels: Labels ?? {},
+      isExternal,
+      ...(optionsHash && { optionsHash }),
+      ...(boundPath && { boundPath }),
+    };
     if (Options?.o === 'bind') return { ...volume, mountPoint: Mountpoint };
     if (isExternal || !this.#isOnThisHost || !(await isDataDirectory(Mountpoint))) return volume;
     const marker = await readMarker(Mountpoint);
