@@ -48,7 +48,8 @@ describe('simulation', () => {
 
   it('replicas on shared storage and jobs that forbid overlap never run twice, and fail over', async () => {
     let failovers = 0;
-    for (let seed = 1; seed <= 12; seed += 1) {
+    // Only about every fifth run has a failover.
+    for (let seed = 1; seed <= (failovers > 0 ? 20 : 60); seed += 1) {
       const report = await runSeed({ seed, shared: true });
       assert.equal(report.violation, undefined, explain(report, ' --shared'));
       failovers += report.kinds!['tasks that replaced a lost one'] ?? 0;
