@@ -190,8 +190,7 @@ function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs
   const where = nodeName(node);
   const what = `its certificate ${expiryOf(ExpiresMs - nowMs)} and has not been renewed`;
   if (node.Status.State !== 'ready') {
-    const Text =
-      'start the node, which renews the certificate; if the renewal is refused, join the node again';
+    const Text = 'start the node, which renews the certificate; if it stays down, run shoal doctor again';
     return [finding(where, what, { Text })];
   }
   const renew = remedies(

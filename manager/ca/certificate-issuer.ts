@@ -211,12 +211,26 @@ export class CertificateIssuer {
         authorizeReEnrolment(cluster, node, request, this.#options.clock.now(), this.#authority);
         return roleToCertify(node);
       },
-    );
+    ).catch(async (error: unknown) => {
+      const needed = isShoalError(error) && error.details.neededReturnWithin;
+      // The node must get the refusal even if it can't be recorded.
+      if (needed) await this.#recordLateReturn(nodeId, needed).catch(() => {});
+      throw error;
+    });
     this.#options.log.info(
       { nodeId, role },
       'a node with an expired or replaced certificate was re-enrolled',
     );
     return certificatePem;
+  }
+
+  /** Lets the list of problems say why the node stays down. */
+  async #recordLateReturn(nodeId: string, NeededReturnWithin: string): Promise<void> {
+    const node = this.#member(nodeId);
+    const record = node.Private.Certificate;
+    if (!record || record.NeededReturnWithin === NeededReturnWithin) return;
+    const Private = { ...node.Private, Certificate: { ...record, NeededReturnWithin } };
+    await this.#options.propose([{ op: 'update', kind: 'node', object: { ...node, Private } }]);
   }
 
   /**
@@ -226,7 +240,8 @@ export class CertificateIssuer {
   async onCertificateUsed(nodeId: string, digest: string): Promise<void> {
     for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
       try {
-        const object = this.#withoutEarlierKeys(this.#member(nodeId), digest);
+        const node = this.#member(nodeId);
+        const object = this.#withoutEarlierKeys(node, digest) ?? withoutLateReturn(node);
         if (object) await this.#options.propose([{ op: 'update', kind: 'node', object }]);
         return;
       } catch (error) {
@@ -401,4 +416,11 @@ function joiningRole(cluster: Cluster, token: string, isShoal: boolean): NodeRol
     );
   }
   return role;
+}
+
+/** A node that a wrong clock has kept out returns with its old certificate. Returns undefined if no refusal is recorded. */
+function withoutLateReturn(node: ClusterNode): ClusterNode | undefined {
+  if (!node.Private.Certificate?.NeededReturnWithin) return undefined;
+  const { NeededReturnWithin: _, ...Certificate } = node.Private.Certificate;
+  return { ...node, Private: { ...node.Private, Certificate } };
 }

@@ -74,7 +74,7 @@ export function readReturnWithinMs(labels: Labels): number {
 /**
  * Throws unless `node` may get a certificate for `request`:
  * - 'permission-denied': the old certificate is not accepted.
- * - 'unauthenticated': the old certificate expired too long ago.
+ * - 'unauthenticated': the old certificate expired too long ago. `details.neededReturnWithin` is a setting that would accept it.
  * - 'unavailable': the request may succeed on another manager, or later.
  */
 export function authorizeReEnrolment(
@@ -95,9 +95,14 @@ export function authorizeReEnrolment(
   if (now > endMs + withinMs) {
     requireValidClock(node, now);
     const ended = new Date(endMs).toISOString();
+    // The margin leaves the admin at least the default period to act.
+    const neededReturnWithin = formatDurationMs(
+      (Math.ceil((now - endMs) / defaultReturnWithinMs) + 1) * defaultReturnWithinMs,
+    );
     throw new ShoalError(
       'unauthenticated',
-      `the certificate of node ${node.ID} expired at ${ended}, and it can be renewed no later than ${formatDurationMs(withinMs)} after that (shoal swarm update --return-within). Check the node's clock; if the clock is right, ${joinAgain}`,
+      `the certificate of node ${node.ID} expired at ${ended}, and it can be renewed no later than ${formatDurationMs(withinMs)} after that. To let the node return with its volumes, run \`shoal swarm update --return-within ${neededReturnWithin}\` on a manager, and then \`systemctl restart shoald\` on the node. If that date has not passed yet, correct the clocks instead`,
+      { details: { neededReturnWithin } },
     );
   }
 }

@@ -67,8 +67,10 @@ export class HostCheckRun {
       RootExpiresMs: Date.parse(readCertificates(TLSInfo.TrustRoot)[0]!.validTo),
       HasCleanupPolicy: Object.values(cleanupPolicyOf(Spec)).some(Boolean),
       Hosts: nodes.map(({ ID, Private }) => {
+        // A refused renewal is in the list of problems instead.
+        const pem = Private.Certificate?.NeededReturnWithin ? undefined : Private.Certificate?.Pem;
         const host = {
-          ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(Private.Certificate?.Pem) }),
+          ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(pem) }),
           ...networks.resultOf(ID),
           Error: this.#errors.get(ID),
         };

@@ -30,6 +30,12 @@ export function isOurs({ Description }: ClusterNode): boolean {
 
 export function startRemedy(node: ClusterNode): Remedy {
   const Host = nodeName(node);
+  const needed = node.Private.Certificate?.NeededReturnWithin;
+  if (needed)
+    return {
+      Text: `unless ${Host} was stolen, allow its late return, and then restart its shoald`,
+      Command: `shoal swarm update --return-within ${needed}`,
+    };
   return {
     Text: `start the host ${Host} or, if only its daemon is stopped`,
     Command: `systemctl start ${node.ManagerStatus || isOurs(node) ? 'shoald' : 'docker'}`,

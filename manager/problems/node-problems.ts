@@ -65,6 +65,19 @@ function down({ node, reference }: NamedNode): Found {
       [{ Text: 'to remove it', Command: remove }],
       since,
     ];
+  if (Private.Certificate?.NeededReturnWithin) {
+    const restart = {
+      Text: 'then, to renew the certificate',
+      Command: 'systemctl restart shoald',
+      Host: nodeName(node),
+    };
+    return [
+      'node-down',
+      'it is down: the managers have refused to renew its certificate, which expired too long ago',
+      [startRemedy(node), restart, { Text: 'if it is gone', Command: remove }],
+      since,
+    ];
+  }
   // A daemon exits when it can't write, so its last report may have the cause.
   const [disk] = failuresOf(node, 'disk');
   const lastReport = disk ? `. Before that, it couldn’t write to ${disk.Detail}` : '';

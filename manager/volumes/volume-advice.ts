@@ -30,6 +30,7 @@ import {
 } from '../model/volumes/operations.ts';
 import { failingSteps } from '../model/volumes/pair-descriptions.ts';
 import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
+import { isRejoinedOwner } from '../model/volumes/rejoined-owner.ts';
 import { presentUsersOf, volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { moveTargets, placementRefusals } from './operations/move-targets.ts';
@@ -62,6 +63,11 @@ export function volumeAdviser(view: View): (name: string, state: VolumeState) =>
     const scene = { view, volume, name, reference, table };
     // A usable volume has a problem only when its node is drained.
     if (state === 'ready' || state === 'reserved') return afterDrain(scene);
+    const rejoined = nodesWithData(view, name).find((node) => isRejoinedOwner(view, volume, node));
+    if (rejoined) {
+      const Text = `the host ${nodeName(rejoined)} has joined again as a new node; to continue with the data that it has kept`;
+      return [assignment(scene, Text, rejoined)];
+    }
     const ways = presentUsersOf(view, name).length === 0 ? [removal(scene, state)] : withoutCopy(scene);
     return withCopy(scene, state, ways);
   };

@@ -192,6 +192,8 @@ export interface ClusterNode extends Meta<NodeId> {
       ReplacedDigests?: readonly string[];
       /** A lower bound for when the certificate was issued, in ms since the epoch. Set when the issuer's clock was behind. */
       IssuedAfter?: number;
+      /** Set when a renewal was refused because the node was off for too long: a value of `--return-within` that lets it return. */
+      NeededReturnWithin?: string;
     };
   };
 }

@@ -15,6 +15,7 @@ import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { problemsOfNodes } from '../cli/diagnosis/node-problems.ts';
 import { TestAuthority } from '../manager/ca/authority.ts';
 import { settle } from '../simulation/effects/clock.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
@@ -127,7 +128,7 @@ describe('a node whose certificate TLS rejects', () => {
 
   it('is rejected after the cluster’s time limit, with a message that says what to do', async () => {
     await within('1h');
-    await enter(agent());
+    const { nodeId } = (await enter(agent())).certificate;
     await later(3 * hourMs + 1_000);
     const identity = away();
     await identity.load();
@@ -136,9 +137,27 @@ describe('a node whose certificate TLS rejects', () => {
     await waitFor(() => shutOut.length > 0, 'the refusal');
     assert.match(
       shutOut[0]!.message,
-      /expired at 20.*no later than 1h after that.*--return-within.*swarm leave --force.*`shoal swarm join`/,
+      /expired at 20.*no later than 1h after that.*--return-within 1440h`.*systemctl restart shoald/,
     );
     assert.equal(authority.clock.nextDueMs(), undefined, 'it tries no more');
+
+    const problem = () => {
+      const node = authority.node(nodeId);
+      const down = { ...node, Status: { ...node.Status, State: 'down' as const } };
+      return problemsOfNodes([down], authority.clock.now()).find(({ Kind }) => Kind === 'node-down')!;
+    };
+    assert.match(problem().Cause, /refused to renew its certificate/);
+    assert.deepEqual(
+      problem()
+        .Advice.slice(0, 2)
+        .map(({ Command }) => Command),
+      ['shoal swarm update --return-within 1440h', 'systemctl restart shoald'],
+    );
+    await within('1440h');
+    const back = away();
+    await back.load();
+    await back.renew();
+    assert.doesNotMatch(problem().Cause, /refused/);
   });
 
   it('is rejected when its node was removed', async () => {

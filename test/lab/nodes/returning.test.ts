@@ -105,7 +105,7 @@ describe('lab: nodes that are offline when certificates expire', () => {
     await waitForRunning(manager, 'web', 3);
   });
 
-  it('a node that was offline for longer than the cluster allows is refused with the reason, and can join again', async () => {
+  it('a node that was offline for longer than the cluster allows is refused with the reason, and can still return', async () => {
     await manager.shoal('swarm', 'update', '--return-within', '30m');
     await Promise.all([...managers, worker].map((host) => host.killShoald()));
     await Promise.all(managers.map((host) => startAt(host, '+5h')));
@@ -115,9 +115,12 @@ describe('lab: nodes that are offline when certificates expire', () => {
       const swarm = await swarmOf(worker);
       return swarm.LocalNodeState === 'error' && swarm.Error;
     });
-    assert.match(told, /expired at .*no later than 30m after that.*swarm leave --force.*shoal swarm join/);
-    await worker.shoal('swarm', 'leave', '--force');
-    await join(worker, 'worker');
+    const [, needed] = /expired at .*no later than 30m after that.*--return-within (\w+)`/.exec(told) ?? [];
+    assert.ok(needed, told);
+    await manager.shoal('swarm', 'update', '--return-within', needed);
+    await worker.killShoald();
+    await startAt(worker, '+5h');
+    await allReady('h1', 'h2', 'h3', 'h4');
     await waitForRunning(manager, 'web', 3);
   });
 });

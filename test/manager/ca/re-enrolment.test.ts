@@ -86,7 +86,7 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(cluster, known, bring(last, requestPem), endMs + 31 * dayMs),
       'unauthenticated',
-      /expired at 2026-04-01T00:00:02\.000Z.*no later than 720h.*`shoal swarm join`/,
+      /expired at 2026-04-01T00:00:02\.000Z.*no later than 720h.*--return-within 2160h`/,
     );
     refuses(
       () => authorizeReEnrolment(cluster, known, bring(last, requestPem, former.identity.keyPem), startMs),

@@ -9,6 +9,7 @@ import { problemsOf } from '../../../manager/problems/problems.ts';
 import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import type { Remedy } from '../../../proto/api/problems.ts';
 import type { Snapshot } from '../../../proto/backup/snapshot-tags.ts';
+import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../proto/problems/remedies.ts';
@@ -91,6 +92,22 @@ describe('the advice for a volume’s problem', function () {
       { Text: 'to discard all its data and start empty', Command: 'shoal volume assign orders h3 --empty' },
     ]);
     await run(ways()[0]);
+    assert.equal(problem(), undefined);
+  });
+
+  it('offers the data of a host that has joined again as a new node, without speaking of a loss', async () => {
+    await cluster.create('db', ['orders']);
+    const former = cluster.node('h1');
+    cluster.markDown('h1');
+    const ID = newId<NodeId>(cluster.host.random);
+    cluster.host.apply([{ op: 'create', kind: 'node', object: { ...former, ID } }]);
+    const [remedy, ...others] = problem()!.Advice;
+    assert.match(
+      remedy!.Text,
+      /h1 has joined again as a new node; to continue with the data that it has kept/,
+    );
+    assert.deepEqual([remedy!.Command, others], [`shoal volume assign orders ${ID}`, []]);
+    await run(remedy);
     assert.equal(problem(), undefined);
   });
 
