@@ -10,7 +10,7 @@ import { print, printNote } from '../../output/output.ts';
 import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { estimatedSize, readArchive, writeArchive } from './local-archive.ts';
 import { followOperation } from './operation-progress.ts';
-import { waitForServices } from './restarted-services.ts';
+import { RestartedServices } from './restarted-services.ts';
 import { volumePath } from './volume-requests.ts';
 
 interface ImportFlags extends WaitFlags {
@@ -43,8 +43,9 @@ export function addImport(volume: Command, context: Context): void {
     )
     .option('-q, --quiet', 'suppress progress output')
     .action(async (name: string, path: string, flags: ImportFlags) => {
+      const services = await RestartedServices.of(context, name);
       print(await importVolume(context, name, path, flags));
-      if (!flags.detach) await waitForServices(context, [name], flags);
+      if (!flags.detach) await services.requireRunning([name], flags);
     });
 }
 
@@ -88,10 +89,12 @@ export function addExport(volume: Command, context: Context): void {
     .option('-q, --quiet', 'suppress progress output')
     .action(async (name: string, path: string, flags: ExportFlags) => {
       const line = progressLine(context, flags);
+      const services = flags.stop ? await RestartedServices.of(context, name) : undefined;
       await writeArchive(path, async () =>
         counted(await download(context, name, flags), `receiving ${name}`, line),
       ).finally(() => line.clear());
       if (path !== '-') print(`Volume ${name} is exported to ${path}.`);
+      if (services?.didAnyRun) await services.requireRunning([name], flags);
     });
 }
 

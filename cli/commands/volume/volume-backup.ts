@@ -6,6 +6,7 @@ import type {
   RestoreVolumeRequest,
   RestoreVolumeResponse,
 } from '../../../proto/api/backups.ts';
+import type { OtherCopy } from '../../../proto/api/volumes.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
@@ -23,7 +24,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../.
 import { progressLine } from '../../output/progress-line.ts';
 import { type CheckFlags, checkOf, reportCheck, warnOfDamage, withCheckFlags } from './backup-checks.ts';
 import { followOperation, waitForOutcome } from './operation-progress.ts';
-import { waitForServices } from './restarted-services.ts';
+import { RestartedServices } from './restarted-services.ts';
 import { getOtherCopies, getVolume, volumePath } from './volume-requests.ts';
 
 interface RestoreFlags extends WaitFlags {
@@ -130,6 +131,7 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       ({ Status, Path }) => Status === 'old' && Path,
     );
   const earlier = await oldDirectories();
+  const services = await RestartedServices.of(context, flags.as ?? name);
   const { ID, Volumes, Node, Snapshot, LeftOut, IsLoaded } = await client.post<RestoreVolumeResponse>(
     `${volumePath(name)}/restore`,
     request,
@@ -148,12 +150,25 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
   }
-  if (!flags.detach) await waitForServices(context, Volumes, flags);
-  if (!Volumes.some(isDirectoryName)) return;
-  if (flags.detach || !earlier)
-    return printNote('If a directory had files, they are kept in PATH.old-DATE-TIME until you delete them.');
-  for (const copy of (await oldDirectories()) ?? []) {
-    if (copy.Node === Node && !earlier.some((one) => one.Node === Node && one.Path === copy.Path))
-      printNote(`The replaced files are kept in ${copy.Path} on node ${Node} until you delete them.`);
+  if (Volumes.some(isDirectoryName)) {
+    const later = flags.detach ? undefined : await oldDirectories();
+    printReplacedDirectories(Node, earlier, later);
+  }
+  if (!flags.detach) await services.requireRunning(Volumes, flags);
+}
+
+/** Takes the old directories from before and after a restore, as far as they are known. */
+function printReplacedDirectories(
+  node: string,
+  earlier?: readonly OtherCopy[],
+  later?: readonly OtherCopy[],
+): void {
+  if (!earlier || !later) {
+    printNote('If a directory had files, they are kept in PATH.old-DATE-TIME until you delete them.');
+    return;
+  }
+  for (const { Node, Path } of later) {
+    if (Node === node && !earlier.some((known) => known.Node === node && known.Path === Path))
+      printNote(`The replaced files are kept in ${Path} on node ${node} until you delete them.`);
   }
 }

@@ -7,6 +7,7 @@ import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach, removeCommand } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
+import { RestartedServices } from './restarted-services.ts';
 import { removeCopy, volumePath } from './volume-requests.ts';
 
 export function addAssign(volume: Command, context: Context): void {
@@ -18,6 +19,7 @@ export function addAssign(volume: Command, context: Context): void {
     .option('--empty', 'start without data on a node that has no copy')
     .action(async (name: string, node: string, flags: { empty?: boolean }) => {
       const body: AssignRequest = { Node: node, Empty: flags.empty === true };
+      const services = await RestartedServices.of(context, name);
       const { Name, Node, IsChanged, GivenUp, Warnings } = await retryOnConflict(() =>
         context.client().post<AssignResponse>(`${volumePath(name)}/assign`, body),
       );
@@ -28,6 +30,7 @@ export function addAssign(volume: Command, context: Context): void {
         );
       }
       for (const warning of Warnings) printNote(`Warning: ${warning}`);
+      if (IsChanged && services.didAnyRun) await services.requireRunning([Name], {});
     });
 }
 

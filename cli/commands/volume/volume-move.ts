@@ -11,7 +11,7 @@ import { type Context, collect, type WaitFlags, waitOptions } from '../../client
 import { print, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
 import { followOperation, waitForOutcome } from './operation-progress.ts';
-import { waitForServices } from './restarted-services.ts';
+import { RestartedServices } from './restarted-services.ts';
 import { getVolumes, volumePath } from './volume-requests.ts';
 
 interface MoveFlags extends WaitFlags {
@@ -36,6 +36,7 @@ export function addMove(volume: Command, context: Context): void {
       collect,
     )
     .action(async (name: string, Node: string, flags: MoveFlags) => {
+      const services = await RestartedServices.of(context, name);
       const started = await startMove(context, name, {
         Node,
         Force: flags.force === true,
@@ -45,14 +46,8 @@ export function addMove(volume: Command, context: Context): void {
       if (flags.detach) return print(`${subject(started)} being moved to node ${started.Node}.`);
       await follow(context, started, flags);
       print(`${subject(started)} now on node ${started.Node}.`);
-      await waitForServices(context, started.Volumes, flags);
-      if (flags.quiet || started.IsSwap) return;
-      if (started.Volumes.some((one) => !isSlotPin(one) && !isDirectoryName(one)))
-        printNote('The previous node keeps the data as an old copy for a week.');
-      for (const path of started.Paths ?? [])
-        printNote(
-          `The previous node keeps ${path}, which is no longer used. Delete it there when you don't need it.`,
-        );
+      if (!flags.quiet && !started.IsSwap) printWhatStays(started);
+      await services.requireRunning(started.Volumes, flags);
     });
   volume
     .command('cancel')
@@ -71,6 +66,15 @@ export function addMove(volume: Command, context: Context): void {
       );
       print(name);
     });
+}
+
+function printWhatStays({ Volumes, Paths = [] }: StartedOperation): void {
+  if (Volumes.some((name) => !isSlotPin(name) && !isDirectoryName(name)))
+    printNote('The previous node keeps the data as an old copy for a week.');
+  for (const path of Paths)
+    printNote(
+      `The previous node keeps ${path}, which is no longer used. Delete it there when you don't need it.`,
+    );
 }
 
 function startMove(context: Context, name: string, request: MoveRequest): Promise<StartedOperation> {
@@ -109,11 +113,13 @@ export async function moveVolumesAway(context: Context, nodeId: string): Promise
       const moved = new Set<string>();
       for (const { name, target } of moves) {
         if (moved.has(name)) continue;
+        const services = await RestartedServices.of(context, name);
         const started = await startMove(context, name, { Node: target });
         for (const volume of started.Volumes) moved.add(volume);
         if (started.ID === '') continue;
         await follow(context, started, {});
         printNote(`${subject(started)} now on node ${started.Node}.`);
+        await services.requireRunning(started.Volumes, {});
       }
     }
   } catch (cause) {

@@ -10,7 +10,7 @@ import { type Context, type WaitFlags, waitOptions } from '../../client/command-
 import { print, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
 import { followOperation } from './operation-progress.ts';
-import { waitForServices } from './restarted-services.ts';
+import { RestartedServices } from './restarted-services.ts';
 import { getVolume, volumePath } from './volume-requests.ts';
 
 const pollMs = 300;
@@ -26,6 +26,7 @@ export function addUpdate(volume: Command, context: Context): void {
     .addOption(new Option('--copies <number>', 'number of copies').choices(['1', '2']).makeOptionMandatory())
     .action(async (name: string, flags: WaitFlags & { copies: string }) => {
       const Copies = Number(flags.copies);
+      const services = await RestartedServices.of(context, name);
       const { ID, Volumes, Node } = await context
         .client()
         .post<StartedOperation>(`${volumePath(name)}/update`, { Copies });
@@ -36,7 +37,7 @@ export function addUpdate(volume: Command, context: Context): void {
           ID ? `${subject('is', 'are')} being converted.` : `${subject('needs', 'need')} no conversion.`,
         );
       if (ID) await followOperation(context, Volumes[0]!, ID, progressLine(context, flags));
-      if (ID) await waitForServices(context, Volumes, flags);
+      if (ID) await services.requireRunning(Volumes, flags);
       const copied: InspectedVolume[] = [];
       if (Copies === 2) {
         for (const one of Volumes) await waitForSecondCopy(context, one, flags);

@@ -1,4 +1,4 @@
-/** Tests how `volume move` and `volume import` wait for the volume's services to start after the data is transferred. */
+/** Tests how commands that stop a volume's services wait for them to run again. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { Task } from '../../../../proto/objects/objects.ts';
@@ -29,10 +29,14 @@ describe('the services of a moved or imported volume', function () {
     return task;
   }
 
-  async function heldUntilRead(): Promise<Task> {
-    const task = await heldTask();
+  async function untilRead(): Promise<void> {
     const { barriers } = cluster.host;
     await waitFor(() => cluster.host.barriers > barriers + 10, 25_000, 'the client to read the tasks');
+  }
+
+  async function heldUntilRead(): Promise<Task> {
+    const task = await heldTask();
+    await untilRead();
     return task;
   }
 
@@ -40,20 +44,46 @@ describe('the services of a moved or imported volume', function () {
     const moved = cluster.shoal('volume', 'move', 'data', 'n2');
     cluster.world.report((await heldUntilRead()).ID, 'running');
     const { status, stderr } = await moved;
-    assert.match(stderr, /waiting for service db to start\nThe previous node/);
+    assert.match(stderr, /The previous node .*\nwaiting for service db to start\n$/);
     assert.equal(status, 0);
   });
 
-  it('the command names a failing service with the reason, and the import still succeeds', async () => {
-    await cluster.shoal('volume', 'export', '--live', 'data', archive);
-    const imported = cluster.shoal('volume', 'import', '--force', 'data', archive);
-    cluster.world.end(await heldUntilRead(), 'failed', 'exit 3');
-    const { status, stderr } = await imported;
-    assert.match(stderr, /Service db is not running: exit 3. See "shoal service why db"/);
-    assert.equal(status, 0);
+  const commands: Record<string, () => string[]> = {
+    'an import': () => ['volume', 'import', '--force', 'data', archive],
+    'a move': () => ['volume', 'move', 'data', 'n2'],
+    'an export with --stop': () => [
+      'volume',
+      'export',
+      '--stop',
+      'data',
+      join(cluster.folder, 'stopped.tar'),
+    ],
+    'a drain': () => ['node', 'drain', '--move-volumes', 'n1'],
+  };
+  for (const [what, words] of Object.entries(commands)) {
+    it(`${what} fails, and names the service that it leaves down`, async () => {
+      await cluster.shoal('volume', 'export', '--live', 'data', archive);
+      const result = cluster.shoal(...words());
+      cluster.world.end(await heldUntilRead(), 'failed', 'exit 3');
+      const { status, stderr } = await result;
+      assert.match(
+        stderr,
+        /has succeeded, .*\nService db is not running: exit 3. See "shoal service why db"/,
+      );
+      assert.equal(status, 1);
+    });
+  }
+
+  it('the command fails if a task exits right after its start', async () => {
+    const moved = cluster.shoal('volume', 'move', 'data', 'n2');
+    const { ID } = await heldUntilRead();
+    cluster.world.report(ID, 'running');
+    await untilRead();
+    cluster.world.end(cluster.world.store.get('task', ID)!, 'failed', 'exit 3');
+    assert.equal((await moved).status, 1);
   });
 
-  it('the command does not wait with --detach, for a drained node, or for a service without replicas', async () => {
+  it('the command succeeds at once with --detach, on a node that was drained before, and for a service without replicas', async () => {
     await cluster.shoal('volume', 'export', '--live', 'data', archive);
     const notes = async (...flags: string[]) => {
       const { status, stderr } = await cluster.shoal('volume', 'import', '-qf', ...flags, 'data', archive);
