@@ -165,6 +165,8 @@ export interface OtherCopy extends Omit<ListedCopy, 'Status'> {
   readonly Status: 'outdated' | 'unknown' | 'old' | 'removed' | 'in-use' | 'unused';
   /** Whether the user may need this copy, because the volume's current data is lost or is on a node that is down. */
   readonly IsLastResort: boolean;
+  /** Whether this is the data of the volume's own host, which has joined again as a new node. */
+  readonly IsRejoined?: true;
   /** When an old copy expires, RFC 3339. The old copy of a directory stays until the user deletes it. */
   readonly KeptUntil?: string;
 }

@@ -45,15 +45,26 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
   return rows.length === 0 ? '' : renderList(rows, columns, ({ Name }) => Name, {});
 }
 
-function descriptionOf({ Status, KeptUntil }: OtherCopy): string {
+function descriptionOf({ Status, KeptUntil, IsRejoined }: OtherCopy): string {
+  if (IsRejoined) return 'data of a host that joined again';
   if (Status === 'old')
     return KeptUntil ? `old copy, kept until ${KeptUntil.slice(0, 10)}` : 'old copy of a directory';
   if (Status === 'removed') return 'copy of a removed volume';
   return Status === 'unused' ? 'mounted by no service' : `${Status} copy`;
 }
 
-function removalOf({ Name, Node, IsNodeDown, IsLastResort, Path, Status }: OtherCopy): string {
+function removalOf({
+  Name,
+  Node,
+  NodeID,
+  IsNodeDown,
+  IsLastResort,
+  IsRejoined,
+  Path,
+  Status,
+}: OtherCopy): string {
   if (IsNodeDown) return `(node ${Node} is down)`;
+  if (IsRejoined) return `(keep it; to use it: shoal volume assign ${Name} ${NodeID})`;
   if (IsLastResort) return '(keep it: the current data is not available)';
   if (!Path) return `shoal volume rm --node ${Node} ${Name}`;
   // If the nodes share this path, the apparent copy is really the current data.

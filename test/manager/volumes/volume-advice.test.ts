@@ -17,6 +17,7 @@ import { directoryName, projectServiceLabel } from '../../../proto/syntax/host-d
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import { oldCopyName } from '../../../proto/volumes/copy-names.ts';
 import { waitFor } from '../../agent/wait.ts';
+import { runShoal } from '../../cli/clusters/daemon.ts';
 import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
 import { base64, succeeds } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
@@ -107,6 +108,8 @@ describe('the advice for a volume’s problem', function () {
       /h1 has joined again as a new node; to continue with the data that it has kept/,
     );
     assert.deepEqual([remedy!.Command, others], [`shoal volume assign orders ${ID}`, []]);
+    const listed = await runShoal(['-H', `unix://${cluster.api.socketPath}`, 'volume', 'ls']);
+    assert.match(listed.stdout + listed.stderr, new RegExp(`host that joined again .*assign orders ${ID}`));
     await run(remedy);
     assert.equal(problem(), undefined);
   });

@@ -13,6 +13,7 @@ import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, isRemovedCopy, mayHoldData } from '../../../model/volumes/copies.ts';
 import { isMember } from '../../../model/volumes/pairs.ts';
+import { isRejoinedOwner } from '../../../model/volumes/rejoined-owner.ts';
 import { boundUsersOf, presentUsersOf } from '../../../model/volumes/users.ts';
 
 /** Volumes that neither the cluster nor a stack created belong to the user, and are omitted. */
@@ -47,6 +48,7 @@ export function otherCopy(view: View, node: ClusterNode, copy: VolumeCopy): Othe
     IsNodeDown: node.Status.State === 'down',
     Status,
     IsLastResort: Status !== 'removed' && lacksCurrentData(view, volume),
+    ...(volume?.Spec.Name === Name && isRejoinedOwner(view, volume, node) && { IsRejoined: true }),
     ...(retiredAt !== undefined && { KeptUntil: new Date(retiredAt + oldCopyKeptMs).toISOString() }),
   };
 }
