@@ -1,8 +1,9 @@
 /** Describes a conflict over a volume's options, and writes the commands that end it. Pure. */
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import { type Mount, type Service, stackLabel } from '../../../proto/objects/objects.ts';
-import { hashOf } from '../../../proto/syntax/host-directory.ts';
+import type { Mount, Service } from '../../../proto/objects/objects.ts';
+import { hostPathOf } from '../../../proto/options/volume-mounts.ts';
+import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { isLocalDriver } from '../../../proto/volumes/volume-options.ts';
@@ -43,9 +44,11 @@ export function conflictRemedies(view: View, conflict: OptionConflict): Remedy[]
     .map((key) => `, with the option ${key} in the variable ${variableOf(key)}`)
     .join('');
   const then = steps.removesServices ? ' before you deploy again' : '';
+  // `compose up` finds the node that has a directory's data by itself.
+  const needsNode = then && hostPathOf(mount) && !isOfProject(conflict.service.Spec.Labels);
   return [
     ...sources.map((node) => ({
-      Text: `to stop its services and move the data of ${node} to the new, empty place${then}${variables}`,
+      Text: `to stop its services and move the data of ${node} to the new, empty place${then}${needsNode ? ' with a constraint for that node' : ''}${variables}`,
       Command: steps.move(node),
     })),
     {
@@ -110,7 +113,12 @@ class Steps {
             `shoal volume rm ${next}`,
           ]
         : [`shoal volume rm --node ${node} ${next}`];
-    return this.#around(node, [copy, `shoal service rm ${job}`], finish);
+    const path = hostPathOf(mount);
+    // The job's record of the directory is missing on a network file system.
+    if (path) finish.push(`{ shoal volume rm ${serviceDirectoryName(job, path)} >/dev/null 2>&1 || true; }`);
+    // Other nodes may have an empty directory at that path.
+    const placement = path ? ` --constraint-add node.id==${id}` : '';
+    return this.#around(node, [copy, `shoal service rm ${job}`], finish, placement);
   }
 
   leave(): string {
@@ -120,7 +128,7 @@ class Steps {
   }
 
   /** Stops the services, runs `before`, removes the volume, runs `after`, and starts the services that were kept. */
-  #around(node: string, before: readonly string[], after: readonly string[]): string {
+  #around(node: string, before: readonly string[], after: readonly string[], placement = ''): string {
     const { name, mount: wanted } = this.#conflict;
     const kept = this.#users.filter(({ service }) => isKept(service));
     const removed = this.#users.filter(({ service }) => !isKept(service));
@@ -151,15 +159,15 @@ class Steps {
           ...mount,
           VolumeOptions: { ...others, ...(DriverConfig && { DriverConfig }) },
         });
-        return `${update} --mount-add ${flag} --replicas ${Spec.Mode.Replicated?.Replicas || Number(isRetry)} ${Spec.Name}`;
+        return `${update} --mount-add ${flag}${placement} --replicas ${Spec.Mode.Replicated?.Replicas || Number(isRetry)} ${Spec.Name}`;
       }),
     ].join(' && ');
   }
 }
 
-/** No service may mount a volume that is removed. A stack's file brings its services back, and other services only lose the mount for a while. */
+/** No service may mount a volume that is removed. `compose up` brings a project's services back, and other services only lose the mount for a while. */
 function isKept({ Spec }: Service): boolean {
-  return Spec.Mode.Replicated !== undefined && !(stackLabel in Spec.Labels);
+  return Spec.Mode.Replicated !== undefined && !isOfProject(Spec.Labels);
 }
 
 function jobName(volume: string): string {

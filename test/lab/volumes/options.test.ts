@@ -145,6 +145,8 @@ describe('lab: options of volumes, and prunes', () => {
     await shell((await problemOf('single'))!.Advice[0]!.Command!);
     await inTask('single', 'echo more >> /data/rows');
     safety.equal(fileIn('single-disk'), 'single\nmore');
+    assert.match(await shell('shoal service inspect single'), /node\.id==/);
+    assert.doesNotMatch(await shell('shoal volume ls -q'), /^copy-/m);
   });
 
   it('a change of options is refused, and the command in the refusal moves the data', async () => {
