@@ -156,10 +156,12 @@ export class TransferCluster {
     writeFileSync(this.source.engine.path('data', 'payload'), payload);
     await this.report(this.source);
     await this.#listen();
+    const isOfDb = ({ RevisionID }: Task) => world.store.get('revision', RevisionID)?.Spec.Name === 'db';
     world.store.onCommit((commit) => {
       // A task writes once more when it is told to stop.
       for (const event of commit.kind === 'changed' ? commit.events : [])
-        if (event.kind === 'task' && event.previous?.Status.State === 'running') this.#write(event.object);
+        if (event.kind === 'task' && event.previous?.Status.State === 'running' && isOfDb(event.object))
+          this.#write(event.object);
     });
     world.settle();
     this.#ticker = setInterval(() => {
