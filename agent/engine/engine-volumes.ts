@@ -8,6 +8,8 @@ export interface EngineVolume {
   readonly labels: Readonly<Record<string, string>>;
   /** Whether the volume uses a driver other than `local`, or mounts another file system. It then has no `directory` or `marker`. */
   readonly isExternal: boolean;
+  /** Set when an external volume mounts a directory or a device of this host. */
+  readonly isOnNode?: true;
   /** The hash of the options, if the driver is `local` and the volume has any. */
   readonly optionsHash?: string;
   /**

@@ -154,6 +154,7 @@ export function copyOf({
   name,
   labels,
   isExternal,
+  isOnNode,
   optionsHash,
   marker,
   hostPath,
@@ -163,6 +164,7 @@ export function copyOf({
   return {
     Name: name,
     ...(isExternal && { IsExternal: true }),
+    ...(isOnNode && { IsOnNode: true }),
     ...(optionsHash && { Options: optionsHash }),
     ...(Stack && { Stack }),
     ...(marker && { Marker: marker }),

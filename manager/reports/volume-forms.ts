@@ -71,6 +71,7 @@ const copy = message<VolumeInventoryEntry>({
   stack: text(maxWordLength),
   path,
   is_file: anyValue,
+  is_on_node: anyValue,
   former_marker_id: word,
   former_marker_generation: anyValue,
   mirror: json(mirror, 16_384),

@@ -16,6 +16,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
       ...(mirror && { Mirror: JSON.parse(mirror) }),
       ...(path ? { Path: path } : is_external && { IsExternal: true }),
       ...(path && entry.is_file && { IsFile: true }),
+      ...(entry.is_on_node && { IsOnNode: true }),
       ...(options && { Options: options }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id && { Marker: { ID: asId<VolumeId>(id), Generation } }),

@@ -17,7 +17,7 @@ import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, isDumped, volumesSavedWith } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { copyOn, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
+import { copyOn, isSingleFile, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
 import { reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
 import { candidatesFor } from '../model/volumes/location.ts';
 import {
@@ -108,6 +108,7 @@ function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   if (volumes.some((one) => one.Operation || (hasData(one) && refusalOfSource(view, one)))) return [activate];
   // No move is offered, because moving a pinned slot would leave the files of its bind mounts behind.
   if (!volumes.every(hasData) && reasonToStay(view, volumes)) return [activate];
+  if (volumes.some(({ Spec }) => isSingleFile(view, Spec.Name))) return [activate];
   const targets = moveTargets(view, volumes, false, table).filter(({ refusal }) => !refusal);
   const nodes = targets.map(({ node }) => node);
   const [target] = byPreference(view, volume, nodes);

@@ -23,6 +23,7 @@ import type {
 import type { ComponentOptions } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
+import { mountsAround } from '../model/volumes/backup-policy.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import {
   copyOn,
@@ -200,13 +201,14 @@ export class VolumeHosts {
       const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
       if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
       if (pin && !examinesPaths(node)) return;
-      const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
+      const service = store.get('service', task.ServiceID);
+      const stack = service?.Spec.Labels[stackLabel];
       const labels = stack ? { [stackLabel]: stack } : {};
       this.request(node.ID, 'add-directory', {
         name,
         path,
         labels,
-        mayBeFile: true,
+        mayBeFile: service && mountsAround(service, path).length === 0,
         mayBeShared: pin !== undefined,
       }).catch((error: unknown) =>
         log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),

@@ -167,6 +167,8 @@ export interface VolumeCopy {
   Name: string;
   /** Set when the data is stored elsewhere: the driver is not `local`, or the options name something like an NFS server. */
   IsExternal?: true;
+  /** Set when the options of an external volume name a directory or a device of the node. Agents of 0.6.0 don't report it. */
+  IsOnNode?: true;
   /** The hash of the options, if the driver is `local` and the volume has any. Agents of 0.6.0 don't report it. */
   Options?: string;
   /** The host directory that the volume's name refers to. */

@@ -124,6 +124,11 @@ export function isLocalVolume(driver: string | undefined, options: Labels): bool
   return (!driver || driver === 'local') && Object.keys(options).every((option) => option === 'size');
 }
 
+/** Whether the options mount a directory or a device of the node. NFS has devices such as `:/data`, and CIFS `//server/data`. */
+export function mountsLocalDevice(driver: string | undefined, { device = '' }: Labels): boolean {
+  return isLocalVolume(driver, {}) && /^\/(?!\/)/.test(device);
+}
+
 /** Matches the host paths that hold no application data. */
 const systemPath = /^\/(dev|proc|sys|run|var\/run|etc\/(localtime|timezone))(\/|$)|\.sock$/;
 

@@ -11,12 +11,13 @@ export function wireInventory(copies: readonly VolumeCopy[], freeBytes?: number)
   return {
     ...(freeBytes !== undefined && { disk: { free_bytes: freeBytes } }),
     volumes: copies.map(
-      ({ Name, IsExternal, Options, Stack, Marker, FormerMarker, Path, IsFile, Mirror }) => ({
+      ({ Name, IsExternal, Options, Stack, Marker, FormerMarker, Path, IsFile, IsOnNode, Mirror }) => ({
         name: Name,
         ...(Mirror && { mirror: JSON.stringify(Mirror) }),
         ...(IsExternal && { is_external: true }),
         ...(Path && { is_external: true, path: Path }),
         ...(IsFile && { is_file: true }),
+        ...(IsOnNode && { is_on_node: true }),
         ...(Options && { options: Options }),
         ...(Stack && { stack: Stack }),
         ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),

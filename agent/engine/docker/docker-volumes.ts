@@ -4,7 +4,7 @@ import { statfs } from 'node:fs/promises';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
-import { boundPathOf, isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { boundPathOf, isLocalVolume, mountsLocalDevice } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
@@ -190,12 +190,14 @@ export class DockerVolumes implements EngineVolumes {
     const isExternal = !isLocalVolume(Driver, Options ?? {});
     const optionsHash = isLocalDriver(Driver) ? hashOfOptions(Driver, Options ?? {}) : undefined;
     const boundPath = boundPathOf(Driver, Options ?? {});
+    const isOnNode = mountsLocalDevice(Driver, Options ?? {});
     const volume = {
       name: Name,
       labels: Labels ?? {},
       isExternal,
       ...(optionsHash && { optionsHash }),
       ...(boundPath && { boundPath }),
+      ...(isOnNode && { isOnNode }),
     };
     if (Options?.o === 'bind') return { ...volume, mountPoint: Mountpoint };
     if (isExternal || !this.#isOnThisHost || !(await isDataDirectory(Mountpoint))) return volume;

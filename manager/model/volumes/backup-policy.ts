@@ -17,14 +17,16 @@ import {
   includesTarget,
   isExcluded,
   isSlotPin,
+  type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isWithin } from '../../../proto/syntax/host-directory.ts';
 import type { Change } from '../change.ts';
 import { requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { copyOn, nodesWithData } from './copies.ts';
+import { isSingleFile } from './copies.ts';
 import { withOperation } from './operations.ts';
 import { boundUsersOf, usersOf, type VolumeUser, volumesPlacedWith } from './users.ts';
 
@@ -170,6 +172,18 @@ export function dataMountsOf({ TaskTemplate }: ServiceSpec, imageVolumes: readon
   ];
 }
 
+/** Returns the service's directories that are saved and contain `path`. A file in such a directory needs no record, which would keep the directory from moving. */
+export function mountsAround({ ID, Spec }: Service, path: string): VolumeMount[] {
+  return volumeMountsOf(Spec, ID).filter(
+    (mount) =>
+      mount.path &&
+      mount.path !== path &&
+      isWithin(mount.path, path) &&
+      mount.isWritable &&
+      !isExcluded(Spec, mount.target),
+  );
+}
+
 /**
  * Whether a service's dump stands for the whole volume, so that its files are not saved. Without the label, even an excluded mount leaves that open,
  * because it may be the database.
@@ -181,7 +195,7 @@ export function isDumped(
   imageVolumes?: readonly string[],
 ): boolean {
   const user = usersOf(view, name).find(({ service }) => service.ID === ID);
-  if (!user || nodesWithData(view, name).some((node) => copyOn(node, name)?.IsFile)) return false;
+  if (!user || isSingleFile(view, name)) return false;
   const written = dataMountsOf(Spec, imageVolumes).filter(({ ReadOnly }) => !ReadOnly);
   const named = serviceOption(Spec.Labels, 'backup.dumpOf');
   const targets = volumeMountsOf(Spec, ID)

@@ -28,6 +28,11 @@ export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
 }
 
+/** Whether the name stands for a single file on a host. */
+export function isSingleFile(view: View, name: string): boolean {
+  return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsFile);
+}
+
 /** Whether a copy may hold data. A copy that was created for a task that never started holds none. */
 export function mayHoldData(copy: VolumeCopy | undefined): copy is VolumeCopy {
   return copy !== undefined && copy.Marker?.Generation !== 0;

@@ -25,7 +25,7 @@ import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
-import { damageOf, isExternal, ownerName } from './copies.ts';
+import { damageOf, isExternal, isSingleFile, ownerName } from './copies.ts';
 import { pathTieOf } from './rules.ts';
 import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf, volumeEviction } from './users.ts';
 
@@ -97,6 +97,8 @@ export function pathsOf(view: View, { ID, Spec }: Service): string[] {
 
 /** Returns why a drain leaves this group of volumes on its node, as text that follows "because"; undefined if the drain moves it. */
 export function reasonToStay(view: View, volumes: readonly Volume[]): string | undefined {
+  const file = volumes.find(({ Spec }) => isSingleFile(view, Spec.Name));
+  if (file) return `the single file ${file.Path} can't be moved`;
   const directory = volumes.find(({ Path }) => Path);
   if (directory)
     return `a drain does not move the directory ${directory.Path}. To move it: shoal volume move ${directory.Spec.Name} NODE`;

@@ -8,15 +8,15 @@ import { matchesConstraints, parseConstraints } from '../../../proto/options/pla
 import {
   hostPathOf,
   isExcluded,
-  isLocalVolume,
+  mountsLocalDevice,
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { type Disagreement, dataMountsOf, scheduleOfLabels } from './backup-policy.ts';
+import { type Disagreement, dataMountsOf, mountsAround, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
-import { isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
+import { copyOn, isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
 import { unrecordedPaths, writtenPaths } from './directories.ts';
 import { isSingle } from './rules.ts';
 
@@ -105,11 +105,12 @@ function volumeMountOf(view: View, { ID, Spec }: Service, { Target }: Mount): Vo
 function isOnServer(view: View, service: Service, mount: Mount): boolean {
   const named = volumeMountOf(view, service, mount);
   if (!named || volumeNamed(view, named.nameIn(1))) return false;
-  if (named.isLocal || named.isBind) return isExternal(view, named.nameIn(1));
-  const { Name: driver, Options: { device = '' } = {} } = mount.VolumeOptions?.DriverConfig ?? {};
-  // NFS has devices such as ":/data", and CIFS "//server/data".
-  const isOnDisk = isLocalVolume(driver, {}) && /^\/(?!\/)/.test(device);
-  return !isOnDisk && !isStoredOnNodes(view, named.nameIn(1));
+  const name = named.nameIn(1);
+  // A volume that was created by hand has options that the spec doesn't show.
+  if (view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsOnNode)) return false;
+  if (named.isLocal || named.isBind) return isExternal(view, name);
+  const { Name: driver, Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
+  return !mountsLocalDevice(driver, Options) && !isStoredOnNodes(view, name);
 }
 
 const useVolume = 'mount a named volume instead, and fill it with "shoal volume import NAME PATH"';
@@ -128,12 +129,12 @@ function faultOf(view: View, service: Service, mount: Mount, moment: Moment): Wa
         : `volume ${name} uses a volume driver or a network server`,
       'back it up on the system that stores its data',
     ];
-  if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, moment);
-  if (!named.path && !named.isLocal && !isStoredOnNodes(view, name))
-    return [
-      `volume ${name} is stored in ${mount.VolumeOptions?.DriverConfig?.Options?.device} on its node`,
-      useVolume,
-    ];
+  if (named.path && !directoryOf(view, named)) {
+    const isCovered = mountsAround(service, named.path).some((outer) => directoryOf(view, outer));
+    return isCovered ? undefined : faultOfPath(view, service, named, moment);
+  }
+  if (!named.path && (named.isLocal ? isExternal(view, name) : !isStoredOnNodes(view, name)))
+    return [`volume ${name} has options that mount a directory or a disk of its node`, useVolume];
   const isGlobal = Spec.Mode.Global ?? Spec.Mode.GlobalJob;
   const isClaimed = (Slot: number) =>
     claimsOfSlot(view, { ServiceID: ID, Slot }, Spec).includes(named.nameIn(Slot));

@@ -22,6 +22,7 @@ import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
 import { backupFirstTests } from './backup-first.ts';
+import { describeDumpAndUploads } from './dump-and-uploads.ts';
 
 const password = 'restic-hunter2';
 const patienceMs = 90_000;
@@ -283,62 +284,7 @@ describe('lab: backups of volumes', () => {
     safety.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
-  describe('of a service with a dump and uploads', () => {
-    const labels = ['--backup-dump', 'cat /db/rows | gzip', '--backup-load', 'gunzip | cat >/db/rows'];
-    const update = (...flags: string[]) => shoal('service', 'update', '-d', ...flags, 'shop');
-    const write = (text: string) => {
-      fs.writeFileSync(pathOf('shop-db', 'rows'), text);
-      fs.writeFileSync(pathOf('shop-uploads', 'photo'), text);
-    };
-    const contents = () => [read('shop-db', 'rows'), read('shop-uploads', 'photo')];
-
-    before(async () => {
-      const flags = [...labels, '--constraint', 'node.hostname==h2', '--stop-grace-period', '0s'];
-      const mounts = ['--mount', 'src=shop-db,dst=/db', '--mount', 'src=shop-uploads,dst=/uploads'];
-      await create(manager, 'shop', ...mounts, ...flags, ...idle);
-      await create(manager, 'staging', '--mount', 'src=staging-db,dst=/db', ...flags, ...idle);
-      for (const name of ['shop', 'staging']) await waitForRunning(manager, name, 1);
-    });
-
-    it('the files of both volumes are saved beside the dump, which another service can load', async () => {
-      write('first');
-      assert.match(
-        await shoal('volume', 'backup', 'shop-db'),
-        /dump is saved in shop.dump.*shop-db is saved.*shop-uploads is saved/s,
-      );
-      write('later');
-      await shoal('volume', 'restore', 'shop-db', '--force');
-      safety.deepEqual(contents(), ['first', 'first']);
-      await shoal('volume', 'restore', 'shop.dump', '--as', 'staging-db', '--force');
-      safety.deepEqual(
-        [fs.readdirSync(pathOf('staging-db')), read('staging-db', 'rows')],
-        [['rows'], 'first'],
-      );
-    });
-
-    it('the dump takes the place of the volume that the label names, and one restore brings back both', async () => {
-      await update('--backup-dump-of', '/db');
-      write('second');
-      fs.writeFileSync(pathOf('shop-db', 'cache'), '');
-      await shoal('volume', 'backup', 'shop-uploads');
-      write('later');
-      await shoal('volume', 'restore', 'shop-uploads', '--force');
-      safety.deepEqual([...contents(), fs.readdirSync(pathOf('shop-db'))], ['second', 'second', ['rows']]);
-    });
-
-    it('a failed part of the dump’s pipe fails the backup, and the uploads are still saved', async () => {
-      await update('--backup-dump', 'no_such_dump shop | gzip');
-      const before = await snapshots('shop-db');
-      await safety.rejects(
-        shoal('volume', 'backup', 'shop-db'),
-        ({ stdout, stderr }: Record<'stdout' | 'stderr', string>) =>
-          /^Volume shop-uploads is saved.*\n$/.test(stdout) &&
-          /volume shop-db could not be saved: .*no_such_dump: not found/.test(stderr),
-      );
-      safety.deepEqual(await snapshots('shop-db'), before);
-      await shoal('service', 'rm', 'shop', 'staging');
-    });
-  });
+  describeDumpAndUploads(() => ({ manager, worker, folder }), { shoal, pathOf, read, snapshots });
 
   it('a failed restore to a new volume name reports the reason', async () => {
     const repository = join(folder, 'target/volumes/files');

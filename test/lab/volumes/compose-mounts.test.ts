@@ -425,7 +425,9 @@ describe('lab: mounts of Compose projects', () => {
       );
       return names.every(Boolean) && names;
     });
-    assert.match(await shoal('volume', 'inspect', relative), /"Text": "@yearly"/);
+    await waitFor('the schedule', 20_000, async () =>
+      /"Text": "@yearly"/.test(await shoal('volume', 'inspect', relative)),
+    );
     assert.match(await shoal('volume', 'backup', relative), /is saved.*paused.*is saved/s);
     await inTask('files_app', 'echo two | tee /notes /counter');
     await shoal('volume', 'restore', '--force', relative, '--with', absolute);

@@ -151,6 +151,12 @@ describe('host directories that a Compose project mounts in place', () => {
         [unsaved(world, world.now + 60_000), backupServiceOf(world.store, world.volume(name)!)?.Spec.Name],
         [[], 'app'],
       );
+      assert.equal(stays(world, name), "the single file /srv/app.db can't be moved");
+    });
+
+    it('a file in one of the service’s directories is saved with that directory', () => {
+      const world = found(worldWith([bind(Path), bind(`${Path}/app.db`)], daily));
+      assert.deepEqual(unsaved(world, world.now + 60_000), []);
     });
 
     it('each mount that a schedule does not back up is reported', () => {

@@ -109,7 +109,7 @@ describe('a backup of a service’s volumes', () => {
       [db, withOptions({ type: 'ext4', device: '/dev/sdb' })],
       {},
       'pause db',
-      /\/dev\/sdb .*not backed up/,
+      /volume other has options that mount a directory or a disk/,
     ],
     [
       'a bound volume without a record',
@@ -154,6 +154,13 @@ describe('a backup of a service’s volumes', () => {
     assert.equal(cluster.volume('db').Backup?.LastSuccess?.Snapshot, 'aa11');
     const problems = (await api.get('/swarm/problems')).json as Problem[];
     assert.match(problems.find(({ Kind }) => Kind === 'backup')?.Cause ?? '', /its backup failed.*\/logs/);
+  });
+
+  it('fails for a volume that was created by hand with a directory of the node, but not with a file server', async () => {
+    cluster.report('h1', 'share', { IsExternal: true });
+    cluster.report('h1', 'bound', { IsExternal: true, IsOnNode: true });
+    await start([db, volumeMount('share'), volumeMount('bound')]);
+    assert.match((await backUp()) ?? '', /^in service app, volume bound has options[^;]*$/);
   });
 
   it('saves the other volumes when one can’t be saved, and names that one', async () => {
