@@ -1,3 +1,4 @@
+/** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
 import { directoryName, isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { runsAnywhere } from '../project/project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';

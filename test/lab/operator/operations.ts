@@ -79,6 +79,7 @@ const whenAllRun = (model: Model) => once(model.stores.every((store) => runs(mod
 const hasVolume = ({ data, volume }: Store) => data === 'present' && volume !== undefined;
 const hasSnapshot = (store: Store) => lastSnapshot(store) !== undefined;
 const isAnonymous = ({ storage }: Store) => storage === 'anonymous volume';
+const isFile = ({ storage }: Store) => storage === 'host file';
 const hasDump = ({ isPostgres, mount }: Store) => isPostgres === true || mount === 'beside a dump';
 const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
 const fullName = ({ settings }: Model, { name }: Store) => `${projectName}_${settings[name]!.service}`;
@@ -159,11 +160,28 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
 }
 
 function move(operator: Operator, store: Store, host: string): Promise<boolean> {
-  const mayBeRefused = !isReachable(operator.model, store) || !usableHosts(operator.model).includes(host);
+  const isPossible = isReachable(operator.model, store) && usableHosts(operator.model).includes(host);
+  const mayBeRefused = !isPossible || isFile(store);
   // The host may still have data from before a restore. A move overwrites that data only with --force.
   const force = store.outdatedOn?.includes(host) ? ' --force' : '';
   return operator.attempt(`shoal volume move ${store.volume} ${host}${force}`, mayBeRefused, (model) =>
     withStores(model, [store], () => ({ host })),
+  );
+}
+
+/** This is how a single file gets to another node. */
+async function moveThroughBackup(operator: Operator, store: Store, host: string): Promise<void> {
+  await operator.run(`shoal volume backup ${store.volume}`);
+  await restore(operator, storeNamed(operator.model, store.name), host);
+}
+
+function restore(operator: Operator, store: Store, host: string): Promise<boolean> {
+  const { id, contents } = lastSnapshot(store)!;
+  const command = `shoal volume restore ${store.volume} ${store.hasStartedAgain ? id : 'latest'} --force${host === store.host ? '' : ` --node ${host}`}`;
+  // The service itself loads a dump, so the restore may be refused while the project is down.
+  const mayBeRefused = hasDump(store) && !operator.model.isUp;
+  return operator.attempt(command, mayBeRefused, (model, interval) =>
+    replaced(model, store, contents, interval, host),
   );
 }
 
@@ -196,7 +214,8 @@ async function replaceManager(operator: Operator, host: string): Promise<void> {
   const isOn = operator.model.off !== host;
   if (isOn) {
     await drain(operator, host);
-    for (const store of storesOn(operator.model, host)) await move(operator, store, other);
+    for (const store of storesOn(operator.model, host))
+      if (!(await move(operator, store, other))) await moveThroughBackup(operator, store, other);
   }
   await operator.run(`shoal node demote ${host}`);
   if (isOn) {
@@ -345,7 +364,7 @@ const table = {
   },
   'run and copy': {
     deployers: onlyCompose,
-    targets: (model) => eachStore(model, (store) => runs(model, store) && store.storage !== 'host file'),
+    targets: (model) => eachStore(model, (store) => runs(model, store) && !isFile(store)),
     async run(operator, { store }) {
       const { service } = operator.model.settings[store.name]!;
       // Only `service run` shares the replica's anonymous volumes.
@@ -376,19 +395,12 @@ const table = {
   },
   restore: {
     targets: (model) => placesFor(model, hasSnapshot),
-    run(operator, { store, host }) {
-      const { id, contents } = lastSnapshot(store)!;
-      const command = `shoal volume restore ${store.volume} ${store.hasStartedAgain ? id : 'latest'} --force${host === store.host ? '' : ` --node ${host}`}`;
-      // The service itself loads a dump, so the restore may be refused while the project is down.
-      const mayBeRefused = hasDump(store) && !operator.model.isUp;
-      return operator.attempt(command, mayBeRefused, (model, interval) =>
-        replaced(model, store, contents, interval, host),
-      );
-    },
+    run: (operator, { store, host }) => restore(operator, store, host),
   },
   export: {
-    // An archive has one volume, so it can't bring back a store with two.
-    targets: (model) => eachStore(model, (store) => hasVolume(store) && volumesOf(store).length === 1),
+    // An archive has one directory, so it can't bring back a store with two volumes, or a single file.
+    targets: (model) =>
+      eachStore(model, (store) => hasVolume(store) && volumesOf(store).length === 1 && !isFile(store)),
     run(operator, { store }) {
       const command = `shoal volume export --stop ${store.volume} ~/new.tar && mv ~/new.tar ~/${store.name}.tar`;
       return operator.attempt(command, !isReachable(operator.model, store), (model, interval) =>
