@@ -19,13 +19,13 @@ export interface VolumeSize {
   readonly changedAt: string;
 }
 
-/** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
 /** What a backup target's directory is on a node. `marks` are the IDs of the nodes that have seen the same directory as a local one. */
 export type TargetDirectory =
   | { readonly kind: 'missing' }
   | { readonly kind: 'network' }
   | { readonly kind: 'local'; readonly marks: readonly string[] };
 
+/** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
 export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRequests, MirrorRequests {
   /** Measures volumes. The response omits volumes that are missing or whose data the agent can't see. */
   measure: {
