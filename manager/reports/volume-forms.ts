@@ -41,6 +41,10 @@ const pair = z.object({
   Link: z
     .object({ Term: count, Ends: z.object({ NodeID: drbdWord, Address: drbdWord, Key: drbdWord }).array() })
     .optional(),
+  StoredEpochs: z.record(drbdWord, count).optional(),
+  PartedAtTick: count.optional(),
+  Verification: z.enum(['first', 'meanwhile']).optional(),
+  ReturnsTo: drbdWord.optional(),
   Bytes: count,
   Headroom: count,
   ChangedAt: count,
@@ -57,6 +61,9 @@ const mirror = z.object({
   WantedBytes: count,
   Percent: z.number().nullish(),
   Key: drbdWord.optional(),
+  Tick: count.optional(),
+  IsStale: z.literal(true).optional(),
+  IsVerified: z.literal(true).optional(),
   Error: z.string().optional(),
   Warning: z.string().optional(),
   Unreplicated: z.object({ Containers: name.array(), Directories: line.array() }).optional(),
