@@ -258,7 +258,7 @@ export const members: readonly Mutant[] = [
   raft(
     'a removed member is not notified',
     'member',
-    'this.#settings.transport.send(removed, [notice]);\n            return;',
+    'this.#notifyOfRemoval(removed);\n            return;',
     'return;',
   ),
   core(

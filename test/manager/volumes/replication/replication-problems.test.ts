@@ -83,7 +83,10 @@ describe('problems of replicated volumes', () => {
     ],
     [
       'a label on a host directory',
-      { service, volume: { Path: '/srv/data' } },
+      {
+        service: { Labels: { ...service.Labels, [projectServiceLabel]: 'db' } },
+        volume: { Path: '/srv/data' },
+      },
       /directory \/srv\/data of the host can't be replicated.*\n.*: shoal compose down && shoal volume export data - \| shoal volume import/,
     ],
     [
