@@ -119,7 +119,7 @@ describe('a node whose certificate TLS refuses', function () {
     await isReady(workerId);
   });
 
-  it('must join again when it returns too late', async () => {
+  it('is told how to return when it is too late', async () => {
     await stopBeforeExpiry(worker);
     await setSpec({ Labels: { [returnWithinLabel]: '1s' } });
     await expiredFor(2_000, worker);
@@ -127,15 +127,11 @@ describe('a node whose certificate TLS refuses', function () {
     await waitFor(() => late.membership().kind === 'error', boundMs, 'the refusal');
     const membership = late.membership();
     assert.ok(membership.kind === 'error' && membership.nodeId === workerId);
-    assert.match(
-      membership.message,
-      /expired at .*no later than 1s after.*leave --force.*`shoal swarm join`/,
-    );
-    await late.leave(true);
-    await setSpec({ Labels: {} });
-    const token = (await leader()).store.cluster()!.JoinTokens.Worker;
-    await late.join({ RemoteAddrs: [`127.0.0.1:${first}`], JoinToken: token });
-    workerId = (late.membership() as { nodeId: NodeId }).nodeId;
+    const advice = /expired at .*no later than 1s after.*--return-within (\w+)`.*restart shoald/;
+    assert.match(membership.message, advice);
+    await setSpec({ Labels: { [returnWithinLabel]: advice.exec(membership.message)![1]! } });
+    await hosts.stop(worker);
+    await hosts.start(worker);
     await isReady(workerId);
   });
 
