@@ -88,7 +88,7 @@ describe('shoal compose: some services of a project', function () {
     const bash = async (words: string, nodeFlags = '--') => {
       const line = `${process.execPath} ${nodeFlags} ${programs}/shoal.js -H unix://${daemon.socket} compose ${words}`;
       const options = { cwd: project.path, env: { PATH: `${composeFolder}:${process.env.PATH}` } };
-      const { stdout, stderr } = await promisify(execFile)('bash', ['-c', line], options);
+      const { stdout, stderr } = await promisify(execFile)('bash', ['--norc', '-c', line], options);
       return stdout + stderr;
     };
     const flags = `--env-file a.env --env-file <(echo 'DB=$A') -f compose.yaml -f <(cat more.yaml)`;

@@ -16,5 +16,6 @@ export async function runRemedy(socket: string, remedy: Remedy | undefined): Pro
     PROGRAM: join(programs, 'shoal.js'),
     SOCKET: socket,
   };
-  return (await promisify(execFile)('bash', ['-c', script], { env, timeout: 60_000 })).stderr;
+  // bash reads ~/.bashrc if its standard input is a socket, as Node's pipes are.
+  return (await promisify(execFile)('bash', ['--norc', '-c', script], { env, timeout: 60_000 })).stderr;
 }
