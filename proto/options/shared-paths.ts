@@ -2,7 +2,6 @@
  * Reads the label that says which of a service's host paths belong to another service of its stack. Services that share a path
  * then share its record, and so its node. The managers set the label at a deploy (manager/stack/data-rules.ts). Pure.
  */
-import { z } from 'zod';
 import { type ServiceSpec, stackLabel } from '../objects/objects.ts';
 import { isWithin } from '../syntax/host-directory.ts';
 
@@ -15,15 +14,14 @@ export interface OwnedPath {
   readonly path: string;
 }
 
-const labelForm = z.record(z.string(), z.object({ service: z.string(), path: z.string() }));
-
 /** Returns the path of another service that is `path` or contains it. Users can set any label, so only the own stack counts. */
 export function sharedPathOf({ Labels }: ServiceSpec, path: string): OwnedPath | undefined {
   const [text, stack] = [Labels[sharedPathsLabel], Labels[stackLabel]];
   if (!text || !stack) return undefined;
   try {
-    const shared = labelForm.parse(JSON.parse(text))[path];
-    return shared?.service.startsWith(`${stack}_`) && isWithin(shared.path, path) ? shared : undefined;
+    const { service, path: outer } = JSON.parse(text)[path] ?? {};
+    if (typeof service !== 'string' || typeof outer !== 'string') return undefined;
+    return service.startsWith(`${stack}_`) && isWithin(outer, path) ? { service, path: outer } : undefined;
   } catch {
     return undefined;
   }
