@@ -22,7 +22,7 @@ import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
 import { backupFirstTests } from './backup-first.ts';
-import { describeDumpAndUploads } from './dump-and-uploads.ts';
+import { dumpAndUploadsTests } from './dump-and-uploads.ts';
 
 const password = 'restic-hunter2';
 const patienceMs = 90_000;
@@ -284,8 +284,6 @@ describe('lab: backups of volumes', () => {
     safety.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
-  describeDumpAndUploads(() => ({ manager, worker, folder }), { shoal, pathOf, read, snapshots });
-
   it('a failed restore to a new volume name reports the reason', async () => {
     const repository = join(folder, 'target/volumes/files');
     await worker.exec(
@@ -390,6 +388,7 @@ describe('lab: backups of volumes', () => {
     }
   });
 
+  dumpAndUploadsTests(() => ({ manager, worker, folder }), { shoal, pathOf, read, snapshots });
   backupFirstTests(() => ({ manager, worker }));
 
   it('a directory that the nodes do not share is refused as a new target, and is a problem as the present one', async () => {
