@@ -156,8 +156,8 @@ remove_tunnel() {
 
 set_fencing() { drbdsetup disk-options "$MINOR" --fencing="$1"; }
 
-# Without write_through, DRBD 8.4 never reports the end of a flush that completes while the primary is frozen.
-# So no flush may be in progress when a freeze begins. A graceful disconnect is no way out, because it would let the primary continue without the managers.
+# DRBD 8.4 never reports the end of a flush that completes while the primary is frozen, so no flush may be in progress when a freeze begins.
+# A graceful disconnect is no way out, because it would let the primary continue without the managers.
 disconnect() {
   case "$(drbdsetup role "$MINOR") $(drbdsetup dstate "$MINOR")" in
     *Primary*' UpToDate/UpToDate')
@@ -173,17 +173,6 @@ disconnect() {
     *) adm disconnect --force ;;
   esac
 }
-
-# Lets the block layer complete flushes before DRBD can lose them. That is safe only while the attribute S makes each write of the file durable.
-# Loop devices ignore the attribute before Linux 6.0. A secondary doesn't need it, because it flushes before it takes over.
-write_through() {
-  case $(stat -f -c %t .) in ef53 | 58465342) ;; *) return 0 ;; esac
-  [ "$(uname -r | cut -d . -f 1)" -ge 6 ] || return 0
-  # The second flush is for the writes that were in progress during the first.
-  chattr +S data && sync -d data && echo 'write through' >"$WRITE_CACHE" && sync -d data
-}
-
-write_back() { echo 'write back' >"$WRITE_CACHE" && chattr -S data; }
 
 step_create() {
   load_module
@@ -206,7 +195,6 @@ step_attach() {
   adm new-resource
   drbdadm -c config new-minor "$RESOURCE/0"
   adm attach
-  write_back 2>/dev/null || true
 }
 
 step_connect() {
@@ -246,7 +234,6 @@ start_detached() {
 }
 
 step_mount() {
-  write_through 2>/dev/null || true
   create_mount_point
   mountpoint -q mount || mount -t ext4 -o noatime,nodev,commit=1 "$DEVICE" mount
   # The peer can write the whole file system, and the engine would follow a link to a directory of this host.
@@ -284,7 +271,6 @@ step_abort() {
 step_demote() {
   rmdir mount 2>/dev/null || true
   adm secondary
-  write_back 2>/dev/null || true
 }
 
 step_down() {
