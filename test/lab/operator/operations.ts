@@ -230,6 +230,7 @@ async function replaceManager(operator: Operator, host: string): Promise<void> {
   operator.log(`a new machine joins as ${host}`);
   machines.erase(host);
   await machines.boot(host);
+  await machines.lab.script('busybox');
   await machines.joinAsManager(host, other);
   operator.model = withNewMachine(operator.model, host);
 }
