@@ -12,6 +12,7 @@ import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { addressCooldownMs, type View } from '../../model/view.ts';
+import { volumesOfTask } from '../../model/volumes/claims.ts';
 
 /** The exit code that an engine gives the containers that ran when its host lost power. */
 const powerCutExitCode = 255;
@@ -46,7 +47,7 @@ export class LostAddresses {
 
   /** To be called for each task when a leader starts, and for each later change of a task. Returns whether the list may have changed. */
   onTask(task: Task, isRemoved = false): boolean {
-    const loss = isRemoved ? undefined : lossOf(task, this.#store.get('node', task.NodeID));
+    const loss = isRemoved ? undefined : lossOf(this.#store, task);
     const before = this.#losses.get(task.ID);
     if (loss) this.#losses.set(task.ID, loss);
     else if (before) this.#remember(before);
@@ -90,13 +91,21 @@ export class LostAddresses {
 }
 
 /** A task that waits for its node is not lost, so that its connections survive a short outage of the network. */
-function lossOf(task: Task, node: ClusterNode | undefined): Loss | undefined {
+function lossOf(view: View, task: Task): Loss | undefined {
   const { ID, Status, NetworksAttachments: attachments } = task;
   if (attachments === undefined) return undefined;
+  const node = view.get('node', task.NodeID);
   if (Status.State === 'orphaned' || isGivenUp(task, node)) return { holderId: ID, attachments, taskId: ID };
   // A program may exit with this code too, but has then closed its connections.
   const hasLostPower = isTerminal(Status.State) && Status.ContainerStatus?.ExitCode === powerCutExitCode;
-  return hasLostPower ? { holderId: ID, attachments } : undefined;
+  return hasLostPower || mayEndFrozen(view, task) ? { holderId: ID, attachments } : undefined;
+}
+
+/** While a replicated volume is frozen, its containers send no packets. If they end then, as after a failover, their clients never hear of it. */
+function mayEndFrozen(view: View, task: Task): boolean {
+  const hasEnded = isTerminal(task.Status.State);
+  if (!hasEnded && !task.Private.Eviction?.isForVolume) return false;
+  return volumesOfTask(view, task).some(({ Pair, NodeID }) => Pair && (hasEnded || NodeID !== task.NodeID));
 }
 
 /** Whether the managers have stopped the task, with or without a successor, although its node can't close the task's connections. */

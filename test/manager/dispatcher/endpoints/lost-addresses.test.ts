@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
+import { latestFeatureVersion } from '../../../../manager/model/feature-version.ts';
 import { addressCooldownMs } from '../../../../manager/model/view.ts';
+import { newVolume } from '../../../../manager/model/volumes/records.ts';
+import { volumeEviction } from '../../../../manager/model/volumes/users.ts';
 import { asId, type NetworkId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
+import { testPair } from '../../volumes/replication/pair-examples.ts';
+import { makeRevision } from '../cluster.ts';
 import { networkId, overlayTask } from '../endpoint-objects.ts';
 import { gatheredMs, Harness } from './harness.ts';
 
@@ -86,6 +91,37 @@ describe('the lost addresses that a node gets', () => {
     bed.commit({ op: 'update', kind: 'task', object: { ...task, Private } });
     await bed.stopTask('t2');
     assert.deepEqual(await listed(), ['10.1.0.12 t2']);
+  });
+
+  describe('of a task whose replicated volume may have cut it off', () => {
+    function mountVolumeOn(nodeId: string): void {
+      const ContainerSpec = {
+        Image: 'db',
+        Mounts: [{ Type: 'volume' as const, Source: 'db', Target: '/db' }],
+      };
+      const volume = { ...newVolume(asId('db'), 'db', undefined, bed.node(nodeId)), Pair: testPair() };
+      const cluster = { ...bed.store.cluster()!, FeatureVersion: latestFeatureVersion };
+      bed.commit({ op: 'update', kind: 'cluster', object: cluster });
+      bed.commit(
+        { op: 'create', kind: 'volume', object: volume },
+        { op: 'create', kind: 'revision', object: makeRevision('with-volume', { ContainerSpec }) },
+        { op: 'update', kind: 'task', object: { ...bed.task('t2'), RevisionID: asId('with-volume') } },
+      );
+    }
+
+    it('are listed at a failover, although its node is up', async () => {
+      mountVolumeOn('n1');
+      bed.commit(volumeEviction(bed.task('t2'), 'the volume has failed over'));
+      assert.deepEqual(await listed(), ['10.1.0.12']);
+    });
+
+    it('are listed only after its end at a handover, so that it can finish its requests', async () => {
+      mountVolumeOn('n2');
+      bed.commit(volumeEviction(bed.task('t2'), 'the volume is handed over'));
+      assert.deepEqual(await listed(), []);
+      exit(137);
+      assert.deepEqual(await listed(), ['10.1.0.12']);
+    });
   });
 
   it('include a removed node and its tasks, even if the history drops them at once', async () => {
