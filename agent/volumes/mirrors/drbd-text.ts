@@ -167,6 +167,7 @@ export function variablesOfMirror(entry: MirrorEntry, self: NodeId): Record<stri
     ...namesOfMirror(entry),
     FOLDER: folder,
     DEVICE: `/dev/drbd${minorOf(entry)}`,
+    WRITE_CACHE: `/sys/block/drbd${minorOf(entry)}/queue/write_cache`,
     SETTINGS: settingsOf(entry, self, peer?.NodeID),
     BYTES: String(bytes),
     USED_META_BYTES: String(Math.floor(bytes / metadata.dataBytesPerByte) + metadata.headerBytes),

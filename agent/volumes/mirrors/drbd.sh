@@ -156,8 +156,8 @@ remove_tunnel() {
 
 set_fencing() { drbdsetup disk-options "$MINOR" --fencing="$1"; }
 
-# DRBD 8.4 never reports the end of a flush that completes while the primary is frozen, so no flush may be in progress when a freeze begins.
-# A graceful disconnect is no way out, because it would let the primary continue without the managers.
+# Without the flusher's write_through, DRBD 8.4 never reports the end of a flush that completes while the primary is frozen.
+# So no flush may be in progress when a freeze begins. A graceful disconnect is no way out, because it would let the primary continue without the managers.
 disconnect() {
   case "$(drbdsetup role "$MINOR") $(drbdsetup dstate "$MINOR")" in
     *Primary*' UpToDate/UpToDate')
@@ -173,6 +173,9 @@ disconnect() {
     *) adm disconnect --force ;;
   esac
 }
+
+# Undoes write_through of flusher.sh. A secondary would only be slower with it, and flushes before it takes over.
+write_back() { echo 'write back' >"$WRITE_CACHE" && chattr -S data; }
 
 step_create() {
   load_module
@@ -195,6 +198,7 @@ step_attach() {
   adm new-resource
   drbdadm -c config new-minor "$RESOURCE/0"
   adm attach
+  write_back 2>/dev/null || true
 }
 
 step_connect() {
@@ -271,6 +275,7 @@ step_abort() {
 step_demote() {
   rmdir mount 2>/dev/null || true
   adm secondary
+  write_back 2>/dev/null || true
 }
 
 step_down() {

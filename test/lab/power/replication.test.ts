@@ -1,6 +1,8 @@
 /** Faults of a replicated volume. SHOAL_FAULTS=N runs N random faults instead of the usual few, from the seed SHOAL_SEED, and SHOAL_FAULT_NAMES=A,B runs those faults. */
+import assert from 'node:assert/strict';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { speedLimit } from '../../speed.ts';
+import type { LabHost } from '../lab.ts';
 import { FaultSuite } from './fault-suite.ts';
 import { faults } from './shop-faults.ts';
 
@@ -38,4 +40,14 @@ describe('lab: a replicated volume under faults', function () {
       speedLimit('flushing the uploads', await suite.survive(name), 5_000);
     });
   }
+
+  it('only the primary takes no flushes, and makes each write durable instead', async () => {
+    const settingsOf = async (host: LabHost) => {
+      const file = `${host.dataDir}/../docker/shoal-mirrors/*/data`;
+      const script = `cat /sys/block/drbd*/queue/write_cache; lsattr ${file} | cut -d ' ' -f 1 | tr -cd S`;
+      return (await host.exec('sh', '-ec', script)).stdout;
+    };
+    const copies = (await suite.shop.roles()).slice(0, 2);
+    assert.deepEqual(await Promise.all(copies.map(settingsOf)), ['write through\nS', 'write back\n']);
+  });
 });

@@ -25,7 +25,6 @@ async function enableLiveRestore(host: LabHost): Promise<void> {
 describe(`lab: a sequence of faults under an application, with SHOAL_SEED=${seed}`, function () {
   let shop: Shop;
   let player: Player;
-  let lostFlushes = 0;
   this.timeout(1_200_000);
 
   before(async function () {
@@ -56,16 +55,13 @@ describe(`lab: a sequence of faults under an application, with SHOAL_SEED=${seed
   });
 
   after(() => {
-    if (player)
-      console.log(
-        `      ${shop.acknowledged.size} rows, ${player.jobs.size} jobs, ${lostFlushes} lost flushes`,
-      );
+    if (player) console.log(`      ${shop.acknowledged.size} rows, ${player.jobs.size} jobs`);
     return shop?.down();
   });
 
   for (const [at, round] of drawRounds(seed, faultCount, snapshotShare).entries()) {
     it(`round ${at + 1}: ${describeRound(round)}`, async () => {
-      const { outagesMs, hasLostFlush } = await player.play(round).catch((error: unknown) => {
+      const outagesMs = await player.play(round).catch((error: unknown) => {
         // The sequence continues after an outage that was only too long.
         this.bail(true);
         throw error;
@@ -73,8 +69,7 @@ describe(`lab: a sequence of faults under an application, with SHOAL_SEED=${seed
       const outages = outagesMs.map((ms) => ms / 1000);
       const report = `down for ${outages.map((seconds) => seconds.toFixed(1)).join(' + ') || 0} s`;
       console.log(`      ${report}`);
-      if (hasLostFlush) lostFlushes += 1;
-      if (hasLostFlush || !affectsOneHost(round)) return;
+      if (!affectsOneHost(round)) return;
       const total = outages.reduce((sum, seconds) => sum + seconds, 0);
       assert.ok(Math.max(...outages, total / faultsOf(round).length) <= longestOutageSeconds, report);
     });

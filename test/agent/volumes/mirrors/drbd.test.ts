@@ -196,7 +196,7 @@ describe('the steps of a mirror on the host', () => {
     // The flusher ends when its second pause fails.
     program('sleep', `mkdir ${root}/slept 2>/dev/null`);
     const flushOnce = () =>
-      sh(`rm -rf slept; DEVICE=$(findmnt -no SOURCE disk) FOLDER=${root} LOCKS=${root} RESOURCE=one \
+      sh(`rm -rf slept; DEVICE=$(findmnt -no SOURCE disk) FOLDER=${root} LOCKS=${root} RESOURCE=one WRITE_CACHE= \
         sh ${repositoryRoot}/agent/volumes/mirrors/flusher.sh`);
     sh('ln -s disk mount; echo 99 >disk/tick; echo 7 >of-host');
     flushOnce();
@@ -204,6 +204,25 @@ describe('the steps of a mirror on the host', () => {
     sh(`ln -sf ${root}/of-host disk/tick`);
     flushOnce();
     assert.equal(sh('cat of-host'), '7\n');
+  });
+
+  it('let the device take no flushes once its file is synchronous, also after DRBD has reset that', function () {
+    needRoot(this);
+    mountDisk('mkfs.ext4');
+    // The first two pauses stand for connections. The flusher ends with the third.
+    program(
+      'sleep',
+      `cat ${root}/cache >>${root}/seen; echo 'write back' >${root}/cache; [ $(wc -l <${root}/seen) -lt 3 ]`,
+    );
+    const settingsWithKernel = (release: string) => {
+      program('uname', `echo ${release}`);
+      sh(`rm -f seen disk/data; touch disk/data; mkdir -p disk/mount; echo 'write back' >cache
+        DEVICE=$(findmnt -no SOURCE disk) FOLDER=${root}/disk LOCKS=${root} RESOURCE=one WRITE_CACHE=${root}/cache \
+        sh ${repositoryRoot}/agent/volumes/mirrors/flusher.sh`);
+      return sh(`tail -2 seen; lsattr disk/data | cut -d ' ' -f 1 | tr -cd S`);
+    };
+    assert.equal(settingsWithKernel('6.1.0'), 'write through\nwrite through\nS');
+    assert.equal(settingsWithKernel('5.15.0'), 'write back\nwrite back\n');
   });
 
   it('flush only their own files, and flush again when the link is already off', async () => {

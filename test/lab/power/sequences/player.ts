@@ -18,12 +18,6 @@ import type { Round } from './plan.ts';
 /** A lasting fault is repaired after this time even if the application doesn't work. It is above the limit for an outage. */
 const giveUpMs = 60_000;
 
-export interface Outcome {
-  readonly outagesMs: readonly number[];
-  /** Whether a host had to be reset, because DRBD had lost a flush. */
-  readonly hasLostFlush: boolean;
-}
-
 export class Player {
   readonly #shop: Shop;
   /** The acknowledged jobs of all rounds. */
@@ -33,7 +27,8 @@ export class Player {
     this.#shop = shop;
   }
 
-  async play(round: Round): Promise<Outcome> {
+  /** Resolves with the lengths of the outages, in ms. */
+  async play(round: Round): Promise<number[]> {
     const shop = this.#shop;
     const { hosts } = shop.lab;
     const first = await this.#hostWith(round.role);
@@ -57,12 +52,12 @@ export class Player {
       note('repair');
       await shop.lab.script('heal');
       await Promise.all([...shop.away].map((host) => repair(host, shop)));
-      const hasLostFlush = await this.#recover(visit);
+      await this.#recover(visit);
       await this.#checkWrites(visit);
       safety.equal(await shop.differingKibibytes(), 0);
       const outages = visit.outages(beganMs);
       outages.forEach(noteOutage);
-      return { outagesMs: outages.map(({ ms }) => ms), hasLostFlush };
+      return outages.map(({ ms }) => ms);
     } finally {
       visit.end();
       shop.away.clear();
@@ -88,41 +83,17 @@ export class Player {
     await hostFaults[fault].begin(host, this.#shop);
   }
 
-  /** Waits until the application works and is protected. Resolves with whether that needed the manual's remedy for a lost flush. */
-  async #recover(visit: Visit): Promise<boolean> {
+  /** Waits until the application works and is protected. */
+  async #recover(visit: Visit): Promise<void> {
     const shop = this.#shop;
-    const recovery = async () => {
-      await clientsWork(visit, patienceMs);
-      await allCurrent(shop);
-      for (const name of [dataVolume, queueVolume])
-        await waitFor(
-          `${name} to be protected`,
-          patienceMs,
-          async () => !(await shop.volume(name)).Unprotected,
-        );
-    };
-    try {
-      await recovery();
-      return false;
-    } catch (error) {
-      throwIfViolation(error);
-      const host = await this.#hostWithLostFlush();
-      if (!host) throw error;
-      note(`${host.name}: reset after a lost flush`);
-      await shop.powerOff(host);
-      await shop.powerOn(host);
-      await recovery();
-      return true;
-    }
-  }
-
-  /** Such a host has a DRBD that is not frozen, but whose only open requests wait neither for the disk nor for the peer. */
-  async #hostWithLostFlush(): Promise<LabHost | undefined> {
-    for (const host of this.#shop.lab.hosts) {
-      const { stdout } = await host.exec('cat', '/proc/drbd');
-      if (/ C r\S+\n.* lo:0 pe:0 ua:0 ap:[1-9]/.test(stdout)) return host;
-    }
-    return undefined;
+    await clientsWork(visit, patienceMs);
+    await allCurrent(shop);
+    for (const name of [dataVolume, queueVolume])
+      await waitFor(
+        `${name} to be protected`,
+        patienceMs,
+        async () => !(await shop.volume(name)).Unprotected,
+      );
   }
 
   async #checkWrites(visit: Visit): Promise<void> {
