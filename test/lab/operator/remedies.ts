@@ -15,6 +15,7 @@ import {
   replaced,
   runs,
   type Store,
+  storeNamed,
   volumesOf,
   withStores,
 } from './model.ts';
@@ -56,6 +57,13 @@ function effectOf(command: string, model: Model, result: Result, copyOf: (store:
     default:
       return model;
   }
+}
+
+/** Docker creates neither a volume's subpath nor a single file, so the user does that again for a store that starts empty. */
+async function prepareEmptied({ model, machines }: Operator, before: Model): Promise<void> {
+  for (const store of model.stores)
+    if (store.firstHost && store.host !== storeNamed(before, store.name).host)
+      await machines.prepareData({ ...store, firstHost: store.host! }, model);
 }
 
 function textOf(findings: readonly Finding[]): string {
@@ -141,6 +149,7 @@ export async function followAdvice(
     await operator.run(command, (model, interval) =>
       command.split(' && ').reduce((next, one) => effectOf(one, next, interval, copyOf), model),
     );
+    if (command.includes('--empty')) await prepareEmptied(operator, before);
     await checkState(operator);
     checkAnswersSince(operator, before, sinceMs);
     await waitFor(`\`${command}\` to end the problem ${textOf([finding])}`, settleMs, async () =>
