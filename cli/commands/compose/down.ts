@@ -155,12 +155,9 @@ async function removeVolume(
 ): Promise<void> {
   const client = context.client();
   print(`Removing volume ${Name}`);
-  // Record the volume first, because a 0.3.0 manager removes only recorded volumes.
-  const only = ID === '' && Copies.length === 1 && !Copies[0]!.IsNodeDown ? Copies[0] : undefined;
-  if (only) await client.post(`${volumePath(Name)}/assign`, { Node: only.NodeID });
-  const isRecorded = ID !== '' || only !== undefined;
+  const isRecorded = ID !== '';
   for (const copy of Copies) {
-    const goesWithVolume = copy === only || copy.NodeID === NodeID || copy.Status === 'secondary';
+    const goesWithVolume = copy.NodeID === NodeID || copy.Status === 'secondary';
     if (isRecorded && (goesWithVolume || copy.IsNodeDown)) continue;
     const { Warnings } = await removeCopy(client, Name, copy.NodeID, true).catch((error: unknown) => {
       // The leader may have turned an outdated copy into an old copy since it was listed.

@@ -10,7 +10,7 @@ import { missingGrant } from '../../../model/access/change-rights.ts';
 import { directoryNeeds } from '../../../model/access/volume-rights.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
-import { nodesWithData } from '../../../model/volumes/copies.ts';
+import { isExternal, nodesWithData } from '../../../model/volumes/copies.ts';
 import { filteredStore } from '../../access/filtered-store.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 import { scopeOf } from '../../http/request.ts';
@@ -25,10 +25,13 @@ export function lookupVolume(view: View, input: string): Volume {
   const volume = volumeNamed(view, volumeNameOf(view, input));
   if (volume) return volume;
   const nodes = nodesWithData(view, input).map(nodeName).sort();
+  const remedy = isExternal(view, input)
+    ? 'Its data is not in the volume’s own directory, so use `docker volume` there'
+    : `Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
   const hint =
     nodes.length === 0
       ? ' (`shoal volume ls` lists the volumes; a stack’s volumes are named STACK_NAME)'
-      : ` in the cluster's records, but it exists on the engine of ${nodes.join(', ')}. Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
+      : ` in the cluster's records, but it exists on the engine of ${nodes.join(', ')}. ${remedy}`;
   throw new ShoalError('not-found', `volume ${input} not found${hint}`);
 }
 
