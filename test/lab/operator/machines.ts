@@ -28,12 +28,12 @@ export class Machines {
   static async prepare(lab: Lab, model: Model): Promise<Machines> {
     const machines = new Machines(lab, await Workstation.on(lab, lab.host(4)));
     await Promise.all([machines.#fillRegistry(model), machines.#formCluster()]);
-    for (const store of model.stores) await machines.prepareData(store, model);
+    for (const store of model.stores) await machines.#prepareData(store, model);
     return machines;
   }
 
   /** Creates what must exist before the first deploy. Only `compose up` creates the missing directory of a bind mount. */
-  async prepareData(store: Store, { deployer }: Model): Promise<void> {
+  async #prepareData(store: Store, { deployer }: Model): Promise<void> {
     const directory = directoryOf(store, this.roots);
     const first = store.firstHost && this.host(store.firstHost);
     if (store.storage === 'share') {

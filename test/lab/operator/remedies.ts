@@ -15,7 +15,6 @@ import {
   replaced,
   runs,
   type Store,
-  storeNamed,
   volumesOf,
   withStores,
 } from './model.ts';
@@ -59,11 +58,13 @@ function effectOf(command: string, model: Model, result: Result, copyOf: (store:
   }
 }
 
-/** Docker creates neither a volume's subpath nor a single file, so the user does that again for a store that starts empty. */
-async function prepareEmptied({ model, machines }: Operator, before: Model): Promise<void> {
-  for (const store of model.stores)
-    if (store.firstHost && store.host !== storeNamed(before, store.name).host)
-      await machines.prepareData({ ...store, firstHost: store.host! }, model);
+function findingsOfSameStore({ stores }: Model, finding: Finding, findings: readonly Finding[]): Finding[] {
+  const places = stores
+    .map((store) => volumesOf(store).map((volume) => `volume ${volume}`))
+    .find((ofStore) => ofStore.includes(finding.where));
+  return findings.filter(
+    ({ where, kind }) => where !== finding.where && kind === finding.kind && places?.includes(where),
+  );
 }
 
 function textOf(findings: readonly Finding[]): string {
@@ -105,12 +106,26 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
 
 /**
  * Returns the first remedy whose command changes something. It skips remedies that start or remove a host, which are separate
- * operations. It also skips copies of unknown age, because the model can't predict their contents.
+ * operations. It also skips copies of unknown age, because the model can't predict their contents, and an empty volume for a subpath,
+ * which Docker doesn't create.
  */
-function bestRemedy({ off }: Model, advice: Finding['advice'], waitsForNode: boolean): Remedy | undefined {
+function bestRemedy(
+  { off, stores }: Model,
+  advice: Finding['advice'],
+  waitsForNode: boolean,
+): Remedy | undefined {
+  const emptiesSubpath = (command: string) =>
+    stores.some(
+      ({ mount, volume }) =>
+        mount === 'subpath' && command.includes(` ${volume} `) && command.endsWith('--empty'),
+    );
   const remedy = advice.find(
     ({ Text, Command, IsReadOnly, Host }) =>
-      Command && !IsReadOnly && !(off && Host === off) && !Text.includes('age is unknown'),
+      Command &&
+      !IsReadOnly &&
+      !(off && Host === off) &&
+      !Text.includes('age is unknown') &&
+      !emptiesSubpath(Command),
   );
   const { Command = '', Host } = remedy ?? {};
   assert.equal(Host, undefined, `doctor recommends \`${Command}\` on ${Host}, which has no fault`);
@@ -139,7 +154,12 @@ export async function followAdvice(
       );
       return;
     }
-    const { Command: command = '', DataFrom = '' } = remedyOf(finding)!;
+    const { Command: first = '', DataFrom = '' } = remedyOf(finding)!;
+    // A store runs only when it has all of its volumes. A restore or a move brings them together.
+    const others = /^shoal volume (assign|rm) /.test(first)
+      ? findingsOfSameStore(operator.model, finding, findings)
+      : [];
+    const command = [first, ...others.flatMap((other) => remedyOf(other)?.Command ?? [])].join(' && ');
     assert.ok(!followed.has(command), `doctor recommends \`${command}\` again:\n${textOf([finding])}`);
     followed.add(command);
     operator.log(`doctor: ${finding.where}: ${finding.what}`);
@@ -149,7 +169,6 @@ export async function followAdvice(
     await operator.run(command, (model, interval) =>
       command.split(' && ').reduce((next, one) => effectOf(one, next, interval, copyOf), model),
     );
-    if (command.includes('--empty')) await prepareEmptied(operator, before);
     await checkState(operator);
     checkAnswersSince(operator, before, sinceMs);
     await waitFor(`\`${command}\` to end the problem ${textOf([finding])}`, settleMs, async () =>
