@@ -14,6 +14,7 @@ import {
 import { identityOfFile, pathState, placeholders } from '../../proto/volumes/path-state.ts';
 import type { EngineHost } from '../engine/engine-volumes.ts';
 import type { VolumeContext } from './handler-types.ts';
+import { isNetworkType } from './mount-table.ts';
 
 const projectLabel = 'com.docker.compose.project';
 const directoryLabel = `${projectLabel}.working_dir`;
@@ -83,14 +84,14 @@ async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Pro
     if (status === 0 || /(No such file or|Not a) directory$/.test(stderr)) return stdout;
     throw new ShoalError('failed-precondition', stderr.split(': ').at(-1) ?? '');
   };
-  const [type, file = ''] = (await find('-maxdepth', '0', '-printf', '%y %D:%i')).split(' ');
+  const [type, file = '', system = ''] = (await find('-maxdepth', '0', '-printf', '%y %D:%i %F')).split(' ');
   // Only a dangling symlink is reported with the type `l`.
   if (!type || type === 'l') return { Kind: 'missing' };
-  const identity = await identityOfFile(file);
-  if (type !== 'd') return { Kind: 'file', ...identity };
+  const facts = { ...(await identityOfFile(file)), ...(isNetworkType(system) && { IsShared: true }) };
+  if (type !== 'd') return { Kind: 'file', ...facts };
   const others = [...placeholders].flatMap((name) => ['!', '-name', name]);
   const entry = await find('-mindepth', '1', '-maxdepth', '1', ...others, '-print', '-quit');
-  return { Kind: entry ? 'directory' : 'empty', ...identity };
+  return { Kind: entry ? 'directory' : 'empty', ...facts };
 }
 
 async function composeContainers(

@@ -36,6 +36,9 @@ const networkTypes = new Set([
 export function isOnNetwork(table: readonly HostMount[], path: string): boolean {
   const around = table.filter(({ point }) => isWithin(point, path));
   // The root may be listed after the file systems that were mounted before the host switched to it.
-  const type = around.findLast(({ point }) => point !== '/')?.type ?? '';
+  return isNetworkType(around.findLast(({ point }) => point !== '/')?.type ?? '');
+}
+
+export function isNetworkType(type: string): boolean {
   return networkTypes.has(type.replace(/^fuse\./, ''));
 }

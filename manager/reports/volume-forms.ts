@@ -158,7 +158,11 @@ const composeContainer = z.object({
 const hostReport = z.object({
   Paths: z.record(
     z.string(),
-    z.object({ Kind: z.enum(['missing', 'empty', 'directory', 'file']), Identity: z.string().optional() }),
+    z.object({
+      Kind: z.enum(['missing', 'empty', 'directory', 'file']),
+      Identity: z.string().optional(),
+      IsShared: z.boolean().optional(),
+    }),
   ),
   Problem: sentence.optional(),
   VolumePaths: z.record(z.string(), z.string()),

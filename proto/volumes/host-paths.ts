@@ -27,6 +27,8 @@ export interface PathState {
   readonly Kind: PathKind;
   /** A value that is equal when two processes see the same file on the same machine. Absent when it can't be determined. */
   readonly Identity?: string;
+  /** Set when the path is on a network file system. Only agents tell that. */
+  readonly IsShared?: boolean;
 }
 
 /** A container that `docker compose` has created. */

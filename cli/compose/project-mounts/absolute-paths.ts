@@ -1,5 +1,6 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
 import { directoryName, isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { chooseNode, findHolders, hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import { runsAnywhere } from '../project/project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
 import {
@@ -10,13 +11,9 @@ import {
   deployedMounts,
   deployedNode,
   deployedSpec,
-  describeUnaskedHosts,
   directoriesOfService,
   type Host,
-  hasData,
-  hostNames,
   isDeployedAsFiles,
-  isSameFile,
   mayCreate,
   quoted,
   recordOf,
@@ -27,8 +24,6 @@ import {
   slotPinsOf,
   writersOf,
 } from './survey.ts';
-
-const chooseNode = 'the constraint node.hostname==NODE under deploy.placement.constraints';
 
 /** Returns the source's path on the nodes. On later deploys, `~` still means the home directory of the user who deployed first. */
 export function pathOnNodes(survey: Survey, { path, uses, inHome }: Source): string {
@@ -129,7 +124,7 @@ interface Found {
 }
 
 function findHosts(search: Search): Found {
-  const { survey, path, services, holders, isWritten, isDeployed } = search;
+  const { survey, path, services, isWritten, isDeployed } = search;
   const allowed = allowedHosts(survey, services);
   const isChosen = constraintsOf(survey, services).some((one) => /^\s*node\.(id|hostname)\s*==/i.test(one));
   const earlier = earlierNode(search);
@@ -137,20 +132,8 @@ function findHosts(search: Search): Found {
   const state = host?.report.Paths[path];
   if (host && state?.Kind !== 'missing')
     return { hosts: [host], isMissing: !state && isChosen && !isDeployed && mayCreate(search.source) };
-  const usable = holders.filter((one) => allowed.includes(one));
-  if (usable.length > 0) {
-    const [first, ...others] = usable.map(({ report }) => report.Paths[path]);
-    if (isWritten && others.some((other) => !isSameFile(first, other)))
-      refuse(
-        `holds data on ${hostNames(usable)}. Choose one node with ${chooseNode}, or add shoal.volume.sticky=false under deploy.labels if the nodes share the path`,
-      );
-    return { hosts: usable, isMissing: false };
-  }
-  const silent = allowed.filter(({ report }) => !report.Paths[path]);
-  if (silent.length > 0 && !isDeployed)
-    refuse(
-      `may hold data on a node: ${describeUnaskedHosts(silent)}. Try again when all nodes can be queried, or choose the node with ${chooseNode}`,
-    );
+  const usable = findHolders(allowed, { path, maxCopies: isWritten ? 1 : allowed.length, isDeployed });
+  if (usable.length > 0) return { hosts: usable, isMissing: false };
   if (earlier && !isChosen && !survey.hosts.find(({ id }) => id === earlier)?.report.Paths[path])
     refuse(
       `was on a node that has left the cluster or can’t be queried. Bring that node back, or choose another with ${chooseNode}`,

@@ -3,6 +3,7 @@
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { cdiName, missingDevice, type Privileges } from '../../../proto/options/privileges.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { describeUnaskedHosts, hostNames } from '../../../proto/volumes/path-holders.ts';
 import {
   anonymousVolumePrefix,
   hashOf,
@@ -16,10 +17,8 @@ import {
   deployedMountsOf,
   deployedNode,
   deployedSpec,
-  describeUnaskedHosts,
   directoriesOf,
   type Host,
-  hostNames,
   hostsWithVolume,
   isEngineBefore,
   pinConstraint,

@@ -8,6 +8,7 @@ import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
+import { hostNames } from '../../../proto/volumes/path-holders.ts';
 import { type Project, serviceName } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
 import { macOwner } from './mac-owners.ts';
@@ -33,7 +34,6 @@ import {
   type Decision,
   deployedNode,
   deployedSpec,
-  hostNames,
   hostsWithVolume,
   missingBelow,
   type PlannedImport,

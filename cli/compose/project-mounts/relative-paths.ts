@@ -1,6 +1,7 @@
 /** Decides what replaces a relative bind mount: files sent with the deploy, a volume, or a path on a node. */
 
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
+import { describeUnaskedHosts, hasData, isSameFile } from '../../../proto/volumes/path-holders.ts';
 import { hashOf, runsAnywhere, serviceName } from '../project/project.ts';
 import { macOwner, numericUser, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
@@ -14,15 +15,12 @@ import {
   deployedMountsOf,
   deployedNode,
   deployedSpec,
-  describeUnaskedHosts,
   directoriesOf,
   directoriesOfService,
   type Host,
-  hasData,
   hostsWithVolume,
   isDeployedAsFiles,
   isEngineBefore,
-  isSameFile,
   isTextFile,
   mayCreate,
   missingBelow,

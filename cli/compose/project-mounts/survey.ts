@@ -8,8 +8,9 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
-import { counted, nounWithNames } from '../../../proto/syntax/wording.ts';
+import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
+import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
 import { type Project, type ProjectService, serviceName } from '../project/project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
@@ -133,14 +134,6 @@ export function refuse(message: string): never {
   throw new ShoalError('failed-precondition', message);
 }
 
-export function hasData(state: PathState | undefined): boolean {
-  return state?.Kind === 'directory' || state?.Kind === 'file';
-}
-
-export function isSameFile(a: PathState | undefined, b: PathState | undefined): boolean {
-  return a?.Identity !== undefined && a.Identity === b?.Identity;
-}
-
 export function servicesOf(uses: readonly Use[]): string[] {
   return [...new Set(uses.map(({ service }) => service))];
 }
@@ -151,20 +144,6 @@ export function serviceOf({ project, whole }: Survey, key: string): ProjectServi
 
 export function isEngineBefore({ node }: Host, major: number): boolean {
   return Number.parseInt(node.Description.Engine.EngineVersion, 10) < major;
-}
-
-export function hostNames(hosts: readonly Host[]): string {
-  const names = hosts.map(({ name }) => name);
-  return nounWithNames('node', names);
-}
-
-/** Explains why these nodes could not be queried, such as "node h2 is down". */
-export function describeUnaskedHosts(hosts: readonly Host[]): string {
-  const shown = hosts
-    .slice(0, 2)
-    .map(({ name, report }) => `node ${name} ${report.Problem ?? 'has not answered'}`);
-  if (hosts.length > 2) shown.push(`${hosts.length - 2} more can’t be queried`);
-  return shown.join(', and ');
 }
 
 export function deployedSpec(survey: Survey, key: string): ServiceSpec | undefined {

@@ -53,6 +53,7 @@ import {
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
+import { withPinsAtData } from '../validation/path-search.ts';
 import {
   expiringLoginWarnings,
   inheritedCredentials,
@@ -211,7 +212,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   const { service, changes: creation } = createServiceChanges(spec, host.clock.now(), idMaker(host), {
     by: authorOf(request, cluster),
   });
-  const changes = withOrigin(request, creation);
+  const changes = await withOrigin(host, cluster, request, creation);
   const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
   await commit(cluster, changes);
   const Warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
@@ -247,11 +248,13 @@ async function planUpdate(host: ApiHost, request: Request) {
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
   const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   if (registryAuthOf(request)) warnings.push(...expiringLoginWarnings(specs));
-  return { cluster, changes: withOrigin(request, changes), warnings };
+  return { cluster, changes: await withOrigin(host, cluster, request, changes), warnings };
 }
 
-function withOrigin(request: Request, changes: Change[]): Change[] {
-  return isFromShoal(request) ? changes.map(deployedByShoal) : changes;
+async function withOrigin(host: ApiHost, cluster: ManagedCluster, request: Request, changes: Change[]) {
+  return isFromShoal(request)
+    ? withPinsAtData(host, cluster, request, changes.map(deployedByShoal))
+    : changes;
 }
 
 function updateChanges(host: ApiHost, view: View, service: Service, update: ServiceUpdate, by: string) {

@@ -42,6 +42,7 @@ import {
 } from '../validation/cluster-schema.ts';
 import type { ReadOptions } from '../validation/fields.ts';
 import { mountWarningsAfter } from '../validation/mount-warnings.ts';
+import { withPinsAtData } from '../validation/path-search.ts';
 import {
   expiringLoginWarnings,
   registryAuthOf,
@@ -78,7 +79,7 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
   router.post('/stacks/:name/plan', async (request, response) => {
     const plan = deployPlanner(host, request, { isPreview: true });
     const cluster = await managedCluster(host, request);
-    const planned = plan(cluster);
+    const planned = await plan(cluster);
     response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
   });
   router.post('/stacks/:name/backup/plan', async (request, response) => {
@@ -99,8 +100,8 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
 /** Deploys the stack atomically in one log entry. With planVersion, the deploy is refused unless its changes still match that plan. */
 async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
   const plan = deployPlanner(host, request);
-  const { answer, changes } = await commitPlanned(host, request, (cluster) => {
-    const planned = plan(cluster);
+  const { answer, changes } = await commitPlanned(host, request, async (cluster) => {
+    const planned = await plan(cluster);
     requireShownPlan(request, () => buildPlan(cluster, planned.changes, planned.answer));
     return planned;
   });
@@ -156,7 +157,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
   const body = readStack(uncheckedBody(request));
   const credentials = registryAuthOf(request);
   const { caller } = scopeOf(request);
-  return (cluster: ManagedCluster) => {
+  return async (cluster: ManagedCluster) => {
     const compiled = readCompiled(cluster, request, name, body);
     const services = compiled.services.map((spec) => {
       const existing = cluster.store.find('service', 'name', spec.Name)[0];
@@ -187,7 +188,8 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
       ...expiringLoginWarnings(services),
     ];
-    return { changes, answer: stackSummaryAnswer({ ...named, warnings }) };
+    const answer = stackSummaryAnswer({ ...named, warnings });
+    return { changes: await withPinsAtData(host, cluster, request, changes), answer };
   };
 }
 
@@ -303,13 +305,13 @@ function contents(view: View, name: string): Record<string, unknown> {
 export async function commitPlanned<Planned extends { readonly changes: readonly Change[] }>(
   host: ApiHost,
   request: Request,
-  plan: (cluster: ManagedCluster) => Planned,
+  plan: (cluster: ManagedCluster) => Planned | Promise<Planned>,
 ): Promise<Planned> {
   const hasVersion = query(request, 'planVersion') !== '';
   for (let attempt = 1; ; attempt += 1) {
     // This call waits until the local store has the conflicting writer's entry.
     const cluster = await managedCluster(host, request);
-    const planned = plan(cluster);
+    const planned = await plan(cluster);
     try {
       if (planned.changes.length > 0) await commit(cluster, planned.changes);
       return planned;

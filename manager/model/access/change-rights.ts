@@ -142,7 +142,8 @@ function refusalOfChange(
 /** Names are unique in the cluster. An object with another stack's name prefix could block that stack's deploy, or be used by that stack. */
 function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): string | undefined {
   const [holder] = view.find(kind, 'name', name);
-  const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name);
+  // A pin is named after its service.
+  const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name.replace(/^slot:/, ''));
   if (hasStack(caller, stack)) return undefined;
   if (holder || stack !== undefined) return outsideOfStacks(caller, `the name of ${kind} ${name}`, stack);
   return `user ${caller.Name} may only create objects whose names begin with the name of their stack: rename ${kind} ${name} to ${caller.Stacks[0]}_${name}`;

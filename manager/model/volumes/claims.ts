@@ -14,7 +14,7 @@ import {
 } from '../../../proto/options/volume-mounts.ts';
 import type { View } from '../view.ts';
 import { isExternal, isStoredOnNodes, nodesWithData } from './copies.ts';
-import { isSingle, pathTieOf, type RuledService, tieOf } from './rules.ts';
+import { isSingle, pathTieOf, type RuledService, spreadsPaths, tieOf } from './rules.ts';
 
 const noNames: readonly string[] = [];
 
@@ -75,15 +75,20 @@ function claimsOfPaths(view: View, service: RuledService, slot: number, mounts: 
   const pins: string[] = [];
   for (const mount of pathMounts(view, mounts)) {
     const name = mount.nameIn(1);
-    const tie = mount.pin ? pathTieOf(service) : 'together';
-    if (tie === 'none') continue;
-    const isOwnData = tie === 'apart' && slot > 1;
+    if (mount.pin && pathTieOf(service) === 'none') continue;
+    const isOwnData = mount.pin !== undefined && hasOwnPaths(view, service, slot);
     if (!isOwnData && directoryOf(view, mount)) directories.push(name);
     else if (!mount.pin || isExternal(view, name)) continue;
     else if (!isOwnData) pins.push(mount.pin);
     else if (mount.isWritable) pins.push(slotPinName(service.Spec.Name, slot));
   }
   return { directories, pins };
+}
+
+/** Whether a replica has other copies of the paths than the first replica. It keeps them when its service is scaled down to one replica or none. */
+export function hasOwnPaths(view: View, service: RuledService, slot: number): boolean {
+  if (slot === 1 || !spreadsPaths(service)) return false;
+  return !isSingle(service.Spec) || volumeNamed(view, slotPinName(service.Spec.Name, slot)) !== undefined;
 }
 
 /** Returns the mounts of host paths. A volume that lacks its options on a node doesn't use the path that they name. */

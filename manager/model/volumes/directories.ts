@@ -24,7 +24,7 @@ import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { claimsOfSlot, directoryOf, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
+import { claimsOfSlot, directoryOf, hasOwnPaths, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
 import { damageOf, isExternal, isSingleFile, ownerName } from './copies.ts';
 import { pathTieOf } from './rules.ts';
 import { boundUsersOf, liveTasksOf, namesPlacedWith, placedWith, usersOf, volumeEviction } from './users.ts';
@@ -55,13 +55,23 @@ export function pathsToExamine(view: View, task: Task): VolumeMount[] {
   return pathsWithoutRecord(view, task).filter(({ pin }) => pin);
 }
 
-function pathsWithoutRecord(view: View, { RevisionID, ServiceID, Slot }: Task): VolumeMount[] {
+function pathsWithoutRecord(view: View, { RevisionID, ServiceID, Slot = 1 }: Task): VolumeMount[] {
   const spec = view.get('revision', RevisionID)?.Spec;
   if (!spec?.TaskTemplate.ContainerSpec?.Mounts || featureVersionOf(view) < 3) return [];
   const service = view.get('service', ServiceID);
   if (!service || serviceOption(service.Spec.Labels, 'volume.sticky') === false) return [];
-  if (Slot !== 1 && pathTieOf(service) === 'apart') return [];
+  if (hasOwnPaths(view, service, Slot)) return [];
   return writtenPaths(view, spec, ServiceID).filter(({ nameIn }) => !volumeNamed(view, nameIn(1)));
+}
+
+/** Describes a replica's copy of a written path that the path's record doesn't stand for, so that no backup saves it. */
+export function describeOwnCopy(view: View, service: Service, mount: VolumeMount): string | undefined {
+  if (!mount.pin || !mount.isWritable || isExternal(view, mount.nameIn(1))) return undefined;
+  const slot = view
+    .find('task', 'service', service.ID)
+    .flatMap(({ Slot, DesiredState }) => (Slot && DesiredState !== 'remove' ? Slot : []))
+    .find((slot) => hasOwnPaths(view, service, slot));
+  return slot ? `replica ${slot} has its own copy of ${mount.path}` : undefined;
 }
 
 /**

@@ -54,9 +54,15 @@ export function tieOf(service: RuledService): Tie {
   return isSpread(Spec) ? 'apart' : 'together';
 }
 
-/** Like tieOf, for host paths. A path with a template differs between the replicas, so they share nothing there. */
+/** Like tieOf, for host paths. */
 export function pathTieOf(service: RuledService): Tie {
   const tie = tieOf(service);
-  const paths = tie === 'together' && !isSingle(service.Spec) ? writableBinds(service.Spec) : [];
-  return paths.length > 0 && paths.every((path) => path.includes('{{')) ? 'apart' : tie;
+  return tie === 'together' && !isSingle(service.Spec) && spreadsPaths(service) ? 'apart' : tie;
+}
+
+/** Whether several replicas would each have their own paths. A path with a template differs between the replicas, so they share nothing there. */
+export function spreadsPaths(service: RuledService): boolean {
+  if (!keepsData(service)) return false;
+  const paths = writableBinds(service.Spec);
+  return isSpread(service.Spec) || (paths.length > 0 && paths.every((path) => path.includes('{{')));
 }

@@ -17,7 +17,7 @@ import type { View } from '../view.ts';
 import { type Disagreement, dataMountsOf, mountsAround, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
 import { copyOn, isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
-import { unrecordedPaths, writtenPaths } from './directories.ts';
+import { describeOwnCopy, unrecordedPaths, writtenPaths } from './directories.ts';
 import { isSingle } from './rules.ts';
 
 export const backupLabel = /^shoal\.backup(\.|$)/;
@@ -129,6 +129,8 @@ function faultOf(view: View, service: Service, mount: Mount, moment: Moment): Wa
         : `volume ${name} uses a volume driver or a network server`,
       'back it up on the system that stores its data',
     ];
+  const ownCopy = describeOwnCopy(view, service, named);
+  if (ownCopy) return [ownCopy, 'give each replica a named volume instead, such as data-{{.Task.Slot}}'];
   if (named.path && !directoryOf(view, named)) {
     const isCovered = mountsAround(service, named.path).some((outer) => directoryOf(view, outer));
     return isCovered ? undefined : faultOfPath(view, service, named, moment);

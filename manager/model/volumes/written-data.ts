@@ -10,6 +10,7 @@ import type { View } from '../view.ts';
 import { dataMountsOf } from './backup-policy.ts';
 import { claimsOfSlot, volumeNamed } from './claims.ts';
 import { copyOn, isExternal, mayHoldData, nodesWithData, reportsCopiesOf } from './copies.ts';
+import { describeOwnCopy } from './directories.ts';
 import { refusalOfSource } from './operations.ts';
 
 /** A volume or host path that a slot of a service writes to. */
@@ -39,7 +40,13 @@ export function writtenData(view: View, stack: string, specs: readonly ServiceSp
     .flatMap((spec) => writesOf(view, spec))
     .filter(({ spec, mount }) => isWanted(spec, mount.target));
   const data: WrittenData = { volumes: [], refusals: [], unknownPaths: [] };
-  for (const { ID, Spec } of present) {
+  for (const service of present) {
+    const { ID, Spec } = service;
+    for (const mount of volumeMountsOf(Spec, ID).filter(({ target }) => isWanted(Spec, target))) {
+      const ownCopy = describeOwnCopy(view, service, mount);
+      if (ownCopy)
+        data.refusals.push(`${ownCopy}, which can't be backed up. ${exclusionOf(Spec, mount.target)}`);
+    }
     const named = volumeMountsOf(Spec, ID).map(({ target }) => target);
     for (const { Target, ReadOnly } of dataMountsOf(Spec)) {
       if (ReadOnly || named.includes(Target) || !isWanted(Spec, Target)) continue;

@@ -1,8 +1,11 @@
 /** Tests the rules for data of the services that `shoal` creates, and the exception for all other services. */
 
 import assert from 'node:assert/strict';
+import { pinsAtData } from '../../../manager/api/validation/path-search.ts';
 import { mountWarnings } from '../../../manager/model/volumes/mount-warnings.ts';
 import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
+import { unsavedMounts } from '../../../manager/model/volumes/unsaved-data.ts';
+import { writtenData } from '../../../manager/model/volumes/written-data.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
 import type { NewId, TaskId } from '../../../proto/objects/ids.ts';
@@ -134,6 +137,48 @@ describe('manager/model/volumes/rules', () => {
       world.setNode('n2', down).runFor(60_000);
       assert.deepEqual(world.places(), ['n1', 'n2']);
     });
+
+    it('that are spread return to their nodes after they were scaled down', () => {
+      const scaled = (replicas: number) =>
+        world.deploy({
+          web: { volumes: [files], deploy: { replicas, placement: { max_replicas_per_node: 1 } } },
+        });
+      scaled(2).has('n1', { Name: directory, Path }).run().load('n2');
+      for (const replicas of [1, 0]) {
+        scaled(replicas);
+        assert.deepEqual(scaled(2).places(), ['n1', 'n2']);
+      }
+    });
+
+    it('that are spread fail a backup, which names the copy that it can’t save', () => {
+      const deploy = { replicas: 2, placement: { max_replicas_per_node: 1 } };
+      world
+        .deploy({ web: { volumes: [files], deploy } })
+        .has('n1', { Name: directory, Path })
+        .run();
+      const ownCopy = /replica 2 has its own copy of \/srv\/files/;
+      assert.match(unsavedMounts(world.store, world.service(world.id('web')))[0]!.Message, ownCopy);
+      assert.match(writtenData(world.store, 'app', []).refusals.join(), ownCopy);
+    });
+
+    for (const [placement, places] of [
+      [{}, ['n3', 'n3', 'n3']],
+      [{ max_replicas_per_node: 1 }, ['n3', 'n1', 'n2']],
+    ])
+      it(`begin on the node that has their path’s files, and run on ${places}`, () => {
+        const { changes } = world.plan({ web: { volumes: [files], deploy: { replicas: 3, placement } } });
+        const hosts = world.store.list('node').map((node) => {
+          const Kind = node.ID === 'n3' ? 'directory' : 'empty';
+          return { node, name: node.ID, report: { Paths: { [Path]: { Kind } } } } as const;
+        });
+        world.apply([...changes, ...pinsAtData(world.store, changes, hosts, world.newId as NewId)]);
+        world.runFor(20_000).has('n3', { Name: directory, Path }).run();
+        assert.deepEqual(world.places(), places);
+        assert.deepEqual(
+          [world.volume(directory)?.NodeID, world.volume('slot:app_web.1')],
+          ['n3', undefined],
+        );
+      });
 
     it('spread once the first replica’s node has found a network file system, and fail over', () => {
       world.apply(world.plan({ web: { volumes: [files], deploy: { replicas: 3 } } }).changes);

@@ -10,7 +10,7 @@ import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { exclusionOf, type WrittenData, writtenData } from '../../../model/volumes/written-data.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 import { scopeOf } from '../../http/request.ts';
-import { reportOf } from './host-paths.ts';
+import { reportOf } from '../../validation/host-reports.ts';
 import { refuse, visibleStore } from './volume-lookup.ts';
 
 export async function volumesToSave(

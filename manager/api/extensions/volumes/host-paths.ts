@@ -1,20 +1,16 @@
 /** POST /swarm/volumes/host-paths asks all nodes which of a compose project's data they have. It changes nothing. */
 import type { Router } from 'express';
-import type { Caller } from '../../../../proto/objects/access.ts';
-import type { ClusterNode } from '../../../../proto/objects/objects.ts';
-import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import {
   type HostPathsRequest,
-  type HostReport,
   maxHostPaths,
   type NodeReport,
 } from '../../../../proto/volumes/host-paths.ts';
-import { isRemovedCopy, reportsVolumes } from '../../../model/volumes/copies.ts';
-import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { isRemovedCopy } from '../../../model/volumes/copies.ts';
+import type { ApiHost } from '../../api-host.ts';
 import { jsonBody, managedCluster, scopeOf } from '../../http/request.ts';
+import { reportOf } from '../../validation/host-reports.ts';
 import { visibleStore } from './volume-lookup.ts';
-
-const timeoutMs = 10_000;
 
 export function addHostPathHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/volumes/host-paths', async (request, response) => {
@@ -28,33 +24,15 @@ export function addHostPathHandlers(router: Router, host: ApiHost): void {
         ...(await reportOf(cluster, caller, node, asked)),
         NodeID: node.ID,
         Removed,
-        Volumes: (node.Volumes ?? []).filter(
-          ({ Name }) =>
-            asked.Volumes.some((one) => Name.startsWith(one)) && !isRemovedCopy(cluster.store, node, Name),
-        ),
+        Volumes: (node.Volumes ?? [])
+          .filter(({ Name }) => asked.Volumes.some((start) => Name.startsWith(start)))
+          .filter(({ Name }) => !isRemovedCopy(cluster.store, node, Name))
+          // With the hash of a volume's options, a user could test guesses of a password in them.
+          .map(({ Options: _, ...copy }) => copy),
       }),
     );
     response.json(await Promise.all(reports));
   });
-}
-
-export async function reportOf(
-  { volumeHosts }: ManagedCluster,
-  { Name, Role, Grants }: Caller,
-  node: ClusterNode,
-  asked: HostPathsRequest,
-): Promise<HostReport> {
-  const without = (Problem: string) => ({ Paths: {}, VolumePaths: {}, Containers: [], Problem });
-  if (node.Status.State === 'down') return without('is down');
-  if (!reportsVolumes(node)) return without('is a stock engine or runs an older shoald');
-  // The response reveals information about host paths, so it requires the same grant as a bind mount.
-  if (Role !== 'admin' && !Grants.includes('bind-mounts'))
-    return without(
-      `can be queried only by users with a grant (shoal user update ${Name} --grant-add bind-mounts)`,
-    );
-  return volumeHosts
-    .request(node.ID, 'paths', asked, { timeoutMs })
-    .catch((error: unknown) => without(`could not be queried (${messageOf(error)})`));
 }
 
 function readRequest(body: unknown): HostPathsRequest {

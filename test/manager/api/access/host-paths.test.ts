@@ -36,6 +36,16 @@ describe('access: inspecting host paths', () => {
       assert.match((await reportOn(user, node)).Problem!, problem);
   });
 
+  it('shows no hash of a volume’s options, with which a user could test guesses of a password', async () => {
+    const user = await stacks.user({ Stacks: ['shop'] });
+    cluster.report('h1', 'shop_share', { IsExternal: true, Options: 'feedc0de' });
+    cluster.changeVolume('shop_data', { IgnoredOptions: 'feedc0de' });
+    const volumes = ['volumes', 'volumes/shop_data', 'volume-copies'].map((rest) => `/swarm/${rest}`);
+    const reads = ['/nodes', ...volumes].map((read) => user.get(read));
+    for (const answer of [user.post(path, body), ...reads])
+      assert.doesNotMatch((await succeeds(answer)).text, /feedc0de/);
+  });
+
   it('rejects relative paths', async () => {
     assert.equal((await stacks.local.post(path, { ...body, Paths: ['data'] })).status, 400);
   });
