@@ -13,7 +13,6 @@ import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { waitFor } from '../../lab/lab.ts';
 import { testImage } from '../../manager/images/test-image.ts';
 import { certificateFor } from '../../manager/routes/test-certificates.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
@@ -416,19 +415,6 @@ describe('shoal compose', function () {
     assert.match(await out('down -v --yes'), /Removing volume data_shared/);
     await assert.rejects(client.get('/swarm/volumes/data_shared'), { code: 'not-found' });
     assert.doesNotMatch(await daemon.out('volume', 'ls', '-q'), /slot:data_web/);
-  });
-
-  it('down -v removes a volume that has driver options', async () => {
-    project = new ProjectFolder('options', {
-      'compose.yaml': {
-        services: { db: { image: 'db', volumes: ['memory:/a'] } },
-        volumes: { memory: { driver_opts: { type: 'tmpfs', device: 'tmpfs' } } },
-      },
-    });
-    await out('up --wait');
-    await waitFor('the node to report the volume', 30_000, () => client.get('/swarm/volumes/options_memory'));
-    await out('down -v --yes');
-    await assert.rejects(client.get('/swarm/volumes/options_memory'), { code: 'not-found' });
   });
 
   it('pulls an image to find its declared volume (but not for a plan), names the volume, and removes it with down -v', async () => {

@@ -172,4 +172,13 @@ describe('shoal compose: renamed and removed data', function () {
     await shoal('service create -q --name again --mount source=copies_data,target=/data db');
     assert.equal(await shoal('service ps again --format {{.Node}}'), 'm1');
   });
+
+  it('down -v removes a volume that has driver options', async () => {
+    write('options', 'db', ['memory:/a'], { memory: { driver_opts: { type: 'tmpfs', device: 'tmpfs' } } });
+    const isReported = () => shoal('volume inspect options_memory').then(Boolean, () => false);
+    await compose('options', 'up --wait');
+    await waitFor('the node to report the volume', 30_000, isReported);
+    await compose('options', 'down -v --yes');
+    assert.equal(await isReported(), false);
+  });
 });
