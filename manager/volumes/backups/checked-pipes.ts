@@ -5,9 +5,10 @@
 
 /**
  * A part runs in a subshell, which can tell the main shell only by a signal: the user's redirections could hide a message. The status 141 means that
- * the next part, such as `head`, needed no more input. If that part has failed, it says so itself.
+ * the next part, such as `head`, needed no more input. If that part has failed, it says so itself. The text has no single
+ * quotes, so that it can stand between them.
  */
-const prelude = `trap 'exit 1' USR1; shoal_part_ended() { set -- $?; case $1 in 0 | 141) ;; *) echo "a part of the pipe exited with status $1" >&2; kill -s USR1 $$ ;; esac; exit "$1"; }; `;
+const prelude = `trap "exit 1" USR1; shoal_part_ended() { set -- $?; case $1 in 0 | 141) ;; *) echo "a part of the pipe exited with status $1" >&2; kill -s USR1 $$ ;; esac; exit "$1"; }; `;
 /** The inner subshell keeps the part's `exec` and `trap` away from our trap. */
 const beforePart = ' ( trap shoal_part_ended EXIT; ( ';
 const afterPart = ' ) ) ';
@@ -38,32 +39,48 @@ interface List {
   start?: number | undefined;
 }
 
+/** The start of a command that hands its next word to another shell, such as `sh -c` or `su postgres -c`. */
+const shellCall =
+  /^((exec|env) +|\w+=\S* +|(gosu|su-exec) +\S+ +)*(\S*\/)?(su( +[\w-]+)*|(a|ba|da)?sh( +-\w+)*) +-\w*c +$/;
+
+/** Text that is added to the command at a position. */
+type Insertion = Token;
+
 /** The pipes in conditions and in `$(…)` stay as they are, because their output is not the command's. */
 export function withCheckedPipes(command: string): string {
-  const insertions = partsBeforePipes(command).flatMap(([start, end]) => [
-    { at: start, text: beforePart },
-    { at: end, text: afterPart },
-  ]);
-  if (insertions.length === 0) return command;
-  const lastFirst = insertions.sort((left, right) => right.at - left.at);
-  return prelude + lastFirst.reduce((all, { at, text }) => all.slice(0, at) + text + all.slice(at), command);
+  const lastFirst = insertionsFor(command).sort((left, right) => right.at - left.at);
+  return lastFirst.reduce((all, { at, text }) => all.slice(0, at) + text + all.slice(at), command);
 }
 
-function partsBeforePipes(command: string): [start: number, end: number][] {
-  const parts: [number, number][] = [];
+/** Returns the insertions for a word that is a command in one pair of quotes. */
+function insertionsInQuotes({ text: word, at: start }: Token): Insertion[] {
+  if (!/^('[^']*'|"([^"\\]|\\[^\\])*")$/.test(word)) return [];
+  const isDouble = word.startsWith('"');
+  // The other shell doesn't see these backslashes. A letter in their place keeps the positions.
+  const command = isDouble ? word.replace(/\\(?=["$`])/g, 'x') : word;
+  return insertionsFor(command.slice(1, -1)).map(({ at, text }) => ({
+    at: start + 1 + at,
+    text: isDouble ? text.replace(/["$]/g, '\\$&') : text,
+  }));
+}
+
+function insertionsFor(command: string): Insertion[] {
+  const parts: Insertion[] = [];
+  const inQuotes: Insertion[] = [];
   const lists: List[] = [{ isCondition: false, isPattern: false }];
   let previous = '';
   for (const { text, at } of tokensOf(command)) {
     const list = lists.at(-1)!;
     const isKeyword = list.start === undefined || [')', '}', 'fi', 'done', 'esac'].includes(previous);
+    const isChecked = !lists.some(({ isCondition }) => isCondition);
     previous = text;
     if (text === list.closer && (isKeyword || text === ')' || text === ']]')) lists.pop();
     else if (list.isPattern) {
       list.isPattern = text !== ')' || list.closer !== 'esac';
       list.start = undefined;
     } else if (text === '|') {
-      if (list.start !== undefined && !lists.some(({ isCondition }) => isCondition))
-        parts.push([list.start, at]);
+      if (list.start !== undefined && isChecked)
+        parts.push({ at: list.start, text: beforePart }, { at, text: afterPart });
       list.start = undefined;
     } else if (separators.includes(text) || /^;[;&]/.test(text) || (isKeyword && text === '!')) {
       list.isPattern = /^;[;&]/.test(text);
@@ -73,12 +90,15 @@ function partsBeforePipes(command: string): [start: number, end: number][] {
       list.start = undefined;
     } else {
       list.start ??= at;
+      if (isChecked && shellCall.test(command.slice(list.start, at)))
+        inQuotes.push(...insertionsInQuotes({ text, at }));
       const closer = text === '(' ? ')' : isKeyword && closers.get(text);
       const isPattern = text === 'case' || text === '[[';
       if (closer) lists.push({ closer, isCondition: beforeCondition.includes(text), isPattern });
     }
   }
-  return parts;
+  // Of two insertions at one position, the later one ends up in front.
+  return parts.length > 0 ? [...inQuotes, ...parts, { at: 0, text: prelude }] : inQuotes;
 }
 
 /** Returns the words and operators, without comments and the texts of here-documents. */
@@ -104,6 +124,7 @@ function tokensOf(command: string): Token[] {
 /** Returns the end of the word that begins at `start`. */
 function endOf(command: string, start: number): number {
   const awaited: string[] = [];
+  const isInDoubleQuotes = () => awaited.findLast((closer) => closer !== '}') === '"';
   let at = start;
   for (; at < command.length; at += 1) {
     const character = command[at]!;
@@ -116,7 +137,7 @@ function endOf(command: string, start: number): number {
       at += 1;
       awaited.push(command[at] === '(' ? ')' : '}');
     } else if (character === '(' && closer === ')') awaited.push(')');
-    else if (/["`]/.test(character) || (character === "'" && closer !== '"')) awaited.push(character);
+    else if (/["`]/.test(character) || (character === "'" && !isInDoubleQuotes())) awaited.push(character);
   }
   return at;
 }

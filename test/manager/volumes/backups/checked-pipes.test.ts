@@ -23,6 +23,11 @@ const failing = [
   'sh <<END | cat\nexit 2\nEND',
   "# it's a comment\nfalse | cat",
   'sh -c "kill -9 \\$\\$" | cat',
+  "sh -c 'false | cat'",
+  'env sh -c "false \\"a\\" | cat"',
+  `false "\${X:-it's}" | cat`,
+  'X=1 /bin/sh -ec "echo $HOME | false | cat" | cat',
+  `exec bash -c 'sh -c "false | cat"'`,
 ];
 const working = [
   'echo a | tr a b | cat',
@@ -44,6 +49,9 @@ const working = [
   'echo a \\\n | cat',
   '! echo a | grep b',
   'if true; then { echo a; } fi | cat',
+  `sh -c 'echo "$1" | cat' sh a | cat`,
+  `sh -c "echo '$HOME | a' | cat"`,
+  'sh -c "echo \\"a | b\\""',
 ];
 
 describe('the pipes of dump and load commands', () => {
@@ -73,7 +81,7 @@ describe('the pipes of dump and load commands', () => {
   }
 
   it('leaves a command without a pipe as it is', () => {
-    for (const command of [`psql -c "select 'a' || 'b' | 1"`, 'a || b', '[[ $a =~ (b|c) ]] && d'])
+    for (const command of [`psql -U su -c "select 'a' || 'b' | 1"`, 'a || b', '[[ $a =~ (b|c) ]] && d'])
       assert.equal(withCheckedPipes(command), command);
   });
 });
