@@ -198,6 +198,28 @@ describe('output about volumes', function () {
     );
   });
 
+  it('update fails if the service that ran before doesn’t run afterwards', async () => {
+    cluster.installDrbd('h1', 'h3');
+    cluster.changeNode('h3', { Status: cluster.node('h1').Status });
+    cluster.record('orders', 'h1');
+    const { json } = await cluster.create('shop', ['orders']);
+    const task = testTask(cluster.host, json.ID, { NodeID: cluster.node('h1').ID });
+    cluster.host.apply([{ op: 'create', kind: 'task', object: task }]);
+    const result = shoal('volume', 'update', 'orders', '--copies', '2');
+    await waitFor('the conversion', 30_000, () => cluster.volume('orders').Operation !== undefined);
+    const Status = { ...task.Status, State: 'failed', Err: 'exit 3' } as const;
+    cluster.host.apply([{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }]);
+    const Outcome = {
+      ID: cluster.volume('orders').Operation!.ID,
+      Kind: 'conversion',
+      EndedAt: hoursAgo(0),
+    } as const;
+    cluster.changeVolume('orders', { Outcome, Operation: undefined as never });
+    const { status, stderr } = await result;
+    assert.match(stderr, /has left a service down.\nService shop is not running/);
+    assert.equal(status, 1);
+  });
+
   it('create explains how volumes are created', async () => {
     const { status, stderr } = await shoal('volume', 'create', '--driver', 'local', 'new');
     assert.equal(status, 2);

@@ -86,6 +86,20 @@ export function dumpAndUploadsTests(
     safety.deepEqual(await snapshots('shop-db'), before);
   });
 
+  it('a restore exits with 1 if the service doesn’t start on the restored data', async () => {
+    const flags = ['--mount', 'src=picky,dst=/db', '--constraint', 'node.hostname==h2'];
+    const command = ['sh', '-c', 'test ! -e /db/wrong-version && sleep 1d'];
+    await create(cluster().manager, 'picky', ...flags, '--stop-grace-period', '0s', idle[0]!, ...command);
+    await waitForRunning(cluster().manager, 'picky', 1);
+    fs.writeFileSync(pathOf('picky', 'wrong-version'), '');
+    await waitFor('a backup', patienceMs, () => shoal('volume', 'backup', 'picky'));
+    await assert.rejects(shoal('volume', 'restore', 'picky', '--force'), {
+      code: 1,
+      stderr: /has left a service down.\nService picky is not running/,
+    });
+    await shoal('service', 'rm', 'picky');
+  });
+
   it('mounts without a record fail the backup by name, and reach the list of problems', async () => {
     const { worker, folder } = cluster();
     const options = ['type=none', 'o=bind', `device=${folder}`].flatMap((option) => ['--opt', option]);

@@ -58,6 +58,7 @@ describe('the services of a moved or imported volume', function () {
       'data',
       join(cluster.folder, 'stopped.tar'),
     ],
+    'an assignment': () => ['volume', 'assign', 'data', 'n2', '--empty'],
     'a drain': () => ['node', 'drain', '--move-volumes', 'n1'],
   };
   for (const [what, words] of Object.entries(commands)) {
