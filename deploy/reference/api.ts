@@ -10,8 +10,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'PUT /stacks/:name':
       'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
-    'POST /stacks/:name/backup/plan':
-      'Lists the volumes to back up before that deploy, or refuses if some data can’t be saved.',
+    'POST /stacks/:name/backup/prepare':
+      'Records the data that this deploy would write to. Lists the `Volumes` to back up first, and the `Unsaved` data.',
     'GET /stacks/:name/history': 'Lists the deployments, each with its `Outcome` and `Backups`.',
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
     'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',
@@ -72,7 +72,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /swarm/volumes/:name/import':
       'Fills a volume from the tar file in the body. Takes `?node=N&force=true`, and `size=BYTES` to give a replicated volume room for the data.',
     'POST /swarm/volumes/:name/export': 'Returns the data as a tar file. Takes `?stop=true` or `?live=true`.',
-    'POST /swarm/volumes/:name/backup': 'Starts a backup. Takes `?check=all` or `?check=repair`.',
+    'POST /swarm/volumes/:name/backup':
+      'Starts a backup. Takes `?check=all` or `?check=repair`. With `?deploy=true`, mounts without a record don’t fail it.',
     'GET /swarm/volumes/:name/snapshots': 'Lists the backups. `?node=N` chooses the node that reads them.',
     'POST /swarm/volumes/:name/restore':
       'Starts a restore. The body has `Snapshot`, `Node`, `As`, `Force`, `Alone` and `With`.',

@@ -11,7 +11,7 @@ import { isWithin, serviceDirectoryName } from '../../proto/syntax/host-director
 import { mountsOf, withDeployedVolumes, withNamedVolumes } from '../../proto/volumes/kept-volumes.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { keepsData, pathTieOf, type RuledService } from '../model/volumes/rules.ts';
+import { keepsData, pathTieOf, plannedService } from '../model/volumes/rules.ts';
 
 /** A service that writes to a path. */
 interface Writer {
@@ -22,7 +22,7 @@ interface Writer {
 
 /** `specs` are all services of the deploy. */
 export function withDataRules(view: View, spec: ServiceSpec, specs: readonly ServiceSpec[]): ServiceSpec {
-  if (!keepsData(planned(view, spec))) return spec;
+  if (!keepsData(plannedService(view, spec))) return spec;
   const deployed = view.find('service', 'name', spec.Name)[0]?.Spec;
   const named = withNamedVolumes(spec, deployed);
   return withSharedPaths(view, deployed ? withDeployedVolumes(named, deployed) : named, specs);
@@ -30,7 +30,7 @@ export function withDataRules(view: View, spec: ServiceSpec, specs: readonly Ser
 
 /** Services that their constraints put on different nodes share nothing, even if their paths are equal. */
 function withSharedPaths(view: View, spec: ServiceSpec, specs: readonly ServiceSpec[]): ServiceSpec {
-  if (pathTieOf(planned(view, spec)) === 'none') return spec;
+  if (pathTieOf(plannedService(view, spec)) === 'none') return spec;
   const shared = pathsOf(spec).flatMap((path) => {
     const owned = deployedOwner(view, spec, path) ?? chosenOwner(view, spec, path, specs);
     return owned && (owned.service !== spec.Name || owned.path !== path) ? [[path, owned]] : [];
@@ -40,10 +40,6 @@ function withSharedPaths(view: View, spec: ServiceSpec, specs: readonly ServiceS
     ...spec,
     Labels: { ...spec.Labels, [sharedPathsLabel]: JSON.stringify(Object.fromEntries(shared)) },
   };
-}
-
-function planned(view: View, Spec: ServiceSpec): RuledService {
-  return { Spec, Private: view.find('service', 'name', Spec.Name)[0]?.Private ?? { KeepsData: true } };
 }
 
 function pathsOf(spec: ServiceSpec, mounts = mountsOf(spec)): string[] {
@@ -71,7 +67,7 @@ function deployedOwner(view: View, { Name }: ServiceSpec, path: string): OwnedPa
 /** All services that may share a path choose the same writer: one whose data is recorded, or else the first in a fixed order. */
 function chosenOwner(view: View, spec: ServiceSpec, path: string, specs: readonly ServiceSpec[]) {
   const writers = specs
-    .filter((other) => pathTieOf(planned(view, other)) === 'together')
+    .filter((other) => pathTieOf(plannedService(view, other)) === 'together')
     .flatMap((other) => writersOf(view, other, path))
     .sort(
       (left, right) =>

@@ -96,11 +96,11 @@ export interface DeployAnswer {
   Deployment?: number | undefined;
 }
 
-/** An entry of `POST /stacks/NAME/backup/plan`. */
-export interface VolumeToSave {
-  readonly Name: string;
-  /** The ID of the node with the data, if the volume must be assigned before it can be backed up. */
-  readonly AssignTo?: string;
+/** The response to `POST /stacks/NAME/backup/prepare`. */
+export interface DeployBackups {
+  readonly Volumes: readonly string[];
+  /** Describes the data that can't be saved, and what to do about it. */
+  readonly Unsaved: readonly string[];
 }
 
 export interface ObjectName {

@@ -1,17 +1,16 @@
 /** Backs up the volumes that a stack writes to, before a deploy. The managers say which volumes those are. */
-import type { VolumeToSave } from '../../../proto/api/stacks.ts';
+import type { DeployBackups } from '../../../proto/api/stacks.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { backUpVolume } from '../volume/volume-backup.ts';
-import { volumePath } from '../volume/volume-requests.ts';
 
 interface Flags {
   readonly quiet?: boolean;
   readonly keepsStdoutFree?: boolean;
 }
 
-/** `body` is that of the deploy. Returns the names of the saved volumes. Throws unless all data is saved. */
+/** `body` is that of the deploy. Returns the names of the saved volumes. If some data can't be saved, it saves the rest, and throws. */
 export async function backUpStack(
   context: Context,
   stack: string,
@@ -27,28 +26,36 @@ export async function backUpStack(
 }
 
 async function backUpVolumes(context: Context, stack: string, body: object, flags: Flags): Promise<string[]> {
-  const client = context.client();
-  const volumes = await client
-    .post<VolumeToSave[]>(`/stacks/${encodeURIComponent(stack)}/backup/plan`, body)
+  const { Volumes, Unsaved } = await context
+    .client()
+    .post<DeployBackups>(`/stacks/${encodeURIComponent(stack)}/backup/prepare`, body)
     .catch((cause) => {
       const isOlder = isShoalError(cause, 'not-found');
       throw refusal(isOlder ? '--backup-first needs Shoal 0.7.0 on the managers' : messageOf(cause), cause);
     });
-  const saved: string[] = [];
-  for (const { Name, AssignTo } of volumes) {
-    if (saved.includes(Name)) continue;
+  const say = flags.keepsStdoutFree ? printNote : print;
+  const faults = [...Unsaved];
+  const tried: string[] = [];
+  for (const name of Volumes) {
+    if (tried.includes(name)) continue;
     try {
-      if (AssignTo) await client.post(`${volumePath(Name)}/assign`, { Node: AssignTo });
-      const say = flags.keepsStdoutFree ? printNote : print;
-      saved.push(...(await backUpVolume(context, Name, { quiet: flags.quiet === true }, say)));
-    } catch (cause) {
-      throw refusal(`volume ${Name} could not be backed up: ${messageOf(cause)}`, cause);
+      const backup = await backUpVolume(
+        context,
+        name,
+        { quiet: flags.quiet === true, isForDeploy: true },
+        say,
+      );
+      tried.push(...backup.Volumes);
+      if (backup.error) faults.push(backup.error);
+    } catch (error) {
+      faults.push(`the backup of volume ${name} failed: ${messageOf(error)}`);
     }
   }
-  return saved;
+  if (faults.length > 0) throw refusal(['some data could not be backed up:', ...faults].join('\n- '));
+  return tried;
 }
 
-function refusal(reason: string, cause: unknown): ShoalError {
+function refusal(reason: string, cause?: unknown): ShoalError {
   const message = `nothing was deployed, because ${reason}\nCorrect that, or deploy with --no-backup-first.`;
   return new ShoalError('failed-precondition', message, { cause });
 }

@@ -52,9 +52,10 @@ export function addVolumeBackup(volume: Command, context: Context): void {
       "back up a volume to the cluster's backup target, together with the volumes that are mounted with it",
     )
     .argument('<volume>')
-    .action((name: string, flags: WaitFlags & CheckFlags) =>
-      backUpVolume(context, name, flags).then(() => {}),
-    );
+    .action(async (name: string, flags: WaitFlags & CheckFlags) => {
+      const { error } = await backUpVolume(context, name, flags);
+      if (error) throw new ShoalError('failed-precondition', error);
+    });
   listOptions(volume.command('snapshots'))
     .description('list the backups of a volume, even if the volume is not in this cluster')
     .argument('<volume>')
@@ -83,36 +84,38 @@ export function addVolumeBackup(volume: Command, context: Context): void {
     .action((name: string, snapshot: string, flags: RestoreFlags) => restore(context, name, snapshot, flags));
 }
 
-/** Returns the names of all volumes that are saved with this one. If something is not saved, it prints what is, and throws. */
+/** Prints what is saved. Returns the names of all volumes of the backup, and its error if something is not saved. */
 export async function backUpVolume(
   context: Context,
   name: string,
-  flags: WaitFlags & CheckFlags,
+  flags: WaitFlags & CheckFlags & { readonly isForDeploy?: boolean },
   say: (line: string) => void = print,
-): Promise<readonly string[]> {
+): Promise<{ readonly Volumes: readonly string[]; readonly error?: string | undefined }> {
   const client = context.client();
   const { ID, Volumes } = await client.post<StartedOperation>(`${volumePath(name)}/backup`, undefined, {
     check: checkOf(flags),
+    deploy: flags.isForDeploy ? 'true' : undefined,
   });
   if (flags.detach) {
     print(`The backup of ${Volumes.join(', ')} has started.`);
-    return Volumes;
+    return { Volumes };
   }
   const { Error: error } = await waitForOutcome(context, name, ID, progressLine(context, flags));
-  for (const one of Volumes) {
-    const { Backup = {} } = await getVolume(client, one);
+  for (const saved of Volumes) {
+    const { Backup = {} } = await getVolume(client, saved);
     const { Snapshot, Bytes = 0, PausedMs, Warning, OperationID, Dump } = Backup.LastSuccess ?? {};
     if (error !== undefined && OperationID !== ID) continue;
-    if (Dump && one === name)
+    if (Dump && saved === name)
       say(`The dump is saved in ${Dump.Name}, as snapshot ${Dump.Snapshot} (${binarySize(Dump.Bytes)}).`);
     const pause = PausedMs ? `; its tasks were paused for ${(PausedMs / 1000).toFixed(1)} s` : '';
-    say(`Volume ${one} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
-    if (Warning) printNote(`old snapshots of ${one} were not removed: ${Warning}`);
-    reportCheck(Backup, flags, `volume ${one}`, `shoal volume backup ${one}`);
+    say(`Volume ${saved} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
+    if (Warning) printNote(`old snapshots of ${saved} were not removed: ${Warning}`);
+    reportCheck(Backup, flags, `volume ${saved}`, `shoal volume backup ${saved}`);
   }
-  if (error !== undefined)
-    throw new ShoalError('failed-precondition', `the backup of volume ${name} failed: ${error}`);
-  return Volumes;
+  return {
+    Volumes,
+    error: error === undefined ? undefined : `the backup of volume ${name} failed: ${error}`,
+  };
 }
 
 async function restore(context: Context, name: string, wanted: string, flags: RestoreFlags): Promise<void> {

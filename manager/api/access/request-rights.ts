@@ -129,7 +129,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /stacks/:name/images': 'deploy',
   'PUT /stacks/:name': 'deploy',
   'POST /stacks/:name/plan': 'deploy',
-  'POST /stacks/:name/backup/plan': 'deploy',
+  'POST /stacks/:name/backup/prepare': 'deploy',
   'POST /stacks/:name/remove/plan': 'deploy',
   'POST /stacks/:name/rollback': 'deploy',
   'POST /stacks/:name/rollback/plan': 'deploy',

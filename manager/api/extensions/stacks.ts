@@ -53,7 +53,7 @@ import { readSafeguards } from '../validation/safeguards.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits, checkStackReplicas, checkStackSize } from '../validation/spec-limits.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
-import { volumesToSave } from './volumes/backup-plan.ts';
+import { prepareBackups } from './volumes/deploy-backups.ts';
 
 const maxAttempts = 10;
 /** The store returns these errors when an entry's objects were changed, created, removed or used after the entry was planned. */
@@ -82,11 +82,11 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
     const planned = await plan(cluster);
     response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
   });
-  router.post('/stacks/:name/backup/plan', async (request, response) => {
+  router.post('/stacks/:name/backup/prepare', async (request, response) => {
     const name = pathParameter(request, 'name');
     const cluster = await managedCluster(host, request);
     const { services } = readCompiled(cluster, request, name, readStack(uncheckedBody(request)));
-    response.json(await volumesToSave(cluster, request, name, services));
+    response.json(await prepareBackups({ host, cluster, request, stack: name }, services));
   });
   router.post('/stacks/:name/remove/plan', async (request, response) => {
     const cluster = await managedCluster(host, request);

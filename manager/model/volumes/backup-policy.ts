@@ -22,6 +22,7 @@ import {
 } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isWithin } from '../../../proto/syntax/host-directory.ts';
+import { mountsOf, unmountedPaths } from '../../../proto/volumes/kept-volumes.ts';
 import type { Change } from '../change.ts';
 import { requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
@@ -160,15 +161,11 @@ export function servicesSavedWith(view: View, volumes: readonly Volume[]): Servi
 }
 
 /** Returns the mounts that may hold a service's data. `imageVolumes` are the paths that its image declares with VOLUME. */
-export function dataMountsOf({ TaskTemplate }: ServiceSpec, imageVolumes: readonly string[] = []): Mount[] {
-  const { Mounts = [] } = TaskTemplate.ContainerSpec;
-  const targets = Mounts.map(({ Target }) => Target);
+export function dataMountsOf(spec: ServiceSpec, imageVolumes: readonly string[] = []): Mount[] {
   const isInMemory = ({ VolumeOptions }: Mount) => VolumeOptions?.DriverConfig?.Options?.type === 'tmpfs';
   return [
-    ...Mounts.filter((mount) => (mount.Type === 'volume' && !isInMemory(mount)) || hostPathOf(mount)),
-    ...imageVolumes
-      .filter((path) => !includesTarget(targets, path))
-      .map((Target): Mount => ({ Type: 'volume', Target })),
+    ...mountsOf(spec).filter((mount) => (mount.Type === 'volume' && !isInMemory(mount)) || hostPathOf(mount)),
+    ...unmountedPaths(spec, imageVolumes).map((Target): Mount => ({ Type: 'volume', Target })),
   ];
 }
 
@@ -211,6 +208,8 @@ export interface BackupOperation extends VolumeOperation {
   Kind: 'backup';
   /** Marks a scheduled backup. Failures of manual backups don't count as failed attempts of the scheduled run. */
   IsScheduled?: true;
+  /** Marks a backup before a deploy. The deploy judges the mounts without a record itself, because its file may exclude them. */
+  IsForDeploy?: true;
   Check?: RequestedCheck;
 }
 
@@ -235,16 +234,14 @@ export function startBackup(
   volumes: readonly Volume[],
   ID: string,
   now: number,
-  isScheduled: boolean,
-  Check?: RequestedCheck,
+  purpose: Pick<BackupOperation, 'IsScheduled' | 'IsForDeploy' | 'Check'> = {},
 ): Change[] {
   const Operation: BackupOperation = {
     ID,
     Kind: 'backup',
     StartedAt: new Date(now).toISOString(),
     Description: 'being backed up',
-    ...(isScheduled && { IsScheduled: true }),
-    ...(Check && { Check }),
+    ...purpose,
   };
   return withOperation(volumes, Operation);
 }

@@ -28,6 +28,11 @@ export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
 }
 
+/** Whether a node has the volume with options that mount one of its directories or disks. */
+export function isOnOwnDisk(view: View, name: string): boolean {
+  return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsOnNode);
+}
+
 /** Whether the name stands for a single file on a host. */
 export function isSingleFile(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsFile);

@@ -7,11 +7,17 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { writableBinds } from '../../../proto/options/volume-mounts.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { modeName } from '../tables.ts';
+import type { View } from '../view.ts';
 
 /** A service as far as the rules depend on it. It may not be stored yet. */
 export interface RuledService {
   readonly Spec: ServiceSpec;
   readonly Private?: Pick<Service['Private'], 'KeepsData'>;
+}
+
+/** Returns the service as it would be after `shoal` has deployed `Spec`. */
+export function plannedService(view: View, Spec: ServiceSpec): RuledService {
+  return { Spec, Private: view.find('service', 'name', Spec.Name)[0]?.Private ?? { KeepsData: true } };
 }
 
 /** Whether the managers apply the rules of `compose up`. For a project, that command has written them into the specs. */

@@ -16,7 +16,7 @@ import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { type Disagreement, dataMountsOf, mountsAround, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
-import { copyOn, isExternal, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
+import { isExternal, isOnOwnDisk, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
 import { describeOwnCopy, unrecordedPaths, writtenPaths } from './directories.ts';
 import { isSingle } from './rules.ts';
 
@@ -107,7 +107,7 @@ function isOnServer(view: View, service: Service, mount: Mount): boolean {
   if (!named || volumeNamed(view, named.nameIn(1))) return false;
   const name = named.nameIn(1);
   // A volume that was created by hand has options that the spec doesn't show.
-  if (view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsOnNode)) return false;
+  if (isOnOwnDisk(view, name)) return false;
   if (named.isLocal || named.isBind) return isExternal(view, name);
   const { Name: driver, Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
   return !mountsLocalDevice(driver, Options) && !isStoredOnNodes(view, name);
@@ -173,7 +173,7 @@ function faultOfPath(
   const constraints = parseConstraints(Spec.TaskTemplate.Placement?.Constraints);
   const node = mount.pin
     ? view.get('node', volumeNamed(view, mount.pin)?.NodeID)
-    : view.list('node').find((one) => matchesConstraints(constraints, one));
+    : view.list('node').find((candidate) => matchesConstraints(constraints, candidate));
   if (node && !reportsCopiesOf(node, { Path: path }))
     return [
       `${path} is on node ${nodeName(node)}, which runs a stock engine or a shoald before 0.4.0`,
@@ -182,7 +182,7 @@ function faultOfPath(
   const isRefused = view
     .find('task', 'service', ID)
     .filter(({ Private: { RunningSince } }) => now && RunningSince && RunningSince + recordingMs < now)
-    .some((task) => unrecordedPaths(view, task).some((one) => one.path === path));
+    .some((task) => unrecordedPaths(view, task).some((unrecorded) => unrecorded.path === path));
   if (!isRefused && !imageVolumes) return undefined;
   return [
     `its node has not reported a directory or a regular file at ${path}`,

@@ -1,17 +1,25 @@
-/** Finds the data that a backup must save before a stack is deployed. In: the new specs. Out: the volumes, and what can't be saved. Pure. */
-import type { VolumeToSave } from '../../../proto/api/stacks.ts';
+/** Finds the data that a backup must save before a stack is deployed. In: the new specs. Out: what is written to, and what can't be saved. Pure. */
 import { asId, type ServiceId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { ServiceSpec, Volume } from '../../../proto/objects/objects.ts';
-import { isOneOff } from '../../../proto/options/service-options.ts';
+import {
+  type ClusterNode,
+  type Service,
+  type ServiceSpec,
+  stackLabel,
+  type Volume,
+} from '../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { isExcluded, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { isWithin } from '../../../proto/syntax/host-directory.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
+import { newKeptMount, slotTemplate } from '../../../proto/volumes/kept-volumes.ts';
 import type { View } from '../view.ts';
 import { dataMountsOf } from './backup-policy.ts';
-import { claimsOfSlot, volumeNamed } from './claims.ts';
-import { copyOn, isExternal, mayHoldData, nodesWithData, reportsCopiesOf } from './copies.ts';
-import { describeOwnCopy } from './directories.ts';
-import { refusalOfSource } from './operations.ts';
+import { claimsOfSlot, pathMounts, volumeNamed } from './claims.ts';
+import { copyOn, mayHoldData, reportsCopiesOf } from './copies.ts';
+import { describeOwnCopy, placedSpec, writtenPaths } from './directories.ts';
+import { isSingle, keepsData, pathTieOf, plannedService, tieOf } from './rules.ts';
 
 /** A volume or host path that a slot of a service writes to. */
 export interface Write {
@@ -21,53 +29,26 @@ export interface Write {
   readonly slot: number | string;
 }
 
-export interface WrittenData {
-  readonly volumes: VolumeToSave[];
-  readonly refusals: string[];
-  /** The host paths without a record. Only the nodes know whether they have data. */
-  readonly unknownPaths: Write[];
-}
-
 /** Claims of this service follow from the spec alone, and not from a deployed service of the same name. */
 const newService = asId<ServiceId>('');
 
-export function writtenData(view: View, stack: string, specs: readonly ServiceSpec[]): WrittenData {
-  // The file can exclude a mount that the present service doesn't exclude yet.
-  const isWanted = (spec: ServiceSpec, target: string) =>
-    !isExcluded(specs.find(({ Name }) => Name === spec.Name) ?? spec, target);
-  const present = view.find('service', 'stack', stack).filter(({ Spec }) => !isOneOff(Spec));
-  const writes = [...present.map(({ Spec }) => Spec), ...specs]
+export function presentServices(view: View, stack: string): Service[] {
+  return view.find('service', 'stack', stack).filter(({ Spec }) => !isOneOff(Spec));
+}
+
+/** The file can exclude a mount that the present service doesn't exclude yet. */
+function isWanted(specs: readonly ServiceSpec[], spec: ServiceSpec, target: string): boolean {
+  return !isExcluded(specs.find(({ Name }) => Name === spec.Name) ?? spec, target);
+}
+
+/** Returns what the present services and `specs` write to: first the volumes, and then the paths, each before the paths inside it. */
+export function writesOfDeploy(view: View, stack: string, specs: readonly ServiceSpec[]): Write[] {
+  const writes = [...presentServices(view, stack).map(({ Spec }) => Spec), ...specs]
     .flatMap((spec) => writesOf(view, spec))
-    .filter(({ spec, mount }) => isWanted(spec, mount.target));
-  const data: WrittenData = { volumes: [], refusals: [], unknownPaths: [] };
-  for (const service of present) {
-    const { ID, Spec } = service;
-    for (const mount of volumeMountsOf(Spec, ID).filter(({ target }) => isWanted(Spec, target))) {
-      const ownCopy = describeOwnCopy(view, service, mount);
-      if (ownCopy)
-        data.refusals.push(`${ownCopy}, which can't be backed up. ${exclusionOf(Spec, mount.target)}`);
-    }
-    const named = volumeMountsOf(Spec, ID).map(({ target }) => target);
-    for (const { Target, ReadOnly } of dataMountsOf(Spec)) {
-      if (ReadOnly || named.includes(Target) || !isWanted(Spec, Target)) continue;
-      data.refusals.push(
-        `${Target} could not be backed up: it is not a named volume. ${exclusionOf(Spec, Target)}`,
-      );
-    }
-  }
-  for (const write of new Map(writes.map((write) => [write.name, write])).values()) {
-    const { name, spec, mount } = write;
-    const volume = volumeNamed(view, name);
-    if (volume) addRecorded(view, volume, data);
-    else if (mount.isLocal && mount.scope === 'node')
-      data.refusals.push(
-        `volume ${name} could not be backed up: each node has its own. ${exclusionOf(spec, mount.target)}`,
-      );
-    else if (isExternal(view, name)) continue;
-    else if (mount.path) data.unknownPaths.push(write);
-    else addUnrecorded(view, write, data);
-  }
-  return data;
+    .filter(({ spec, mount }) => isWanted(specs, spec, mount.target));
+  return [...new Map(writes.map((write) => [write.name, write])).values()].sort(
+    (left, right) => (left.mount.path?.length ?? 0) - (right.mount.path?.length ?? 0),
+  );
 }
 
 function writesOf(view: View, spec: ServiceSpec): Write[] {
@@ -80,8 +61,13 @@ function writesOf(view: View, spec: ServiceSpec): Write[] {
     const used = service ? view.find('task', 'service', service.ID).map(({ Slot = 1 }) => Slot) : [];
     return [...used, ...Array.from({ length: count }, (_, at) => at + 1)];
   };
-  return volumeMountsOf(spec, service?.ID ?? newService)
-    .filter(({ isWritable }) => isWritable)
+  const mounts = volumeMountsOf(spec, service?.ID ?? newService);
+  const paths = pathMounts(view, mounts);
+  // A volume that binds a directory appears twice, and its data is in only one of the two places.
+  const hasData = (mount: VolumeMount) =>
+    mount.path ? paths.includes(mount) : !paths.some(({ target }) => target === mount.target);
+  return mounts
+    .filter((mount) => mount.isWritable && hasData(mount))
     .flatMap((mount) =>
       (mount.scope === 'slot' ? slots() : [1]).map((slot) => ({
         name: mount.nameIn(slot),
@@ -92,33 +78,91 @@ function writesOf(view: View, spec: ServiceSpec): Write[] {
     );
 }
 
-function addRecorded(view: View, volume: Volume, { volumes, refusals }: WrittenData): void {
-  const { Name } = volume.Spec;
-  const owner = view.get('node', volume.NodeID);
-  const isUnused =
-    !volume.Seen && owner && reportsCopiesOf(owner, volume) && !mayHoldData(copyOn(owner, Name));
-  if (isUnused) return;
-  const refusal = refusalOfSource(view, volume);
-  if (refusal) refusals.push(`volume ${Name} could not be backed up: ${refusal}`);
-  else volumes.push({ Name });
+/** Returns the volumes that a removed service had for its image. A new service's spec gets them only once a node has that image. */
+export function leftImageVolumes(view: View, spec: ServiceSpec): Volume[] {
+  if (view.find('service', 'name', spec.Name)[0] || !keepsData(plannedService(view, spec))) return [];
+  const excluded = serviceOption(spec.Labels, 'backup.exclude').map(
+    (target) => newKeptMount(spec, target, []).Source,
+  );
+  return view.list('volume').filter(({ Spec: { Name, Labels }, Path }) => {
+    const source = Name.replace(/(?<=\.)\d+$/, slotTemplate);
+    const isOwn = Labels[stackLabel] === spec.Labels[stackLabel] && Name.startsWith(`${spec.Name}.`);
+    return isOwn && !Path && source !== Name && !excluded.includes(source);
+  });
 }
 
-/** A volume that Docker has created gets the owner that the deploy would give it anyway. */
-function addUnrecorded(view: View, write: Write, { volumes, refusals }: WrittenData): void {
-  const { name, spec, mount, slot } = write;
-  const [holder, ...others] = nodesWithData(view, name);
-  if (!holder) return;
-  const isClaimed =
-    typeof slot === 'number' &&
-    !spec.Mode.Global &&
-    !spec.Mode.GlobalJob &&
-    claimsOfSlot(view, { ServiceID: newService, Slot: slot }, spec).includes(name);
-  if (isClaimed && others.length === 0) return void volumes.push({ Name: name, AssignTo: holder.ID });
-  const nodes = nounWithNames('node', [holder, ...others].map(nodeName).sort());
-  const remedy = isClaimed
-    ? `Choose the copy to use with "shoal volume assign ${name} NODE"`
-    : exclusionOf(spec, mount.target);
-  refusals.push(`volume ${name} could not be backed up: it has data on ${nodes}, and no owner. ${remedy}`);
+/** Describes the data of a present service that no record can stand for. `imageVolumes` are the paths that its image declares. */
+export function unrecordableData(
+  view: View,
+  service: Service,
+  specs: readonly ServiceSpec[],
+  imageVolumes: readonly string[],
+): string[] {
+  const { ID, Spec } = service;
+  return dataMountsOf(Spec, imageVolumes).flatMap(({ Target, ReadOnly }) => {
+    if (ReadOnly || !isWanted(specs, Spec, Target)) return [];
+    const mount = volumeMountsOf(Spec, ID).findLast(({ target }) => target === Target);
+    const fault =
+      !mount || mount.scope === 'task' || mount.path?.includes('{{')
+        ? `${Target} has no fixed name. Copy its data into a named volume with "shoal volume import NAME PATH"`
+        : (describeOwnCopy(view, service, mount) ?? describeOwnVolumes(view, Spec, mount));
+    return fault ? `in service ${Spec.Name}, ${fault}. ${exclusionOf(Spec, Target)}` : [];
+  });
+}
+
+/** A record stands for the copy on one node, which is not that of all replicas if they are free to run elsewhere. */
+function describeOwnVolumes(view: View, spec: ServiceSpec, mount: VolumeMount): string | undefined {
+  const name = mount.nameIn(1);
+  if (!mount.isLocal || mount.scope !== 'service' || isSingle(spec) || !volumeNamed(view, name))
+    return undefined;
+  return claimsOf(view, spec, 2).includes(name) ? undefined : `each node has its own volume ${name}`;
+}
+
+/** Whether no task has used the volume yet. */
+export function isUnused(view: View, volume: Volume): boolean {
+  const owner = view.get('node', volume.NodeID);
+  if (volume.Seen || volume.Path || !owner || !reportsCopiesOf(owner, volume)) return false;
+  return !mayHoldData(copyOn(owner, volume.Spec.Name));
+}
+
+/** Returns the nodes on which a slot may write to a path that none of the `saved` directories contains. */
+export function nodesOfPath(
+  view: View,
+  { spec, mount, slot }: Write,
+  saved: readonly Volume[],
+): ClusterNode[] {
+  const { Placement } = placedSpec(view, newService, spec).TaskTemplate;
+  const owners = claimsOf(view, spec, slot).flatMap((name) => volumeNamed(view, name)?.NodeID ?? []);
+  const isSavedOn = ({ ID }: ClusterNode) =>
+    saved.some(({ NodeID, Path }) => NodeID === ID && Path && isWithin(Path, mount.path!));
+  return view
+    .list('node')
+    .filter((node) => matchesConstraints(parseConstraints(Placement?.Constraints), node))
+    .filter((node) => (owners.length === 0 || owners.includes(node.ID)) && !isSavedOn(node));
+}
+
+function claimsOf(view: View, spec: ServiceSpec, slot: Write['slot']): readonly string[] {
+  if (typeof slot !== 'number' || spec.Mode.Global || spec.Mode.GlobalJob) return [];
+  return claimsOfSlot(view, { ServiceID: newService, Slot: slot }, spec);
+}
+
+/** Returns why the data on `holders` can't get a record. A record ties the service to a node, so the deploy must be going to do that anyway. */
+export function refusalOfRecord(
+  view: View,
+  { name, spec, mount, slot }: Write,
+  holders: readonly ClusterNode[],
+): string | undefined {
+  const service = plannedService(view, spec);
+  const isTied = mount.path
+    ? pathTieOf(service) !== 'none' || writtenPaths(view, spec, newService).length > 0
+    : tieOf(service) === 'together' || claimsOf(view, spec, slot).includes(name);
+  if (isTied && holders.length === 1) return undefined;
+  const choice = mount.path
+    ? `Choose one with a constraint node.hostname==NODE of service ${spec.Name}`
+    : `Choose one with "shoal volume assign ${name} NODE"`;
+  const nodes = nounWithNames('node', holders.map(nodeName).sort());
+  const fault = `${mount.path ?? `volume ${name}`} has data on ${nodes}, and no owner`;
+  return [fault, ...(isTied ? [choice] : []), exclusionOf(spec, mount.target)].join('. ');
 }
 
 export function exclusionOf({ Name }: ServiceSpec, target: string): string {

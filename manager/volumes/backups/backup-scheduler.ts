@@ -56,7 +56,7 @@ export const backupScheduler: Reconciler = {
       const { kind } = stepOf(view, other, { now, steadySince });
       return other.Operation || kind === 'store' || (kind === 'run' && other.Spec.Name < name);
     });
-    return mustWait ? nothing : { changes: startBackup(saved, newId(), now, true) };
+    return mustWait ? nothing : { changes: startBackup(saved, newId(), now, { IsScheduled: true }) };
   },
 };
 

@@ -2,6 +2,7 @@
  * Runs backups of volumes. In: the backup operations in the volume records. Out: the backup state in those records, and requests with the credentials,
  * which go only to the node that makes the backup.
  */
+import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
@@ -82,9 +83,10 @@ async function save(run: Run, nodeId: NodeId, result: BackupResult): Promise<voi
   const command = serviceOption(labels, 'backup.dump');
   let dumped: Volume[] = [];
   for (const user of servicesSavedWith(view, readable)) {
-    const image = user.Spec.TaskTemplate.ContainerSpec.Image;
+    const image = engineImageName(user.Spec.TaskTemplate.ContainerSpec.Image);
     const { paths = [] } = await run.request(nodeId, 'image-volumes', { image });
-    result.unsaved.push(...unsavedMounts(view, user, { imageVolumes: paths }));
+    if (!run.operation.IsForDeploy)
+      result.unsaved.push(...unsavedMounts(view, user, { imageVolumes: paths }));
     if (command !== undefined) dumped = readable.filter(({ Spec }) => isDumped(view, user, Spec.Name, paths));
   }
   const files = readable.filter((volume) => !dumped.includes(volume));

@@ -21,7 +21,7 @@ export function backupFirstTests(hosts: () => { manager: LabHost; worker: LabHos
       db: { ...service, command, volumes: ['data:/data', ...more] },
       tool: { ...service, profiles: ['tools'], depends_on: ['db'] },
     };
-    const project = { 'x-shoal-backup-first': true, services, volumes: { data: {} } };
+    const project = { 'x-shoal-backup-first': true, services, volumes: { data: {}, bound: {} } };
     writeFiles(directory(), { 'compose.yaml': JSON.stringify(project) });
     const environment = { PATH: `${dirname(composeProgram)}:${process.env.PATH}` };
     return shoalCompose(hosts().manager.shoalSocket, directory(), words, environment);
@@ -61,12 +61,21 @@ export function backupFirstTests(hosts: () => { manager: LabHost; worker: LabHos
     await requireSnapshot(4, stderr);
   });
 
-  it('--backup-first deploys nothing if a new mount has files that it can’t save', async () => {
+  it('--backup-first saves a path that no service has used, but deploys nothing if it can’t save another', async () => {
+    const { manager, worker } = hosts();
     const pages = join(dirname(directory()), 'pages');
     writeFiles(pages, { index: 'text' });
-    const { status, stderr } = await compose(5, up, [`${pages}:/pages`]);
-    assert.match(stderr, /nothing was deployed, because \S+pages could not be backed up/);
-    assert.equal(status, 1);
-    await compose(4, ['down']);
+    const options = ['type=none', 'o=bind', `device=${pages}`].flatMap((option) => ['--opt', option]);
+    await worker.engine('volume', 'create', ...options, 'wiki_bound');
+    await waitFor('the report of the volume', 60_000, () => manager.shoal('volume', 'inspect', 'wiki_bound'));
+    const refused = await compose(5, up, [`${pages}:/pages`, 'bound:/bound']);
+    assert.match(refused.stderr, /nothing was deployed, .*\n- volume wiki_bound has options/);
+    assert.deepEqual([refused.status, fs.readFileSync(fileOn(worker, 'wiki_data'), 'utf8')], [1, '4']);
+    const [, name = assert.fail(refused.stdout)] = /Volume (\S+pages\S+) is saved/.exec(refused.stdout) ?? [];
+    await manager.shoal('volume', 'restore', name, '--as', 'pages', '--node', manager.name);
+    safety.equal(fs.readFileSync(join(fileOn(manager, 'pages'), '../index'), 'utf8'), 'text');
+    const { stdout, stderr } = await compose(5, up, [`${pages}:/pages`]);
+    await requireSnapshot(5, stdout + stderr);
+    await compose(5, ['down']);
   });
 }

@@ -5,7 +5,7 @@ import { pinsAtData } from '../../../manager/api/validation/path-search.ts';
 import { mountWarnings } from '../../../manager/model/volumes/mount-warnings.ts';
 import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
 import { unsavedMounts } from '../../../manager/model/volumes/unsaved-data.ts';
-import { writtenData } from '../../../manager/model/volumes/written-data.ts';
+import { unrecordableData } from '../../../manager/model/volumes/written-data.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
 import type { NewId, TaskId } from '../../../proto/objects/ids.ts';
@@ -158,7 +158,7 @@ describe('manager/model/volumes/rules', () => {
         .run();
       const ownCopy = /replica 2 has its own copy of \/srv\/files/;
       assert.match(unsavedMounts(world.store, world.service(world.id('web')))[0]!.Message, ownCopy);
-      assert.match(writtenData(world.store, 'app', []).refusals.join(), ownCopy);
+      assert.match(unrecordableData(world.store, world.store.list('service')[0]!, [], []).join(), ownCopy);
     });
 
     for (const [placement, places] of [

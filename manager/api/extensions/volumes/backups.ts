@@ -34,6 +34,7 @@ import {
   pathParameter,
   query,
   scopeOf,
+  strictFlag,
   unrestrictedCluster,
 } from '../../http/request.ts';
 import { volumeRestore } from './intents.ts';
@@ -98,7 +99,11 @@ async function backUp(host: ApiHost, cluster: ManagedCluster, request: Request):
   const refusal = check && refusalOfCheck(store, volume);
   if (refusal) refuse(refusal);
   const ID = idMaker(host)();
-  await commit(cluster, startBackup(volumes, ID, host.clock.now(), false, check));
+  const purpose = {
+    ...(check && { Check: check }),
+    ...(strictFlag(request, 'deploy') && { IsForDeploy: true as const }),
+  };
+  await commit(cluster, startBackup(volumes, ID, host.clock.now(), purpose));
   return { ID, Volumes: volumes.map(({ Spec }) => Spec.Name), Node: volume.Hostname };
 }
 

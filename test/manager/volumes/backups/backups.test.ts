@@ -1,9 +1,11 @@
 /** Tests what the leader asks a node to save, and how it reports what is not saved. The node's responses are simulated. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../../../manager/model/change.ts';
+import { newStack } from '../../../../manager/stack/deployments.ts';
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
+import { newId } from '../../../../proto/objects/ids.ts';
 import type { BackupRequest } from '../../../../proto/volumes/backup-requests.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { base64, succeeds } from '../../api/access/two-stacks.ts';
@@ -34,8 +36,8 @@ describe('a backup of a service’s volumes', () => {
   }
 
   /** Returns the backup's error. */
-  async function backUp(): Promise<string | undefined> {
-    await succeeds(api.post('/swarm/volumes/db/backup'));
+  async function backUp(query = ''): Promise<string | undefined> {
+    await succeeds(api.post(`/swarm/volumes/db/backup${query}`));
     await waitFor(() => !cluster.volume('db').Operation, 10_000);
     return cluster.volume('db').Outcome?.Error;
   }
@@ -154,6 +156,7 @@ describe('a backup of a service’s volumes', () => {
     assert.equal(cluster.volume('db').Backup?.LastSuccess?.Snapshot, 'aa11');
     const problems = (await api.get('/swarm/problems')).json as Problem[];
     assert.match(problems.find(({ Kind }) => Kind === 'backup')?.Cause ?? '', /its backup failed.*\/logs/);
+    assert.equal(await backUp('?deploy=true'), undefined);
   });
 
   it('fails for a volume that was created by hand with a directory of the node, but not with a file server', async () => {
@@ -169,6 +172,14 @@ describe('a backup of a service’s volumes', () => {
     assert.equal(await backUp(), 'volume uploads could not be saved: on node h1: the disk is full');
     const states = ['db', 'uploads'].map((name) => Object.keys(cluster.volume(name).Backup ?? {}));
     assert.deepEqual(states, [['LastSuccess'], ['LastError']]);
+  });
+
+  it('keeps the snapshots that were made for a deploy', async () => {
+    const Backups = [{ Volume: 'db', Snapshot: 'bb22', At: '', Deployment: 1 }];
+    const object = { ...newStack(newId(cluster.host.random), 'shop', ''), Backups };
+    cluster.host.apply([{ op: 'create', kind: 'stack', object }]);
+    await backUp();
+    assert.deepEqual(requests[0]?.volumes[0]?.upkeep?.kept, ['bb22']);
   });
 
   it('keeps all snapshots of a volume whose service was removed', async () => {

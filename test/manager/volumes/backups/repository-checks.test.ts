@@ -122,7 +122,7 @@ describe('damage in the repository of a volume', () => {
     };
     await pass(dayMs);
     answer = async () => {
-      cluster.host.apply(startBackup([cluster.volume('orders')], 'run', 0, false));
+      cluster.host.apply(startBackup([cluster.volume('orders')], 'run', 0));
       return { damage: 'a file is missing' };
     };
     await pass(600_000);
