@@ -9,6 +9,7 @@ import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { oldCopyLabel, stagingLabel } from '../../proto/volumes/copy-names.ts';
+import { originLabel } from '../../proto/volumes/host-paths.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
 import { replacesBindMount, unprunableOptions } from '../../proto/volumes/volume-options.ts';
@@ -85,6 +86,8 @@ export class LocalVolumes {
   /** Keeps prunes from removing the data of a bind mount whose volume 0.6.0 has created. Other volumes are left alone. */
   async protect(name: string, log: Log): Promise<void> {
     if (!replacesBindMount(name)) return;
+    // Moving the data of a user's own volume could hide it from the host's backups. Not every volume of a bind mount has the label.
+    if (endsWithDate(name) && !(await this.inspect(name))?.labels[originLabel]) return;
     await this.#engine.volumes
       .protect?.(name)
       .catch((error) =>
@@ -211,6 +214,11 @@ export class LocalVolumes {
       this.#reads.delete(shown);
     }
   }
+}
+
+/** A name such as `db_copy-20260131` looks like one that ends with a hash. */
+function endsWithDate(name: string): boolean {
+  return /20[0-3]\d(0[1-9]|1[0-2])[0-3]\d$/.test(name);
 }
 
 function withMarker(volume: EngineVolume, shown: ShownMarkers): EngineVolume {

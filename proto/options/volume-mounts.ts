@@ -114,19 +114,23 @@ export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | und
   return path && !isOfSystem(path) && !systemPath.test(path) ? path : undefined;
 }
 
+export function isLocalDriver(driver: string | undefined): boolean {
+  return !driver || driver === 'local';
+}
+
 /** Returns the host path that a volume with these options binds, if any. */
 export function boundPathOf(driver: string | undefined, { o = '', device }: Labels): string | undefined {
-  return isLocalVolume(driver, {}) && /(^|,)r?bind(,|$)/.test(o) ? device : undefined;
+  return isLocalDriver(driver) && /(^|,)r?bind(,|$)/.test(o) ? device : undefined;
 }
 
 /** Whether a volume's data is in the engine's directory. With any `local` driver option other than a quota, the data is stored elsewhere. */
 export function isLocalVolume(driver: string | undefined, options: Labels): boolean {
-  return (!driver || driver === 'local') && Object.keys(options).every((option) => option === 'size');
+  return isLocalDriver(driver) && Object.keys(options).every((option) => option === 'size');
 }
 
 /** Whether the options mount a directory or a device of the node. NFS has devices such as `:/data`, and CIFS `//server/data`. */
 export function mountsLocalDevice(driver: string | undefined, { device = '' }: Labels): boolean {
-  return isLocalVolume(driver, {}) && /^\/(?!\/)/.test(device);
+  return isLocalDriver(driver) && /^\/(?!\/)/.test(device);
 }
 
 /** Matches the host paths that hold no application data. */

@@ -1,5 +1,6 @@
 /** Identifies the options of volumes, and the volumes that replace bind mounts. Pure. Managers and agents both use it. */
 import type { Labels } from '../objects/service-spec.ts';
+import { isLocalDriver } from '../options/volume-mounts.ts';
 import { hashOf, isDirectoryName } from '../syntax/host-directory.ts';
 
 /** No prune of Docker removes a volume that has an option. This one means "no quota", and changes nothing else. */
@@ -15,8 +16,4 @@ export function hashOfOptions(driver: string | undefined, options: Labels = {}):
   const effective = Object.entries(options).filter(([key, value]) => unprunableOptions[key] !== value);
   if (isLocalDriver(driver) && effective.length === 0) return undefined;
   return hashOf(JSON.stringify([driver || 'local', effective.sort()]));
-}
-
-export function isLocalDriver(driver: string | undefined): boolean {
-  return !driver || driver === 'local';
 }

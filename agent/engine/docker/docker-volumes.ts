@@ -4,11 +4,16 @@ import { statfs } from 'node:fs/promises';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
-import { boundPathOf, isLocalVolume, mountsLocalDevice } from '../../../proto/options/volume-mounts.ts';
+import {
+  boundPathOf,
+  isLocalDriver,
+  isLocalVolume,
+  mountsLocalDevice,
+} from '../../../proto/options/volume-mounts.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
-import { hashOfOptions, isLocalDriver } from '../../../proto/volumes/volume-options.ts';
+import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import type { InspectAnswer } from './container-state.ts';
 import { linkData, linkedDirectory, removeLinked } from './linked-data.ts';
@@ -88,7 +93,7 @@ export class DockerVolumes implements EngineVolumes {
   async protect(name: string): Promise<void> {
     const { Driver, Options, Mountpoint } = (await this.#listed(name)) ?? {};
     const isPrunable = Driver === 'local' && Object.keys(Options ?? {}).length === 0;
-    if (isPrunable && Mountpoint && this.#isOnThisHost) await linkData(Mountpoint);
+    if (isPrunable && Mountpoint && this.#isOnThisHost) await linkData(Mountpoint, this.#api.clock);
   }
 
   async create(Name: string, Labels: Labels, DriverOpts?: Labels): Promise<EngineVolume> {
@@ -100,7 +105,9 @@ export class DockerVolumes implements EngineVolumes {
   async remove(name: string): Promise<void> {
     const mountPoint = this.#isOnThisHost ? (await this.#listed(name))?.Mountpoint : undefined;
     const remove = () => this.#remove(name);
-    await (mountPoint && (await linkedDirectory(mountPoint)) ? removeLinked(mountPoint, remove) : remove());
+    if (mountPoint && (await linkedDirectory(mountPoint)))
+      await removeLinked(mountPoint, this.#api.clock, remove);
+    else await remove();
   }
 
   async #remove(name: string): Promise<void> {

@@ -14,8 +14,8 @@
  */
 
 import type { Labels } from '../../../proto/objects/objects.ts';
-import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
-import { hashOfOptions, isLocalDriver } from '../../../proto/volumes/volume-options.ts';
+import { isLocalDriver, isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { ContainerRequest, ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 

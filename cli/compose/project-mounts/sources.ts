@@ -1,6 +1,6 @@
 /** Lists the paths and local volumes that a project mounts, and names the volumes and configs that replace the paths. */
 
-import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { boundPathOf, isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isOfSystem } from '../../../proto/syntax/host-directory.ts';
 import { hashOf, type Project, type ProjectMount, unescaped } from '../project/project.ts';
@@ -104,8 +104,9 @@ export function sourcesOf(project: Project, { directory, unresolved }: SourceOpt
 
 function pathOf({ volumes }: Project, { type, source = '' }: ProjectMount): string | undefined {
   if (type === 'bind') return source || undefined;
-  const { o = '', device } = (type === 'volume' && volumes?.[source]?.driver_opts) || {};
-  return /\br?bind\b/.test(o) && device?.startsWith('/') ? device : undefined;
+  const { driver, driver_opts = {} } = (type === 'volume' && volumes?.[source]) || {};
+  const path = boundPathOf(driver, driver_opts);
+  return path?.startsWith('/') ? path : undefined;
 }
 
 /** Returns the volumes that keep their data on a node, keyed by their names on the node. */

@@ -11,7 +11,7 @@ import {
 } from '../../../proto/objects/objects.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
-import { hashOfOptions, isLocalDriver } from '../../../proto/volumes/volume-options.ts';
+import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { copyOn, nodesWithData, reportsVolumes } from './copies.ts';
@@ -96,8 +96,19 @@ export function newConflicts(before: View, service: Service): OptionConflict[] {
     const deployed = deployedMountsOf(before, name);
     const own = deployed.filter((other) => other.service.ID === service.ID);
     if ((own.length > 0 ? own : deployed).some((other) => other.options === options)) return [];
+    if (deployed.length === 0 && wereDropped(before, named)) return [];
     return conflictOf(before, named, own.length > 0);
   });
+}
+
+/**
+ * Whether 0.6.0 has made the volume from this mount, for a stack that was down during the upgrade. It dropped options without a driver's name, and
+ * neither recorded nor marked such a volume.
+ */
+function wereDropped(view: View, { name, service, mount, isLocal }: NamedMount): boolean {
+  const stack = service.Spec.Labels[stackLabel];
+  if (isLocal || !stack || mount.VolumeOptions?.DriverConfig?.Name || volumeNamed(view, name)) return false;
+  return holdersOf(view, name).every(({ copy }) => copy.Stack === stack && !copy.Marker && !copy.IsExternal);
 }
 
 /** A stock engine reports no volumes, but only a plain volume gets a record. */
@@ -130,9 +141,9 @@ function differs(
   }
   // A move doesn't keep a quota, so the lack of one proves nothing.
   if (isPlain) return !isLocal || isChanged;
-  const { Name, Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
+  const { Options = {} } = mount.VolumeOptions?.DriverConfig ?? {};
   // A node reports the options only for the driver `local`, and with their templates filled in.
   const isComparable =
     copy.Options !== undefined && !Object.values(Options).some((value) => value.includes('{{'));
-  return isComparable ? copy.Options !== options : isChanged || (isLocalDriver(Name) && isLocal);
+  return isComparable ? copy.Options !== options : isChanged || isLocal;
 }

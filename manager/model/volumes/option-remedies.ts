@@ -2,11 +2,10 @@
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
-import { hostPathOf } from '../../../proto/options/volume-mounts.ts';
+import { hostPathOf, isLocalDriver } from '../../../proto/options/volume-mounts.ts';
 import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
-import { isLocalDriver } from '../../../proto/volumes/volume-options.ts';
 import { namedNodes } from '../named-nodes.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
@@ -44,11 +43,9 @@ export function conflictRemedies(view: View, conflict: OptionConflict): Remedy[]
     .map((key) => `, with the option ${key} in the variable ${variableOf(key)}`)
     .join('');
   const then = steps.removesServices ? ' before you deploy again' : '';
-  // `compose up` finds the node that has a directory's data by itself.
-  const needsNode = then && hostPathOf(mount) && !isOfProject(conflict.service.Spec.Labels);
   return [
     ...sources.map((node) => ({
-      Text: `to stop its services and move the data of ${node} to the new, empty place${then}${needsNode ? ' with a constraint for that node' : ''}${variables}`,
+      Text: `to stop its services and move the data of ${node} to the new, empty place${then}${variables}`,
       Command: steps.move(node),
     })),
     {

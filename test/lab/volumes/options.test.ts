@@ -39,7 +39,10 @@ describe('lab: options of volumes, and prunes', () => {
   }
   const up = (project: string) => shell('shoal compose up -d --no-resolve-image', join(folder, project));
   const down = (project: string) => shell('shoal compose down', join(folder, project));
+  const onH1 = { deploy: { placement: { constraints: ['node.hostname==h1'] } } };
   const onH2 = { deploy: { placement: { constraints: ['node.hostname==h2'] } } };
+  const rootOf = async (host: LabHost) =>
+    (await host.engine('info', '--format', '{{.DockerRootDir}}')).stdout.trim();
 
   function bindOptions(directory: string) {
     fs.mkdirSync(join(folder, directory));
@@ -88,12 +91,17 @@ describe('lab: options of volumes, and prunes', () => {
     for (const host of lab.hosts) host.release = previous;
     await formCluster(lab, 1);
     for (const project of ['running', 'stopped']) write(project, ['./data:/data'], {}, onH2);
-    write('dropped', ['data:/data'], { data: bindOptions('dropped-disk') }, onH2);
-    for (const project of ['running', 'stopped', 'dropped']) {
+    // No rename leads out of h1's directory of volumes.
+    const volumes = join(await rootOf(h1), 'volumes');
+    await h1.exec('mount', '--bind', volumes, volumes);
+    write('mounted', ['./data:/data'], {}, onH1);
+    for (const project of ['dropped', 'idle'])
+      write(project, ['data:/data'], { data: bindOptions(`${project}-disk`) }, onH2);
+    for (const project of ['running', 'stopped', 'mounted', 'dropped', 'idle']) {
       await up(project);
       await inTask(`${project}_app`, `echo ${project} > /data/rows; chown 7:8 /data /data/rows`);
     }
-    await down('stopped');
+    for (const project of ['stopped', 'idle']) await down(project);
     const options = `volume-opt=type=none,volume-opt=o=bind,volume-opt=device=${bindOptions('single-disk').driver_opts.device}`;
     await shell(
       `shoal service create -q --name single --stop-grace-period 0s --no-resolve-image --mount src=single,dst=/data,${options} ${shellLine(idle)}`,
@@ -137,6 +145,41 @@ describe('lab: options of volumes, and prunes', () => {
     assert.equal(await problemOf('dropped_data'), undefined);
   });
 
+  it('a project that was down during the upgrade finds its data, and can use what is in the new place instead', async () => {
+    await up('idle');
+    safety.equal(await inTask('idle_app', 'cat /data/rows'), 'idle');
+    fs.writeFileSync(join(folder, 'idle-disk', 'rows'), 'newer');
+    await waitFor('the problem', 30_000, async () => (await problemOf('idle_data')) !== undefined);
+    await shell((await problemOf('idle_data'))!.Advice.at(-1)!.Command!);
+    await up('idle');
+    safety.equal(await inTask('idle_app', 'cat /data/rows'), 'newer');
+    safety.equal(await shell('tar -xOf idle_data.tar ./rows'), 'idle\n');
+  });
+
+  it('a new service runs on the node that has its path’s files, and what-if’s command puts them into a volume', async () => {
+    const path = join(folder, 'own');
+    fs.mkdirSync(path);
+    await h2.exec(
+      'sh',
+      '-c',
+      `mount -t tmpfs tmpfs ${path} && mkdir ${path}/db && echo found > ${path}/db/rows`,
+    );
+    await h1.exec('mkdir', `${path}/db`);
+    await shell(
+      `shoal service create -q --name finder --stop-grace-period 0s --no-resolve-image --mount type=bind,src=${path}/db,dst=/data ${shellLine(idle)}`,
+    );
+    safety.equal(await inTask('finder', 'cat /data/rows'), 'found');
+    const command = await waitFor(
+      'the command',
+      30_000,
+      async () => /shoal service stop finder.*/.exec(await shell('shoal node what-if h2 || true'))?.[0],
+    );
+    // Without DRBD, the volume keeps one copy.
+    await shell(command);
+    assert.doesNotMatch(await shell('shoal service inspect --format "{{json .Spec}}" finder'), /"bind"/);
+    safety.equal(await inTask('finder', 'cat /data/rows'), 'found');
+  });
+
   it('the command never mixes two sets of files, and starts a service without a stack again', async () => {
     const command = (await problemOf('single'))!.Advice[0]!.Command!;
     fs.writeFileSync(join(folder, 'single-disk', 'other'), '');
@@ -172,9 +215,9 @@ describe('lab: options of volumes, and prunes', () => {
     await up('fresh');
     await inTask('fresh_app', 'echo fresh > /data/rows');
     await inTask('running_app', 'echo more >> /data/rows');
-    for (const project of ['fresh', 'running']) await down(project);
+    for (const project of ['fresh', 'running', 'mounted']) await down(project);
     await pruneAll();
-    const expected = { fresh: 'fresh', running: 'running\nmore', stopped: 'stopped' };
+    const expected = { fresh: 'fresh', running: 'running\nmore', stopped: 'stopped', mounted: 'mounted' };
     for (const [project, rows] of Object.entries(expected)) {
       await up(project);
       safety.equal(await inTask(`${project}_app`, 'cat /data/rows'), rows);
@@ -192,11 +235,43 @@ describe('lab: options of volumes, and prunes', () => {
     safety.equal(await shell(`shoal volume export ${running} - | tar -xO ./rows`), 'running\nmore\n');
     safety.equal(await shell(`shoal volume export ${stopped} - | tar -xO ./rows`), 'stopped\n');
     await shell(`shoal volume rm ${running}`);
-    const root = (await h2.engine('info', '--format', '{{.DockerRootDir}}')).stdout.trim();
+    const root = await rootOf(h2);
     await waitFor(
       'the moved data to be gone',
       30_000,
       async () => fs.readdirSync(join(root, 'shoal-bind-data')).length === 0,
     );
+  });
+
+  it('in a directory of volumes that is a mount, the data is there after a reboot, and can be restored and removed', async () => {
+    const name = 'mounted_data-d888200a';
+    const outside = join(await rootOf(h1), 'shoal-bind-data');
+    await h1.killShoald();
+    await h1.exec('umount', join(outside, name));
+    safety.equal(
+      (
+        await h1.engine(
+          'run',
+          '--rm',
+          '--network',
+          'none',
+          '-v',
+          `${name}:/data`,
+          idle[0]!,
+          'cat',
+          '/data/rows',
+        )
+      ).stdout,
+      'mounted\n',
+    );
+    await upgrade(h1);
+    await shell(`shoal volume export --live ${name} mounted.tar`);
+    await down('mounted');
+    await pruneAll();
+    await shell(`shoal volume import --force ${name} mounted.tar`);
+    await pruneAll();
+    safety.equal(await shell(`shoal volume export ${name} - | tar -xO ./rows`), 'mounted\n');
+    await shell(`shoal volume rm ${name}`);
+    assert.deepEqual(fs.readdirSync(outside), []);
   });
 });

@@ -32,11 +32,20 @@ describe('API: the options of existing volumes', () => {
   const handMade: Copy = { IsExternal: true, Options: hashOfOptions('local', nfs)! };
   const share: Copy = { ...handMade, Stack: 'shop' };
   const unused = { Marker: { ID: 'volume1', Generation: 0 } } as Copy;
+  const used = { Marker: { ID: 'volume1', Generation: 1 } } as Copy;
   const templated = { ...nfs, device: ':/{{.Node.Hostname}}' };
 
   const cases: [string, deployed: Declaration | undefined, Copy, Declaration, 'accepted' | 'refused'][] = [
     ['options for a volume with data', 'plain', {}, nfs, 'refused'],
     ['the same after the service was removed', undefined, {}, nfs, 'refused'],
+    ['the same for a stack’s volume with a marker', undefined, { ...used, Stack: 'shop' }, nfs, 'refused'],
+    [
+      'dropped options of a stack that was down in the upgrade',
+      undefined,
+      { Stack: 'shop' },
+      nfs,
+      'accepted',
+    ],
     ['options for a volume that no task has used', 'plain', unused, nfs, 'accepted'],
     ['the options that 0.6.0 has dropped', nfs, {}, nfs, 'accepted'],
     ['the removal of dropped options', nfs, {}, 'plain', 'accepted'],
