@@ -76,10 +76,10 @@ export class LocalVolumes {
     return volume;
   }
 
-  /** An existing volume is left unchanged, including its labels. No prune removes a new volume with the data of a bind mount. */
+  /** An existing volume is left unchanged, including its labels. No prune removes an old copy, or a new volume with the data of a bind mount. */
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
-    const isBindData = replacesBindMount(labels[stagingLabel] ?? labels[oldCopyLabel] ?? name);
-    const needsOption = isBindData && Object.keys(options ?? {}).length === 0;
+    const isKept = oldCopyLabel in labels || replacesBindMount(labels[stagingLabel] ?? name);
+    const needsOption = isKept && Object.keys(options ?? {}).length === 0;
     return this.#engine.volumes.create(name, labels, needsOption ? unprunableOptions : options);
   }
 

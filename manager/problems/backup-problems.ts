@@ -65,9 +65,10 @@ function reporterFor(volume: BackupStatus['Volume'], topic: string) {
 }
 
 export function backupProblems(status: BackupStatus): Problem[] {
-  const { Volume, LastSuccess, LastError, Schedule, IsOverdue } = status;
+  const { Volume, LastSuccess, FormerTarget, LastError, Schedule, IsOverdue } = status;
   const { found, Command } = reporterFor(Volume, 'backup');
-  const lastGood = LastSuccess ? `the last success was at ${LastSuccess.At}` : 'none has succeeded yet';
+  const none = FormerTarget ? 'none has succeeded with this target' : 'none has succeeded yet';
+  const lastGood = LastSuccess ? `the last success was at ${LastSuccess.At}` : none;
   if (LastError) {
     const cause = `its backup failed at ${LastError.At}, and ${lastGood}: ${LastError.Message}`;
     return found(cause, LastError.DueSince ?? LastError.At, { Text: 'fix the cause, then run', Command });
@@ -76,6 +77,10 @@ export function backupProblems(status: BackupStatus): Problem[] {
     const cause = `its backup was due at ${Schedule.DueAt} and has not run; ${lastGood}`;
     const look = Volume ? [readOnly('see what delays it', `shoal volume inspect --pretty ${Volume}`)] : [];
     return found(cause, Schedule.DueAt, ...look, { Text: 'to run the backup now', Command });
+  }
+  if (FormerTarget) {
+    const cause = `its last backup, of ${FormerTarget.SavedAt}, went to the former target ${FormerTarget.Name}`;
+    return found(cause, FormerTarget.SavedAt, { Text: 'to back it up to the present target', Command });
   }
   if (!LastSuccess?.Warning) return [];
   const cause = `its last backup succeeded, but old snapshots were not removed: ${LastSuccess.Warning}`;

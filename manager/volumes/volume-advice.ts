@@ -8,7 +8,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeCopy } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
-import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
+import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
@@ -16,6 +16,7 @@ import { namedNodes, startRemedy } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, isDumped, volumesSavedWith } from '../model/volumes/backup-policy.ts';
+import { storedFaults } from '../model/volumes/backup-target.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, isSingleFile, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
 import { reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
@@ -234,6 +235,11 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
     .find('node', 'role', 'manager')
     .every(({ CreatedAt }) => Date.parse(CreatedAt) > knownUntil);
   const snapshots = (Text: string) => readOnly(Text, `shoal volume snapshots ${name}`);
+  const former = volume.Backup?.FormerTarget;
+  if (former) {
+    const Text = `its last backup, of ${timeText(former.SavedAt)}, went to the former target ${former.Name}. Set that target again, unless the present one has its snapshots; to restore the latest and discard all later changes`;
+    return [{ Text, Command: `shoal volume restore ${name} --node ${reference(first.ID)} --force` }];
+  }
   if (!last) return mayHaveLater ? [snapshots('to look for its backups')] : [];
   if (volume.Backup?.Check?.Damage)
     return [snapshots('its repository is damaged, so a restore may fail; to choose a backup')];
@@ -242,7 +248,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
     const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then check again`;
     return [{ Text, DataFrom: last.At }];
   }
-  const isShared = isS3Target(settings.target) || node.ID === volume.NodeID;
+  const isShared = storedFaults(view).length === 0 || node.ID === volume.NodeID;
   const condition = isShared ? '' : `if ${nodeName(node)} shares ${settings.target}, `;
   const together = volumesSavedWith(view, volume).filter(({ Backup }) => Backup?.LastSuccess?.At === last.At);
   const isAlone = refusalOfNewDirectories(view, together, node.ID) !== undefined;

@@ -227,8 +227,12 @@ export interface VolumeRemovalPlan extends ActionPlan {
 export interface MovePlan extends ActionPlan {
   /** The node that the plan is for. Absent when no node was named and none is suitable. */
   readonly NodeID?: string;
-  /** Why a drain does not move this volume or the volumes mounted with it. `Reason` is printed after "because". */
-  readonly Stays?: { readonly Reason: string; readonly Volumes: readonly string[] };
+  /** Why a drain does not move this volume or the volumes mounted with it. `Reason` is printed after "because". With `HasFile`, no command moves them. */
+  readonly Stays?: {
+    readonly Reason: string;
+    readonly Volumes: readonly string[];
+    readonly HasFile?: boolean;
+  };
   /** All other nodes, with the best target first. */
   readonly Targets: readonly { readonly ID: string; readonly Name: string; readonly Refusal?: string }[];
 }

@@ -3,7 +3,10 @@ import type { DeployBackups } from '../../../proto/api/stacks.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
+import { progressLine } from '../../output/progress-line.ts';
+import { waitForOutcome } from '../volume/operation-progress.ts';
 import { backUpVolume } from '../volume/volume-backup.ts';
+import { getVolume } from '../volume/volume-requests.ts';
 
 interface Flags {
   readonly quiet?: boolean;
@@ -39,6 +42,7 @@ async function backUpVolumes(context: Context, stack: string, body: object, flag
   for (const name of Volumes) {
     if (tried.includes(name)) continue;
     try {
+      await awaitOperation(context, name, flags);
       const backup = await backUpVolume(
         context,
         name,
@@ -53,6 +57,12 @@ async function backUpVolumes(context: Context, stack: string, body: object, flag
   }
   if (faults.length > 0) throw refusal(['some data could not be backed up:', ...faults].join('\n- '));
   return tried;
+}
+
+/** A scheduled backup may be running. It began too early to stand in for this one. */
+async function awaitOperation(context: Context, name: string, flags: Flags): Promise<void> {
+  const { Operation } = await getVolume(context.client(), name);
+  if (Operation) await waitForOutcome(context, name, Operation.ID, progressLine(context, flags));
 }
 
 function refusal(reason: string, cause?: unknown): ShoalError {

@@ -73,7 +73,7 @@ function printWhatStays({ Volumes, Paths = [] }: StartedOperation): void {
     printNote('The previous node keeps the data as an old copy for a week.');
   for (const path of Paths)
     printNote(
-      `The previous node keeps ${path}, which is no longer used. Delete it there when you don't need it.`,
+      `The previous node keeps ${path}. Unless the nodes share that directory, it is no longer used, and you can delete it there.`,
     );
 }
 

@@ -112,6 +112,10 @@ async function waysToLeave(
     const target = plan?.Targets.find(({ ID }) => ID === plan.NodeID)?.Name ?? 'NODE';
     const isPinned = Users.some(({ ServiceID }) => pinned.some(({ ID }) => ID === ServiceID));
     if (!plan?.Stays) ways.add(isPinned ? leavingPinnedNode : `shoal node drain ${Node} --move-volumes`);
+    else if (plan.Stays.HasFile)
+      ways.add(
+        `back up ${first} once its tasks have stopped, and restore it with --node (docs/directories.md)`,
+      );
     else if (first) ways.add(`shoal volume move ${first} ${target}${named}`);
   }
   return ways;

@@ -18,6 +18,7 @@ import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
 import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { chosenRouteServers } from '../../model/routes/route-servers.ts';
+import { clusterUpdate } from '../../model/volumes/backup-target.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
 import { initForVersion } from '../http/api-versions.ts';
 import { clusterObject } from '../http/lookup.ts';
@@ -204,7 +205,7 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   const object = rotatesRoot(cluster.Spec, Spec)
     ? await beginRotation(changed, { now: host.clock.now(), random: host.random })
     : changed;
-  await commit(managed, [{ op: 'update', kind: 'cluster', object }]);
+  await commit(managed, clusterUpdate(managed.store, object));
 }
 
 /** `docker swarm ca --rotate` increments ForceRotate. */

@@ -10,7 +10,7 @@ import {
   backupSettingsOf,
   checkBackupSettings,
 } from '../../../proto/options/backup-options.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { targetDirectories } from '../../../proto/volumes/target-directories.ts';
 import { backupCredentials, validCredentials } from '../../model/volumes/backup-credentials.ts';
@@ -72,9 +72,15 @@ export async function checkPassword(
     } catch (cause) {
       if (!(await hasSnapshots(repository))) return;
       limit.clearQueue();
+      if (isShoalError(cause) && cause.retriable)
+        throw new ShoalError(
+          'unavailable',
+          `the new password could not be tried (${messageOf(cause)}): try again`,
+          { cause },
+        );
       throw new ShoalError(
         'failed-precondition',
-        `the existing snapshots can't be opened with the new password (${messageOf(cause)}). Add the new password to each repository with "restic key add" first, or set it together with a new --backup-target. To change it anyway, add --force`,
+        `the existing snapshots can't be opened with the new password (${messageOf(cause)}). Add the new password to each repository with "restic key add" first (docs/backups.md), or set it together with a new --backup-target. To change it anyway, add --force`,
         { cause },
       );
     }

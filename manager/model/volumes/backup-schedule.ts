@@ -55,13 +55,21 @@ export function scheduleStep(
 
 /** A backup that began at or after the due time counts as the scheduled run, even if a user started it. */
 export function afterSuccess(
-  { LastError: _, ...state }: BackupState = {},
+  { LastError: _error, FormerTarget: _target, ...state }: BackupState = {},
   LastSuccess: NonNullable<BackupState['LastSuccess']>,
   now: number,
 ): BackupState {
   const dueMs = Date.parse(state.Schedule?.DueAt ?? '');
   const succeeded = { ...state, LastSuccess };
   return dueMs <= Date.parse(LastSuccess.At) ? advanced(succeeded, Math.max(now, dueMs)) : succeeded;
+}
+
+/** The new target may lack the snapshots of the target `Name`, so they no longer count. */
+export function afterLeavingTarget(
+  { LastSuccess, Check: _, ...state }: BackupState,
+  Name: string,
+): BackupState {
+  return LastSuccess ? { ...state, FormerTarget: { Name, SavedAt: LastSuccess.At } } : state;
 }
 
 export function afterFailure(

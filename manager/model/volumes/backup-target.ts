@@ -1,11 +1,14 @@
 /** Decides whether a directory as the backup target keeps snapshots when a node is lost. In: what the nodes found there. Out: the faults. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import type { Cluster, ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import type { TargetFault } from '../../../proto/objects/volume.ts';
 import { backupSettingsOf, isS3Target } from '../../../proto/options/backup-options.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import type { TargetDirectory } from '../../../proto/volumes/requests.ts';
+import type { Change } from '../change.ts';
 import { nodeNameById, type View } from '../view.ts';
+import { afterLeavingTarget } from './backup-schedule.ts';
 
 export const targetRemedy =
   'use an S3 bucket, or mount the same network share from a machine outside of the cluster on all nodes';
@@ -70,4 +73,18 @@ export function describeFaults(view: View, target: string, faults: readonly Targ
     ...sentence('own-disk', (nodes) => `is on the own disk of ${nodes}, so backups are lost with their node`),
   ];
   return `the backup target ${target} ${parts.join(', and ')}`;
+}
+
+/** Returns the changes that store `cluster`. If it has another target than before, the earlier backups are no longer shown as the last ones. */
+export function clusterUpdate(view: View, cluster: Cluster): Change[] {
+  const former = backupSettingsOf(view.cluster()?.Spec.Labels)?.target;
+  if (former === undefined || former === backupSettingsOf(cluster.Spec.Labels)?.target)
+    return [{ op: 'update', kind: 'cluster', object: cluster }];
+  const left = <Owner extends Cluster | Volume>(owner: Owner): Owner =>
+    owner.Backup ? { ...owner, Backup: afterLeavingTarget(owner.Backup, former) } : owner;
+  const saved = view.list('volume').filter(({ Backup }) => Backup?.LastSuccess);
+  return [
+    { op: 'update', kind: 'cluster', object: left(cluster) },
+    ...saved.map((volume): Change => ({ op: 'update', kind: 'volume', object: left(volume) })),
+  ];
 }

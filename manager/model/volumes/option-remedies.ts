@@ -2,7 +2,7 @@
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
-import { hostPathOf, isLocalDriver } from '../../../proto/options/volume-mounts.ts';
+import { hostPathOf, isLocalDriver, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
@@ -10,6 +10,7 @@ import { namedNodes } from '../named-nodes.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { deployedMountsOf, type OptionConflict } from './option-conflicts.ts';
+import { keepsData } from './rules.ts';
 
 /** Each node adds a long command to the message. */
 const offeredNodes = 3;
@@ -59,6 +60,8 @@ class Steps {
   readonly isOnDisk: boolean;
   readonly #conflict: OptionConflict;
   readonly #ownerId: string | undefined;
+  /** The node with the directory that the volume's present options bind. Other nodes may have the volume too, but not its data. */
+  readonly #directoryOwnerId: string | undefined;
   /** The holders' names in commands. */
   readonly #nodes: readonly { reference: string; id: string; isOnDisk: boolean }[];
   readonly #users: readonly { service: Service; mount: Mount }[];
@@ -73,6 +76,11 @@ class Steps {
     this.isOnDisk = this.#nodes.some(({ isOnDisk }) => isOnDisk);
     this.#ownerId = volumeNamed(view, conflict.name)?.NodeID;
     this.#users = deployedMountsOf(view, conflict.name);
+    [this.#directoryOwnerId] = this.#users.flatMap(({ service: { ID, Spec }, mount }) =>
+      volumeMountsOf(Spec, ID)
+        .filter(({ path, target }) => path && target === mount.Target)
+        .flatMap(({ nameIn }) => volumeNamed(view, nameIn(1))?.NodeID ?? []),
+    );
   }
 
   get removesServices(): boolean {
@@ -81,10 +89,14 @@ class Steps {
 
   /** The nodes whose data can be moved. Without an owner, the user chooses. */
   sources(): string[] {
-    const nodes = this.#nodes.filter(({ id, isOnDisk }) =>
-      this.#ownerId ? id === this.#ownerId : isOnDisk === this.isOnDisk,
-    );
-    return nodes.slice(0, offeredNodes).map(({ reference }) => reference);
+    const owners = this.#nodes.filter(({ id }) => id === (this.#ownerId ?? this.#directoryOwnerId));
+    const nodes =
+      this.#ownerId || owners.length > 0
+        ? owners
+        : this.#nodes.filter(({ isOnDisk }) => isOnDisk === this.isOnDisk);
+    // All nodes see the same files of a server.
+    const isOnServer = this.#conflict.holders.every(({ copy }) => copy.IsExternal && !copy.IsOnNode);
+    return nodes.slice(0, isOnServer ? 1 : offeredNodes).map(({ reference }) => reference);
   }
 
   /** A job copies the data, so that the engine mounts the new place exactly as it will for the service. */
@@ -112,10 +124,12 @@ class Steps {
         : [`shoal volume rm --node ${node} ${next}`];
     const path = hostPathOf(mount);
     // The job's record of the directory is missing on a network file system.
-    if (path) finish.push(`{ shoal volume rm ${serviceDirectoryName(job, path)} >/dev/null 2>&1 || true; }`);
-    // Other nodes may have an empty directory at that path.
-    const placement = path ? ` --constraint-add node.id==${id}` : '';
-    return this.#around(node, [copy, `shoal service rm ${job}`], finish, placement);
+    if (path) finish.push(ifPresent(`shoal volume rm ${serviceDirectoryName(job, path)}`));
+    // Other nodes may have an empty directory at that path, and only a service that keeps its data looks for the files.
+    const needsPin = path && this.#users.some(({ service }) => isKept(service) && !keepsData(service));
+    const placement = needsPin ? ` --constraint-add node.id==${id}` : '';
+    const removal = `shoal service rm ${job}`;
+    return this.#around(node, [ifPresent(removal), copy, removal], finish, placement);
   }
 
   leave(): string {
@@ -165,6 +179,10 @@ class Steps {
 /** No service may mount a volume that is removed. `compose up` brings a project's services back, and other services only lose the mount for a while. */
 function isKept({ Spec }: Service): boolean {
   return Spec.Mode.Replicated !== undefined && !isOfProject(Spec.Labels);
+}
+
+function ifPresent(removal: string): string {
+  return `{ ${removal} >/dev/null 2>&1 || true; }`;
 }
 
 function jobName(volume: string): string {

@@ -6,7 +6,7 @@ import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { checkScheduleOf } from '../../../proto/options/backup-options.ts';
+import { backupSettingsOf, checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -25,7 +25,7 @@ import {
   isDumped,
   servicesSavedWith,
 } from '../../model/volumes/backup-policy.ts';
-import { planUpkeep } from '../../model/volumes/backup-schedule.ts';
+import { afterLeavingTarget, planUpkeep } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfHost, refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
@@ -41,6 +41,8 @@ export async function runBackup(run: Run): Promise<void> {
   const { NodeID } = run.volumes()[0]!;
   const result: BackupResult = { saved: [], failed: [], unsaved: [] };
   let lostHost: string | undefined;
+  const target = () => backupSettingsOf(run.view.cluster()?.Spec.Labels)?.target;
+  const firstTarget = target();
   try {
     await save(run, NodeID, result);
   } catch (thrown) {
@@ -56,10 +58,11 @@ export async function runBackup(run: Run): Promise<void> {
   const { operation } = run;
   await run.end({
     error,
-    change: (volume) => ({
-      ...volume,
-      Backup: stateAfter(volume, operation, result, run.context.clock.now(), lostHost),
-    }),
+    change(volume) {
+      const state = stateAfter(volume, operation, result, run.context.clock.now(), lostHost);
+      const hasLeft = firstTarget !== undefined && firstTarget !== target();
+      return { ...volume, Backup: hasLeft ? afterLeavingTarget(state, firstTarget) : state };
+    },
   });
   if (error !== undefined) throw new ShoalError('failed-precondition', error);
 }

@@ -49,8 +49,9 @@ export function backupFirstTests(hosts: () => { manager: LabHost; worker: LabHos
     await requireSnapshot(2, stdout + stderr);
   });
 
-  it('--backup-first saves the volumes of a project that is down', async () => {
+  it('--backup-first saves the volumes of a project that is down, after a backup that is still running', async () => {
     await compose(2, ['down']);
+    await hosts().manager.shoal('volume', 'backup', '--detach', 'wiki_data');
     const { stdout, stderr } = await compose(3, up);
     await requireSnapshot(3, stdout + stderr);
   });

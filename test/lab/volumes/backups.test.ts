@@ -408,6 +408,18 @@ describe('lab: backups of volumes', () => {
     assert.equal(await problem(), undefined);
   });
 
+  it('a backup in a former target is not shown as the last backup', async () => {
+    safety.equal((await volume('files')).Backup?.LastSuccess, undefined);
+    const isOfFiles = ({ ID }: Problem) => ID === 'volume/files/backup';
+    const { Cause, Advice } = await waitFor('the problem', patienceMs, async () =>
+      (await clientOf(manager).get<Problem[]>('/swarm/problems')).find(isOfFiles),
+    );
+    assert.match(Cause, /former target \/run\/backups/);
+    await shoal(...Advice[0]!.Command!.split(' ').slice(1));
+    const { LastSuccess, FormerTarget } = (await volume('files')).Backup!;
+    assert.deepEqual([LastSuccess !== undefined, FormerTarget], [true, undefined]);
+  });
+
   it('a new password is refused if it does not open a volume’s snapshots', async () => {
     const update = manager.shoalWithInput('RESTIC_PASSWORD=another', 'secret', 'update', 'backup', '-');
     await assert.rejects(update, /can't be opened with the new password/);

@@ -198,6 +198,7 @@ describe('lab: options of volumes, and prunes', () => {
       const [before] = await waitForRunning(h1, 'changed_app', 1);
       const refusal: string = await up('changed').then(assert.fail, ({ stderr }) => stderr);
       assert.equal((await waitForRunning(h1, 'changed_app', 1))[0]!.ID, before!.ID);
+      assert.deepEqual(refusal.match(/move the data of \w+/g), ['move the data of h2']);
       await shell(/`(shoal .+?)`/.exec(refusal)?.[1] ?? assert.fail(refusal));
       await up('changed');
       return inTask('changed_app', 'echo row >> /data/rows; wc -l < /data/rows');
@@ -205,18 +206,28 @@ describe('lab: options of volumes, and prunes', () => {
     write('changed', ['data:/data'], { data: {} }, onH2);
     await up('changed');
     await inTask('changed_app', 'echo row > /data/rows');
-    safety.equal(await changeTo(bindOptions('second-disk')), '2');
+    const second = bindOptions('second-disk');
+    safety.equal(await changeTo(second), '2');
+    // A failed start leaves such a volume on a node that has none of the data.
+    const options = Object.entries(second.driver_opts).flatMap((option) => ['--opt', option.join('=')]);
+    await h1.engine('volume', 'create', ...options, 'changed_data');
+    await waitFor('the report of h1', 30_000, async () =>
+      /"h1"/.test(await shell('shoal volume inspect changed_data')),
+    );
     safety.equal(await changeTo({}), '3');
     safety.equal(fileIn('second-disk'), 'row\nrow');
   });
 
-  it('no prune deletes the data of a bind mount', async () => {
+  it('no prune deletes the data of a bind mount, or an old copy', async () => {
+    await shell('shoal volume export --stop changed_data changed.tar');
+    await shell('shoal volume import --force changed_data changed.tar');
     write('fresh', ['./data:/data']);
     await up('fresh');
     await inTask('fresh_app', 'echo fresh > /data/rows');
     await inTask('running_app', 'echo more >> /data/rows');
     for (const project of ['fresh', 'running', 'mounted']) await down(project);
     await pruneAll();
+    safety.match((await h2.engine('volume', 'ls', '-q')).stdout, /^changed_data\.old-/m);
     const expected = { fresh: 'fresh', running: 'running\nmore', stopped: 'stopped', mounted: 'mounted' };
     for (const [project, rows] of Object.entries(expected)) {
       await up(project);

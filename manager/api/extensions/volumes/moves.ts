@@ -12,7 +12,7 @@ import { leavingPinnedNode } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
 import type { View } from '../../../model/view.ts';
-import { ownerName } from '../../../model/volumes/copies.ts';
+import { isSingleFile, ownerName } from '../../../model/volumes/copies.ts';
 import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import {
   hasData,
@@ -137,7 +137,9 @@ function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest):
     ...(refusal && { Refusal: refusal }),
   }));
   const Reason = reasonToStay(cluster.store, volumes);
-  const Stays = Reason && { Reason, Volumes: volumes.map(({ Spec }) => Spec.Name) };
+  const Volumes = volumes.map(({ Spec }) => Spec.Name);
+  const HasFile = Volumes.some((name) => isSingleFile(cluster.store, name));
+  const Stays = Reason && { Reason, Volumes, ...(HasFile && { HasFile }) };
   return { ...plan, ...(target && { NodeID: target.ID }), Targets, ...(Stays && { Stays }) };
 }
 

@@ -26,7 +26,7 @@ export function lookupVolume(view: View, input: string): Volume {
   if (volume) return volume;
   const nodes = nodesWithData(view, input).map(nodeName).sort();
   const remedy = isExternal(view, input)
-    ? 'Its data is not in the volume’s own directory, so use `docker volume` there'
+    ? 'Its options put its data elsewhere. `shoal volume ls` lists a directory of a node under its own name; for the volume itself, use `docker volume` there'
     : `Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
   const hint =
     nodes.length === 0
