@@ -200,7 +200,8 @@ export class HostDirectories {
     const paths = [path, (await this.#resolve(path)) ?? path];
     return (mount) => {
       const source = mount.name ? entries.get(mount.name)?.path : mount.source;
-      if (source === undefined) return false;
+      // A tmpfs has an empty source.
+      if (!source) return false;
       // Ignore mounts of system paths: monitoring and management tools mount / or /var, and must not be paused for each backup.
       const writesAround = (own: string) => mount.isWritable && !isOfSystem(source) && isWithin(source, own);
       return paths.some((own) => isWithin(own, source) || writesAround(own));

@@ -234,14 +234,15 @@ describe('a host directory that is used as a volume', () => {
   it('is in use when a container mounts a subdirectory or a writable parent directory, unless the container monitors the host', async () => {
     await add();
     const shows = (await daemon().directories.mountTest(name))!;
-    const sources = [join(path, 'logs'), project, `${path}2`, '/'];
+    const sourceOfTmpfs = '';
+    const sources = [join(path, 'logs'), project, `${path}2`, '/', sourceOfTmpfs];
     assert.deepEqual(
       sources.map((source) => shows({ source, isWritable: true })),
-      [true, true, false, false],
+      [true, true, false, false, false],
     );
     assert.deepEqual(
       sources.map((source) => shows({ source, isWritable: false })),
-      [true, false, false, false],
+      [true, false, false, false, false],
     );
     assert.ok(shows({ name, isWritable: true }));
   });
