@@ -73,7 +73,7 @@ export const extensions: Record<string, Record<string, string>> = {
       'Fills a volume from the tar file in the body. Takes `?node=N&force=true`, and `size=BYTES` to give a replicated volume room for the data.',
     'POST /swarm/volumes/:name/export': 'Returns the data as a tar file. Takes `?stop=true` or `?live=true`.',
     'POST /swarm/volumes/:name/backup':
-      'Starts a backup. Takes `?check=all` or `?check=repair`. With `?deploy=true`, mounts without a record don’t fail it.',
+      'Starts a backup. Takes `?check=all` or `?check=repair`. With `?deploy=true`, mounts without a record don’t fail it. `?with=A,B` adds volumes of the same node, if no service mounts any of them.',
     'GET /swarm/volumes/:name/snapshots': 'Lists the backups. `?node=N` chooses the node that reads them.',
     'POST /swarm/volumes/:name/restore':
       'Starts a restore. The body has `Snapshot`, `Node`, `As`, `Force`, `Alone` and `With`.',

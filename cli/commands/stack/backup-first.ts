@@ -8,6 +8,9 @@ import { waitForOutcome } from '../volume/operation-progress.ts';
 import { backUpVolume } from '../volume/volume-backup.ts';
 import { getVolume } from '../volume/volume-requests.ts';
 
+/** Their names must fit into a URL. */
+const mostVolumesTogether = 50;
+
 interface Flags {
   readonly quiet?: boolean;
   readonly keepsStdoutFree?: boolean;
@@ -46,7 +49,10 @@ async function backUpVolumes(context: Context, stack: string, body: object, flag
       const backup = await backUpVolume(
         context,
         name,
-        { quiet: flags.quiet === true, isForDeploy: true },
+        {
+          quiet: flags.quiet === true,
+          volumesOfDeploy: Volumes.filter((other) => !tried.includes(other)).slice(0, mostVolumesTogether),
+        },
         say,
       );
       tried.push(...backup.Volumes);

@@ -88,13 +88,13 @@ export function addVolumeBackup(volume: Command, context: Context): void {
 export async function backUpVolume(
   context: Context,
   name: string,
-  flags: WaitFlags & CheckFlags & { readonly isForDeploy?: boolean },
+  flags: WaitFlags & CheckFlags & { readonly volumesOfDeploy?: readonly string[] },
   say: (line: string) => void = print,
 ): Promise<{ readonly Volumes: readonly string[]; readonly error?: string | undefined }> {
   const client = context.client();
   const { ID, Volumes } = await client.post<StartedOperation>(`${volumePath(name)}/backup`, undefined, {
     check: checkOf(flags),
-    deploy: flags.isForDeploy ? 'true' : undefined,
+    ...(flags.volumesOfDeploy && { deploy: 'true', with: flags.volumesOfDeploy.join() }),
   });
   if (flags.detach) {
     print(`The backup of ${Volumes.join(', ')} has started.`);

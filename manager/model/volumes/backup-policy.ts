@@ -148,6 +148,18 @@ export function volumesSavedWith(view: View, volume: Volume): Volume[] {
   return [volume, ...others];
 }
 
+/**
+ * Returns those of `names` that are saved together with `volume` before a deploy. While their services are removed, nothing says which of them belong
+ * to one database. A restore later brings back only those that a service mounts together.
+ */
+export function idleVolumesWith(view: View, volume: Volume, names: readonly string[]): Volume[] {
+  const isIdle = ({ Spec, Operation }: Volume) => !Operation && usersOf(view, Spec.Name).length === 0;
+  if (!isIdle(volume)) return [];
+  return [...new Set(names)]
+    .flatMap((name) => volumeNamed(view, name) ?? [])
+    .filter((other) => other.ID !== volume.ID && other.NodeID === volume.NodeID && isIdle(other));
+}
+
 /** Returns the services whose data a backup of these volumes must cover. */
 export function servicesSavedWith(view: View, volumes: readonly Volume[]): Service[] {
   const chosen = volumes[0] && backupServiceOf(view, volumes[0]);

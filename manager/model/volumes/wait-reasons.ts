@@ -93,6 +93,11 @@ export function choice(view: View, name: string, nodes: readonly NodeId[]): stri
 }
 
 export function apart(view: View, one: Place, other: Place): string {
+  // No move can read a volume on a node that is down.
+  for (const { name, nodeId } of [one, other]) {
+    const owner = view.get('node', nodeId);
+    if (owner?.Status.State === 'down') return ownerDown(view, name, owner);
+  }
   const node = nodeNameById(view, one.nodeId);
   return `${whereabouts(view, one.name, node)}, but ${whereabouts(view, other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
 }

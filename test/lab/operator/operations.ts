@@ -387,7 +387,9 @@ const table = {
     run: (operator, { store, host }) => move(operator, store, host),
   },
   'back up': {
-    targets: (model) => eachStore(model, hasVolume),
+    // While the project is down, the command can't know a store's second volume.
+    targets: (model) =>
+      eachStore(model, (store) => hasVolume(store) && (model.isUp || volumesOf(store).length === 1)),
     run(operator, { store }) {
       // A dump needs a running task.
       const isPossible = (hasDump(store) ? runs : isReachable)(operator.model, store);

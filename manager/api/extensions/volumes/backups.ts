@@ -17,6 +17,7 @@ import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
 import { hasStack, outsideOfStacks, stackOfName, stackOfVolume } from '../../../model/access/ownership.ts';
 import { backupCredentials, backupSettings } from '../../../model/volumes/backup-credentials.ts';
 import {
+  idleVolumesWith,
   refusalOfCheck,
   requestedCheck,
   startBackup,
@@ -90,7 +91,8 @@ async function backUp(host: ApiHost, cluster: ManagedCluster, request: Request):
   volumeRepository(volume.Spec.Name);
   backupSettings(store);
   const { caller } = scopeOf(request);
-  const volumes = volumesSavedWith(store, volume).filter(
+  const idle = idleVolumesWith(store, volume, query(request, 'with').split(','));
+  const volumes = [...volumesSavedWith(store, volume), ...idle].filter(
     ({ ID, Spec }) => ID === volume.ID || hasStack(caller, Spec.Labels[stackLabel]),
   );
   for (const one of volumes) requireNoOperation(one);

@@ -69,6 +69,14 @@ describe('API: the volumes to back up before a deploy', () => {
   });
   afterEach(() => stacks.close());
 
+  it('saves a removed stack’s volumes on one node together, so that a restore brings back all parts of a database', async () => {
+    cluster.record('apart', 'h2', 'wiki');
+    const { json } = await succeeds(
+      stacks.local.post('/swarm/volumes/owned/backup?deploy=true&with=owned,part-1,apart', {}),
+    );
+    assert.deepEqual(json.Volumes, ['owned', 'part-1']);
+  });
+
   const cases: [string, object, RegExp][] = [
     ['a new service on an existing volume', service(volumeMount('owned')), /^owned on h1$/],
     ['a volume that does not exist yet', service(volumeMount('fresh')), /^$/],
