@@ -11,6 +11,7 @@ const count = Number(process.env.SHOAL_FAULTS ?? 0);
 const usual = [
   'a hung engine of the primary',
   'a failed disk of the secondary',
+  'a cut between the copies during flushes',
   'a crash of the primary’s daemon',
   'a primary without daemon and engine',
   'a full disk of the primary',

@@ -239,6 +239,8 @@ export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
   ),
   ...orderlyFaults,
   'a primary without daemon and engine': deadDaemonAndEngine,
+  'a cut between the copies during flushes': (shop) =>
+    shop.whileFlushing(() => partition('primary', 'peer')(shop, () => continuesAlone(shop))),
   'a return of the primary from a snapshot': returnFromSnapshot('primary'),
   'a return of the secondary from a snapshot': returnFromSnapshot('secondary'),
   'a power cut of the leader': (shop) => powerCut('leader')(shop, () => shop.writesSucceed()),

@@ -159,10 +159,10 @@ export class Shop {
   /** Keeps a flush in progress on the primary during `action`, and requires that all flushes end. DRBD loses one that ends while it is frozen. */
   async whileFlushing(action: () => Promise<unknown>): Promise<void> {
     const [primary] = await this.roles();
-    // Each write is flushed many times, because these disks flush much faster than real ones.
-    const writer = `while [ -e /run/flushing ]; do date >flushed$n; /bin/sync -d ${'flushed$n '.repeat(50)}; done`;
+    // Each write is flushed many times, because these disks flush much faster than real ones. The third program never waits for the peer.
+    const writer = `touch flushed$n; while [ -e /run/flushing ]; do [ $n = 3 ] || date >flushed$n; /bin/sync -d ${'flushed$n '.repeat(50)}; done`;
     const script = `cd "$(docker volume inspect -f '{{.Options.device}}' ${dataVolume})"; touch /run/flushing
-      (for n in 1 2 3; do ${writer} & done; wait; touch /run/flushed) </dev/null >/dev/null 2>&1 &`;
+      (for n in 1 2 3; do { ${writer}; } & done; wait; touch /run/flushed) </dev/null >/dev/null 2>&1 &`;
     await primary.exec('sh', '-ec', script);
     await action();
     await primary.exec('rm', '/run/flushing');
