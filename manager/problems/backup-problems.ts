@@ -79,8 +79,9 @@ export function backupProblems(status: BackupStatus): Problem[] {
     return found(cause, Schedule.DueAt, ...look, { Text: 'to run the backup now', Command });
   }
   if (FormerTarget) {
-    const cause = `its last backup, of ${FormerTarget.SavedAt}, went to the former target ${FormerTarget.Name}`;
-    return found(cause, FormerTarget.SavedAt, { Text: 'to back it up to the present target', Command });
+    const { At } = FormerTarget.LastSuccess;
+    const cause = `its last backup, of ${At}, went to the former target ${FormerTarget.Name}`;
+    return found(cause, At, { Text: 'to back it up to the present target', Command });
   }
   if (!LastSuccess?.Warning) return [];
   const cause = `its last backup succeeded, but old snapshots were not removed: ${LastSuccess.Warning}`;

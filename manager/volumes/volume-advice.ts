@@ -5,7 +5,7 @@ import type { VolumeState } from '../../proto/api/volumes.ts';
 import { shortId } from '../../proto/backup/snapshot-tags.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { ClusterNode, Volume, VolumeCopy } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, Volume, VolumeCopy } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
@@ -32,6 +32,7 @@ import {
 import { failingSteps } from '../model/volumes/pair-descriptions.ts';
 import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
 import { isRejoinedOwner } from '../model/volumes/rejoined-owner.ts';
+import { keepsData } from '../model/volumes/rules.ts';
 import { presentUsersOf, volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { moveTargets, placementRefusals } from './operations/move-targets.ts';
@@ -69,9 +70,18 @@ export function volumeAdviser(view: View): (name: string, state: VolumeState) =>
       const Text = `the host ${nodeName(rejoined)} has joined again as a new node; to continue with the data that it has kept`;
       return [assignment(scene, Text, rejoined)];
     }
-    const ways = presentUsersOf(view, name).length === 0 ? [removal(scene, state)] : withoutCopy(scene);
+    const isNeeded = presentUsersOf(view, name).length > 0 || mayBeOfImage(view, name);
+    const ways = isNeeded ? withoutCopy(scene) : [removal(scene, state)];
     return withCopy(scene, state, ways);
   };
+}
+
+/** A service that was removed and deployed again mounts its image's volumes only once a node has prepared one of its tasks. */
+function mayBeOfImage(view: View, name: string): boolean {
+  const isUnprepared = ({ ID }: Service) =>
+    !view.find('task', 'service', ID).some(({ Private }) => Private.HasImageVolumes);
+  const isOwner = (service: Service) => name.startsWith(`${service.Spec.Name}.`) && keepsData(service);
+  return /\.\d+$/.test(name) && view.list('service').filter(isOwner).some(isUnprepared);
 }
 
 /** Returns the remedies for a volume name that has no record but has data on several nodes. */
@@ -237,7 +247,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const snapshots = (Text: string) => readOnly(Text, `shoal volume snapshots ${name}`);
   const former = volume.Backup?.FormerTarget;
   if (former) {
-    const Text = `its last backup, of ${timeText(former.SavedAt)}, went to the former target ${former.Name}. Set that target again, unless the present one has its snapshots; to restore the latest and discard all later changes`;
+    const Text = `its last backup, of ${timeText(former.LastSuccess.At)}, went to the former target ${former.Name}. Set that target again, unless the present one has its snapshots; to restore the latest and discard all later changes`;
     return [{ Text, Command: `shoal volume restore ${name} --node ${reference(first.ID)} --force` }];
   }
   if (!last) return mayHaveLater ? [snapshots('to look for its backups')] : [];

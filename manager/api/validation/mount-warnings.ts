@@ -93,7 +93,7 @@ function endedBackups(before: View, { ID, Spec }: Service): MountWarning[] {
   const lost = Object.keys(former).filter((label) => backupLabel.test(label) && !(label in Spec.Labels));
   if (lost.length === 0) return [];
   const effect = lost.includes('shoal.backup') ? 'its scheduled backups stop' : 'its backups change';
-  const Remedy = 'to keep a label, put it under deploy.labels in the compose file';
+  const Remedy = 'to keep a label, put it in the compose file';
   return [
     {
       Service: Spec.Name,

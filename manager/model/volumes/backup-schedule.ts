@@ -64,12 +64,18 @@ export function afterSuccess(
   return dueMs <= Date.parse(LastSuccess.At) ? advanced(succeeded, Math.max(now, dueMs)) : succeeded;
 }
 
-/** The new target may lack the snapshots of the target `Name`, so they no longer count. */
-export function afterLeavingTarget(
-  { LastSuccess, Check: _, ...state }: BackupState,
-  Name: string,
+/** The target `to` may lack the snapshots of the target `from`, so they count again only when the cluster returns there. */
+export function afterTargetChange(
+  state: BackupState,
+  from: string | undefined,
+  to: string | undefined,
 ): BackupState {
-  return LastSuccess ? { ...state, FormerTarget: { Name, SavedAt: LastSuccess.At } } : state;
+  if (from === to) return state;
+  const { LastSuccess, Check: _, FormerTarget, ...others } = state;
+  if (LastSuccess && from !== undefined) return { ...others, FormerTarget: { Name: from, LastSuccess } };
+  return FormerTarget && FormerTarget.Name === to
+    ? { ...others, LastSuccess: FormerTarget.LastSuccess }
+    : state;
 }
 
 export function afterFailure(

@@ -8,7 +8,7 @@ import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import type { TargetDirectory } from '../../../proto/volumes/requests.ts';
 import type { Change } from '../change.ts';
 import { nodeNameById, type View } from '../view.ts';
-import { afterLeavingTarget } from './backup-schedule.ts';
+import { afterTargetChange } from './backup-schedule.ts';
 
 export const targetRemedy =
   'use an S3 bucket, or mount the same network share from a machine outside of the cluster on all nodes';
@@ -77,14 +77,14 @@ export function describeFaults(view: View, target: string, faults: readonly Targ
 
 /** Returns the changes that store `cluster`. If it has another target than before, the earlier backups are no longer shown as the last ones. */
 export function clusterUpdate(view: View, cluster: Cluster): Change[] {
-  const former = backupSettingsOf(view.cluster()?.Spec.Labels)?.target;
-  if (former === undefined || former === backupSettingsOf(cluster.Spec.Labels)?.target)
-    return [{ op: 'update', kind: 'cluster', object: cluster }];
-  const left = <Owner extends Cluster | Volume>(owner: Owner): Owner =>
-    owner.Backup ? { ...owner, Backup: afterLeavingTarget(owner.Backup, former) } : owner;
-  const saved = view.list('volume').filter(({ Backup }) => Backup?.LastSuccess);
+  const [from, to] = [view.cluster(), cluster].map(
+    (version) => backupSettingsOf(version?.Spec.Labels)?.target,
+  );
+  const changed = <Owner extends Cluster | Volume>(owner: Owner): Owner =>
+    owner.Backup ? { ...owner, Backup: afterTargetChange(owner.Backup, from, to) } : owner;
+  const saved = from === to ? [] : view.list('volume').filter(({ Backup }) => Backup);
   return [
-    { op: 'update', kind: 'cluster', object: left(cluster) },
-    ...saved.map((volume): Change => ({ op: 'update', kind: 'volume', object: left(volume) })),
+    { op: 'update', kind: 'cluster', object: changed(cluster) },
+    ...saved.map((volume): Change => ({ op: 'update', kind: 'volume', object: changed(volume) })),
   ];
 }

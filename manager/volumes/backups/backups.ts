@@ -25,7 +25,7 @@ import {
   isDumped,
   servicesSavedWith,
 } from '../../model/volumes/backup-policy.ts';
-import { afterLeavingTarget, planUpkeep } from '../../model/volumes/backup-schedule.ts';
+import { afterTargetChange, planUpkeep } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfHost, refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
@@ -60,8 +60,7 @@ export async function runBackup(run: Run): Promise<void> {
     error,
     change(volume) {
       const state = stateAfter(volume, operation, result, run.context.clock.now(), lostHost);
-      const hasLeft = firstTarget !== undefined && firstTarget !== target();
-      return { ...volume, Backup: hasLeft ? afterLeavingTarget(state, firstTarget) : state };
+      return { ...volume, Backup: afterTargetChange(state, firstTarget, target()) };
     },
   });
   if (error !== undefined) throw new ShoalError('failed-precondition', error);

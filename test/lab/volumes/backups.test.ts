@@ -415,9 +415,13 @@ describe('lab: backups of volumes', () => {
       (await clientOf(manager).get<Problem[]>('/swarm/problems')).find(isOfFiles),
     );
     assert.match(Cause, /former target \/run\/backups/);
+    await safety.rejects(shoal('volume', 'restore', 'files', '--as', 'older'), /went to the former target/);
     await shoal(...Advice[0]!.Command!.split(' ').slice(1));
     const { LastSuccess, FormerTarget } = (await volume('files')).Backup!;
     assert.deepEqual([LastSuccess !== undefined, FormerTarget], [true, undefined]);
+    for (const target of ['', join(folder, 'target')])
+      await shoal('swarm', 'update', '--backup-target', target);
+    assert.deepEqual((await volume('files')).Backup?.LastSuccess, LastSuccess);
   });
 
   it('a new password is refused if it does not open a volume’s snapshots', async () => {

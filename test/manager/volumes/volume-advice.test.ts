@@ -114,6 +114,17 @@ describe('the advice for a volume’s problem', function () {
     assert.equal(problem(), undefined);
   });
 
+  it('does not advise removing the volume of an image whose service has not started yet', async () => {
+    await cluster.create('db', ['orders']);
+    const service = cluster.host.store.find('service', 'name', 'db')[0]!;
+    const object = { ...service, Private: { ...service.Private, KeepsData: true as const } };
+    cluster.host.apply([{ op: 'update', kind: 'service', object }]);
+    for (const name of ['db.data.1', 'gone.data.1']) cluster.record(name, 'h1');
+    cluster.markDown('h1');
+    assert.doesNotMatch(commands('db.data.1').join(), /volume rm/);
+    assert.deepEqual(commands('gone.data.1'), ['shoal volume rm --force gone.data.1']);
+  });
+
   it('offers no command when no node can run the service', async () => {
     await cluster.create('db', ['orders'], { Constraints: ['node.hostname==h1'] });
     cluster.markDown('h1');

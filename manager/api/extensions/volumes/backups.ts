@@ -47,6 +47,7 @@ import {
   namesRestoredWith,
   nodeForSnapshots,
   type Restored,
+  requireLastBackup,
   requireObviousChoice,
   restoreChanges,
   snapshotOfRun,
@@ -153,6 +154,7 @@ async function prepareRestore(host: ApiHost, request: Request) {
   const location = backupSettings(store).target;
   const where = isS3Target(location) ? `in ${location}` : `in ${location} on node ${nodeName(target)}`;
   const saved = new Map([[from, await snapshotsOf(host, request, from, target)]]);
+  if (wanted.Snapshot === 'latest') requireLastBackup(store, from, saved.get(from)!);
   const snapshot = chosenSnapshot(from, saved.get(from)!, wanted.Snapshot, where);
   const restored: Restored[] = [{ from, to, snapshot }];
   const others = namesRestoredWith(store, from, snapshot, { target, named: wanted.With });

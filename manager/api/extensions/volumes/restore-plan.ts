@@ -53,6 +53,16 @@ export function defaultTarget(view: View, from: string, to: string, self: NodeId
       );
 }
 
+/** Throws if the volume's last backup went to a former target, and is not among the snapshots `all` of the present one. */
+export function requireLastBackup(view: View, name: string, all: readonly Snapshot[]): void {
+  const { Name, LastSuccess } = volumeNamed(view, name)?.Backup?.FormerTarget ?? {};
+  if (!LastSuccess || all.some(({ time }) => Date.parse(time) >= Date.parse(LastSuccess.At))) return;
+  const older = all.length > 0 ? `, or name an older snapshot from "shoal volume snapshots ${name}"` : '';
+  refuse(
+    `the last backup of volume ${name} went to the former target ${Name}. Set that target again with "shoal swarm update --backup-target"${older}`,
+  );
+}
+
 export function chosenSnapshot(
   name: string,
   all: readonly Snapshot[],
