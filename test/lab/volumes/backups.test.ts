@@ -419,8 +419,8 @@ describe('lab: backups of volumes', () => {
     await shoal(...Advice[0]!.Command!.split(' ').slice(1));
     const { LastSuccess, FormerTarget } = (await volume('files')).Backup!;
     assert.deepEqual([LastSuccess !== undefined, FormerTarget], [true, undefined]);
-    for (const target of ['', join(folder, 'target')])
-      await shoal('swarm', 'update', '--backup-target', target);
+    for (const target of ['/run/backups', join(folder, 'target')])
+      await shoal('swarm', 'update', '--backup-target', target, '--force');
     assert.deepEqual((await volume('files')).Backup?.LastSuccess, LastSuccess);
   });
 
