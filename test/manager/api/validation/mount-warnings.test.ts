@@ -115,7 +115,7 @@ describe('API: warnings about mounts', () => {
     const { json } = await succeeds(cluster.api.post(`/services/web/update?version=${Index}`, spec));
     assert.match(
       json.Warnings.join(),
-      /scheduled backups stop, because this update removes these labels: shoal\.backup.*deploy\.labels/,
+      /scheduled backups stop, because this update removes these labels: shoal\.backup.*in the compose file/,
     );
   });
 
