@@ -41,7 +41,7 @@ flushed=0
 rounds=0
 can_write_through || WRITE_CACHE=
 while sleep 2 && [ -e "$ext4" ]; do
-  # Since Linux 6.11, DRBD resets the setting whenever it learns its peer's size, as at each connection.
+  # DRBD resets the setting at each connection.
   if [ -n "$WRITE_CACHE" ] && read -r cache <"$WRITE_CACHE" && [ "$cache" != 'write through' ]; then while_mounted write_through; fi
   # New data has no blocks yet. An overwrite shows on the device within a second, when the journal gets the file's time.
   read -r unallocated <"$ext4/delayed_allocation_blocks"
