@@ -93,8 +93,12 @@ export interface BackupState {
     OperationID?: string;
     Dump?: { Name: string; Snapshot: string; Bytes: number };
   };
-  /** Takes the place of `LastSuccess` when the cluster gets another target, until the next success. */
-  FormerTarget?: { Name: string; LastSuccess: NonNullable<BackupState['LastSuccess']> };
+  /** Takes the place of `LastSuccess` and `Check` when the cluster gets another target, until the next success. */
+  FormerTarget?: {
+    Name: string;
+    LastSuccess: NonNullable<BackupState['LastSuccess']>;
+    Check?: NonNullable<BackupState['Check']>;
+  };
   /**
    * The last failure, which the next success clears. `Attempts` counts the failures of the scheduled run that is due. `DueSince`
    * is the time of the first scheduled run that failed. `LostHost` is a node that became unreachable during a backup, and may

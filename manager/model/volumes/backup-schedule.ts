@@ -71,11 +71,12 @@ export function afterTargetChange(
   to: string | undefined,
 ): BackupState {
   if (from === to) return state;
-  const { LastSuccess, Check: _, FormerTarget, ...others } = state;
-  if (LastSuccess && from !== undefined) return { ...others, FormerTarget: { Name: from, LastSuccess } };
-  return FormerTarget && FormerTarget.Name === to
-    ? { ...others, LastSuccess: FormerTarget.LastSuccess }
-    : state;
+  const { LastSuccess, Check, FormerTarget, ...others } = state;
+  if (LastSuccess && from !== undefined)
+    return { ...others, FormerTarget: { Name: from, LastSuccess, ...(Check && { Check }) } };
+  if (!FormerTarget || FormerTarget.Name !== to) return state;
+  const { Name: _, ...former } = FormerTarget;
+  return { ...others, ...former };
 }
 
 export function afterFailure(

@@ -1,6 +1,7 @@
 /** Tests the judgement of a directory as the backup target, from what the nodes have found there. */
 import assert from 'node:assert/strict';
 import type { View } from '../../../../manager/model/view.ts';
+import { afterTargetChange } from '../../../../manager/model/volumes/backup-schedule.ts';
 import { targetFaults } from '../../../../manager/model/volumes/backup-target.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import type { TargetDirectory } from '../../../../proto/volumes/requests.ts';
@@ -37,5 +38,16 @@ describe('a directory as the backup target', () => {
   it('keeps the fault of a node that does not answer', () => {
     const earlier = [{ NodeID: asId<NodeId>('b'), Kind: 'own-disk' as const }];
     assert.deepEqual(targetFaults(view, new Map(), earlier), earlier);
+  });
+});
+
+describe('a change of the backup target', () => {
+  it('hides the last backup, and brings it back together with its known damage', () => {
+    const At = '2026-01-01T00:00:00Z';
+    const Check = { At, Count: 1, Damage: { Since: At, Message: 'a pack is missing' } };
+    const state = { LastSuccess: { At, Snapshot: 'aa11', Bytes: 1 }, Check };
+    const away = afterTargetChange(state, '/first', '/second');
+    assert.deepEqual([away.LastSuccess, away.Check], [undefined, undefined]);
+    assert.deepEqual(afterTargetChange(away, '/second', '/first'), state);
   });
 });
