@@ -29,6 +29,14 @@ export function featureVersionOf(view: Pick<View, 'cluster'>): number {
   return view.cluster()?.FeatureVersion ?? 1;
 }
 
+/**
+ * Whether every manager runs this release, and no manager of the previous one can return. This is the only test of the managers' age. When the next
+ * release begins, delete its callers' other branches.
+ */
+export function areManagersUpgraded(view: Pick<View, 'cluster'>): boolean {
+  return featureVersionOf(view) >= latestFeatureVersion;
+}
+
 export function canStore(view: Pick<View, 'cluster'>, kind: Kind): boolean {
   return tables[kind].since <= featureVersionOf(view);
 }

@@ -2,6 +2,7 @@
 import type { HostNetwork } from './host-networks.ts';
 import type { NetworkId, NodeId, ServiceId } from './ids.ts';
 import type { Meta } from './meta.ts';
+import { engineIdLabel } from './node-labels.ts';
 import type { FailedTest, Repair } from './self-tests.ts';
 import type { GenericResource, Labels, Platform } from './service-spec.ts';
 import type { NetworkAttachment } from './task.ts';
@@ -224,4 +225,9 @@ export function hasRegistered({ Description, Status }: Pick<ClusterNode, 'Descri
 /** Non-voting members of the Raft group have the reachability `unknown`. */
 export function hasVote({ ManagerStatus }: Pick<ClusterNode, 'ManagerStatus'>): boolean {
   return ManagerStatus !== undefined && ManagerStatus.Reachability !== 'unknown';
+}
+
+/** Whether the node runs shoald rather than Docker's own agent. */
+export function runsShoald(node: { Description: { Engine?: { Labels?: Labels } } }): boolean {
+  return node.Description.Engine?.Labels?.[engineIdLabel] !== undefined;
 }
