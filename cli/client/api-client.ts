@@ -14,6 +14,8 @@ import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, within, withTimeout } from '../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
+import { isSupportedBy } from '../../proto/syntax/release.ts';
 import { realClock } from '../runtime.ts';
 import { ConnectionError, type Host, isService, nameOf, readCertificate, reasonOf } from './hosts.ts';
 import { livenessTimeoutMs, watchForDeath, watchForSilence } from './silent-daemons.ts';
@@ -295,11 +297,11 @@ export class ApiClient {
   }
 
   #unsupportedDaemon(path: string, { headers, statusCode }: IncomingMessage): ShoalError | undefined {
-    const old = /^Shoal\/(0\.[0-2]\.\S+)/.exec(String(headers.server))?.[1];
-    if (old !== undefined) {
+    const release = /^Shoal\/(\S+)/.exec(String(headers.server))?.[1];
+    if (release !== undefined && !isSupportedBy(packageVersion(), release)) {
       return new ShoalError(
         'not-supported',
-        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.3.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)${this.#origin}`,
+        `the daemon at ${nameOf(this.#host)} runs Shoal ${release}, which is too old for this client of Shoal ${packageVersion()}: use the client of Shoal ${release}, or upgrade the cluster one release at a time, each with its own client (docs/upgrade.md)${this.#origin}`,
       );
     }
     this.#mustCheckRelease = false;
@@ -326,7 +328,7 @@ export class ApiClient {
 
   /** Begins a request that ends with an error if the daemon dies, even if its host can no longer close the connection. */
   #watched(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
-    const headers = { ...options.headers, [clientHeader]: '1' };
+    const headers = { ...options.headers, [clientHeader]: packageVersion() };
     const request = this.#request({ ...options, headers }, (response) => {
       if (response.statusCode === 503) this.#hasFailed = true;
       // Node's own error for a response that ends early is just "aborted".

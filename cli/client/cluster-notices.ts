@@ -10,7 +10,7 @@ export function knowsOtherClusters(
   savedUrl: string | undefined,
 ): boolean {
   if (contexts.some((context) => context.clusterId !== clusterId)) return true;
-  // A cluster that an earlier release set up has a saved connection, but no context.
+  // A saved connection may lead to a cluster that has no context.
   return savedUrl !== undefined && !contexts.some(({ managers }) => managers.includes(savedUrl));
 }
 

@@ -1,6 +1,8 @@
 /** Asks the daemon which image a name refers to, in the cluster or in a registry. */
+import type { ListedImage } from '../../proto/api/images.ts';
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { type ImageSources, lookUpTimeoutMs } from '../../proto/images/resolution.ts';
+import { ignoring } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from './api-client.ts';
 import { registryAuthHeaders } from './registry-auth.ts';
 
@@ -22,6 +24,8 @@ export function registryAccess(
   return {
     headersOf,
     lookUp: (path, image) => client.getWithin(lookUpTimeoutMs, path, headersOf(image)),
-    listImages: () => client.get('/swarm/images'),
+    // Docker's daemon stores no images for the cluster.
+    listImages: async () =>
+      (await client.get<ListedImage[]>('/swarm/images').catch(ignoring('not-supported'))) ?? [],
   };
 }

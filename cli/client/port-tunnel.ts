@@ -2,7 +2,7 @@
 import type { ClientHttp2Session, Http2Stream } from 'node:http2';
 import { Duplex } from 'node:stream';
 import { connectErrorHeader, sessionOptions, windowBytes } from '../../proto/rpc/port-forwarding.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from './api-client.ts';
 
@@ -29,9 +29,9 @@ export class PortTunnel {
   static async open(client: ApiClient, clock: Clock, target: TunnelTarget): Promise<PortTunnel> {
     // Loading node:http2 would slow down the start of every other command.
     const http2 = await import('node:http2');
-    const { Id } = await client
-      .post<{ Id: string }>(`/tasks/${target.taskId}/exec`, { ForwardPort: target.port })
-      .catch(explainOlderManager);
+    const { Id } = await client.post<{ Id: string }>(`/tasks/${target.taskId}/exec`, {
+      ForwardPort: target.port,
+    });
     const connection = await client.upgrade(`/exec/${Id}/start`, {});
     const transport = transportOver(connection);
     const session = http2.connect('http://task', { ...sessionOptions, createConnection: () => transport });
@@ -66,15 +66,6 @@ export class PortTunnel {
       });
     });
   }
-}
-
-/** A manager that doesn't know `ForwardPort` sees a request without a command. */
-function explainOlderManager(error: unknown): never {
-  if (!isShoalError(error, 'invalid-argument')) throw error;
-  throw new ShoalError(
-    'not-supported',
-    'forwarding a port needs Shoal 0.5.0 on the manager: upgrade the cluster with "shoal setup --upgrade"',
-  );
 }
 
 /**

@@ -1,7 +1,7 @@
 /** The flag --encrypt of `shoal swarm init` and `shoal swarm update`. */
 
 import type { ListedNode } from '../../proto/api/docker.ts';
-import { firstEncryptingVersion, requireEncryptingNodes } from '../../proto/networks/cluster-encryption.ts';
+import { requireEncryptingNodes } from '../../proto/networks/cluster-encryption.ts';
 import { isBehindNat } from '../../proto/networks/nat.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
@@ -9,9 +9,7 @@ import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { findingText } from '../diagnosis/finding.ts';
 import { wireguardFindings } from '../diagnosis/host-findings.ts';
@@ -20,19 +18,6 @@ import { print, printNote } from '../output/output.ts';
 
 export function encrypts({ encrypt }: { encrypt?: string | true }): boolean | undefined {
   return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
-}
-
-/** An older daemon would store the setting of `flag` as a label, and ignore it. */
-export async function requireDaemonFor(
-  flag: '--encrypt' | '--entry-address',
-  client: ApiClient,
-): Promise<void> {
-  const version = await client.requireShoal();
-  if (compareVersions(version, firstEncryptingVersion) >= 0) return;
-  throw new ShoalError(
-    'not-supported',
-    `${flag} needs Shoal ${firstEncryptingVersion}, and the daemon runs ${version}: upgrade it first`,
-  );
 }
 
 /** Says what a change of `--encrypt` does, or throws if a node can't encrypt. */

@@ -12,7 +12,6 @@ import {
   dataPlaneMissingLabel,
   encryptionLabel,
   encryptionMissingLabel,
-  engineIdLabel,
   engineUnavailableLabel,
 } from '../../proto/objects/node-labels.ts';
 import type { NodeSpec, TLSInfo } from '../../proto/objects/objects.ts';
@@ -140,10 +139,9 @@ function columns({ NodeID: selfId, Cluster }: SwarmInfo): Column<ListedNode>[] {
   ];
 }
 
-/** Returns the node's Shoal version, which is empty for stock engines. Node records stored by 0.1.0 have no version label. */
+/** Returns the node's Shoal version, which is empty for stock engines. */
 function shoalVersion({ Description: { Engine } }: ListedNode): string {
-  const isOurs = Engine?.Labels?.[engineIdLabel] !== undefined;
-  return Engine?.Labels?.[daemonVersionLabel] ?? (isOurs ? '0.1.0' : '');
+  return Engine?.Labels?.[daemonVersionLabel] ?? '';
 }
 
 /** Warns about clock skew, because certificates, logs and schedules depend on the managers' clocks. */

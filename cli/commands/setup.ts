@@ -8,6 +8,7 @@ import type { ListedNode } from '../../proto/api/docker.ts';
 import { dockerSocketTargets } from '../../proto/options/docker-socket.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { isSupportedBy } from '../../proto/syntax/release.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { parseSshHost } from '../client/ssh-connection.ts';
@@ -242,6 +243,11 @@ async function packagesOf(files: readonly string[], folder: string) {
     throw new ShoalError(
       'invalid-argument',
       '--package: give one file for each architecture, all of the same version',
+    );
+  if (!isSupportedBy(packageVersion(), version))
+    throw new ShoalError(
+      'invalid-argument',
+      `--package: Shoal ${version} is too old for this client of Shoal ${packageVersion()}: use the client of Shoal ${version}`,
     );
   const paths = new Map(given.map(({ architecture, path }) => [architecture, path]));
   return {

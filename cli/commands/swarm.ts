@@ -45,7 +45,7 @@ import {
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
-import { announceEncryption, encrypts, requireDaemonFor } from './encryption.ts';
+import { announceEncryption, encrypts } from './encryption.ts';
 import { changedEntryAddresses, printEntryChange } from './entry-address.ts';
 import { printWarnings } from './service/service-edit.ts';
 import { updateSwarm } from './swarm-spec.ts';
@@ -110,8 +110,7 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
     );
   const client = context.client();
   const routeSettings = readRouteSettings(flags);
-  if (routeSettings) await client.requireShoal();
-  if (encrypts(flags)) await requireDaemonFor('--encrypt', client);
+  if (routeSettings || encrypts(flags)) await client.requireShoal();
   const nodeId = await client.post<string>('/swarm/init', initBody(flags));
   if (routeSettings)
     await updateSwarm(context, (spec) => ({
@@ -397,7 +396,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const autolock =
     flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
   const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
-  if (flags.entryAddress) await requireDaemonFor('--entry-address', context.client());
+  if (flags.entryAddress) await context.client().requireShoal();
   const formerAddresses = flags.entryAddress
     ? entryAddressesOf(await context.client().get<Cluster>('/swarm'))
     : [];

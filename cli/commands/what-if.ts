@@ -1,8 +1,7 @@
 /** shoal node what-if: shows what the loss of each node would do. */
 import { type Command, Option } from 'commander';
-import { lacksHandler } from '../../proto/api/http-errors.ts';
 import { staysDown, type WhatIf } from '../../proto/api/what-if.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { Context } from '../client/command-context.ts';
 import { print, printExact, printNote } from '../output/output.ts';
@@ -37,15 +36,10 @@ export function addWhatIf(node: Command, context: Context): void {
 }
 
 function fetchWhatIf({ client }: Context, stack: string | undefined, nodes: string[] = []): Promise<WhatIf> {
-  return client()
-    .get<WhatIf>('/swarm/what-if', { stack, ...(nodes.length > 0 && { nodes: nodes.join(',') }) })
-    .catch((error: unknown) => {
-      if (!lacksHandler(error)) throw error;
-      throw new ShoalError(
-        'not-supported',
-        "this manager can't tell what the loss of a node would do: upgrade it to Shoal 0.5.0 or newer (docs/upgrade.md)",
-      );
-    });
+  return client().get<WhatIf>('/swarm/what-if', {
+    stack,
+    ...(nodes.length > 0 && { nodes: nodes.join(',') }),
+  });
 }
 
 /** Prints the answer for a project that was just deployed with two copies. It never fails, because the deploy has succeeded. */

@@ -102,7 +102,7 @@ export function whyNotReady(state: MembershipState): string | undefined {
 export function stateAfter(error: unknown, held: HeldIdentity | undefined): MembershipState {
   if (!isShoalError(error, 'locked'))
     return { kind: 'error', held, message: messageOf(error), isDuplicate: isDuplicateNode(error) };
-  // When the node's key is encrypted, the error has the node's id. Earlier versions encrypted only the log, so the id then comes
+  // When the node's key is encrypted, the error has the node's id. If only the log is encrypted, the id comes
   // from the certificate.
   const nodeId = (error.details.nodeId ?? held?.certificate.nodeId ?? '') as NodeId;
   return { kind: 'locked', nodeId };

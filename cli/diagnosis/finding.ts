@@ -1,7 +1,7 @@
 /** The findings that `shoal doctor` reports: the cluster's problems and the results of host checks. */
 
 import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
-import { adviceOf, remedyLine } from '../../proto/problems/remedies.ts';
+import { remedyLine } from '../../proto/problems/remedies.ts';
 import { spanOf } from '../../proto/syntax/duration.ts';
 
 export interface Finding {
@@ -33,7 +33,7 @@ export function finding(where: string, what: string, ...advice: readonly Remedy[
 export function findingOf(problem: Problem): Finding {
   const { Cause, Kind, Since, IsPlanned, Fix } = problem;
   return {
-    ...finding(objectText(problem.Object), Cause, ...adviceOf(problem)),
+    ...finding(objectText(problem.Object), Cause, ...problem.Advice),
     kind: Kind,
     since: Since,
     ...(IsPlanned && { planned: true }),

@@ -5,7 +5,7 @@ import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
-import { adviceOf, doctorCommand } from '../../proto/problems/remedies.ts';
+import { doctorCommand } from '../../proto/problems/remedies.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, finding, findingOf } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
@@ -71,7 +71,7 @@ function isFinishedRun({ Kind, IsPlanned }: Problem): boolean {
 }
 
 function withoutDoctor(problem: Problem): Problem {
-  return { ...problem, Advice: adviceOf(problem).filter(({ Command }) => Command !== doctorCommand) };
+  return { ...problem, Advice: problem.Advice.filter(({ Command }) => Command !== doctorCommand) };
 }
 
 /** Whether the finding makes `shoal doctor` exit with 1. Scripts rely on that status to wait for a restarting node. */

@@ -9,7 +9,7 @@ export interface LogFlags {
   logOpt?: string[];
 }
 
-/** Docker documents -1 as unlimited, but engines refuse it. A size that no disk has also works on stock engines and older agents. */
+/** Docker documents -1 as unlimited, but engines refuse it. A size that no disk has also works on stock engines. */
 const unlimitedSize = '1000t';
 
 /** As for a service, `--log-driver` drops the earlier options, and `--log-opt` alone adds to them. */

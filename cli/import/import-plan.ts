@@ -256,7 +256,7 @@ export function sharedSubnets(
 
 /** Returns a line for each object. The prefixes are + for created, = for already existing, ~ for labelled, and ! for not imported. */
 export function summaryLines(summary: ImportSummary, untaken: readonly Untaken[]): string[] {
-  const { created, existing, refused, labelled, absent, stacks, volumes = [], warnings = [] } = summary;
+  const { created, existing, refused, labelled, absent, stacks, volumes, warnings = [] } = summary;
   return [
     ...stacks.map((name) => `+ stack ${name}`),
     ...created.map(({ kind, name }) => `+ ${kind} ${name}`),

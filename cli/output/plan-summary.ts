@@ -2,7 +2,6 @@
 
 import type { PlannedService } from '../../proto/api/services.ts';
 import { boundText } from '../../proto/api/volumes.ts';
-import { olderRecordWithoutValues } from '../../proto/objects/older-sentences.ts';
 import { lineWithoutVariables } from '../../proto/objects/spec-diff.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import { print, printQuoted } from './output.ts';
@@ -16,9 +15,7 @@ export const showValuesOption = [
 export function printServices(services: readonly PlannedService[], showValues = false): void {
   for (const service of services) {
     print(`${service.Action} service ${service.Name}`);
-    const hidden =
-      service.Changes?.map(lineWithoutVariables) ??
-      service.Differences.map((line) => olderRecordWithoutValues(line, 'variables'));
+    const hidden = service.Changes.map(lineWithoutVariables);
     for (const difference of showValues ? service.Differences : hidden) printQuoted(`    ${difference}`);
     for (const { Task, From, Node, Reason, Volumes } of service.Replaced) {
       const where = Reason === '' ? `${From} → ${Node}` : `from ${From}, then waits: ${Reason}`;

@@ -90,7 +90,7 @@ export async function saveConnection(
   const { name, isReused, savedOther } = plan;
   const saved = savedHost();
   const listed = isReused ? [] : (findContext(name)?.managers ?? []);
-  // A connection that 0.4.0 or the user has saved does not say which cluster it leads to.
+  // A saved connection without a context does not say which cluster it leads to.
   const unknown = saved && !savedOther && !currentContext() ? [saved] : [];
   const earlier = [...new Set([...listed, ...unknown.filter((url) => url.startsWith('ssh://'))])];
   const { working, silent, lacking, faults } = await tryManagers(cluster, earlier, print);

@@ -5,7 +5,7 @@ import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, poll, within } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
@@ -145,7 +145,11 @@ export class Fleet {
     const ask = () =>
       host.api.getWithin<Info>(answerTimeoutMs, '/info', {}).then(
         ({ Swarm }) => Swarm,
-        () => undefined,
+        (error) => {
+          // The daemon answers, but its release is too old.
+          if (isShoalError(error, 'not-supported')) throw error;
+          return undefined;
+        },
       );
     // An earlier run may have begun a join, or restarted a manager.
     const isSettled = (swarm: SwarmInfo | undefined) =>

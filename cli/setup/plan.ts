@@ -1,7 +1,6 @@
 /** Decides what `shoal setup` does. In: the hosts' facts, the test connections that succeeded, and the flags. Out: steps or faults. Pure. */
 
 import { resticFault } from '../../proto/backup/restic-version.ts';
-import { firstEncryptingVersion } from '../../proto/networks/cluster-encryption.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { tunnelPorts } from '../../proto/options/ports.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
@@ -272,10 +271,6 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
       managers < present
         ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup demotes none: use "shoal node demote"`
         : `--managers ${managers}: at most ${possible + promotable.length} can be managers, because the command must name each new manager, and all other hosts must reach it`,
-    );
-  if (encrypts && compareVersions(wishes.release.version, firstEncryptingVersion) < 0)
-    faults.push(
-      `--package: these hosts need an encrypted cluster, which needs Shoal ${firstEncryptingVersion}`,
     );
   const unnamed = unnamedNodes(facts);
   const notes = [

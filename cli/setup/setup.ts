@@ -80,7 +80,7 @@ async function survey(run: Run, wishes: Wishes) {
   const toWorkers = promotionProbes(facts, wishes.managers ?? usualManagers);
   const promotable = promotableOf(toWorkers, await fleet.probe(facts, toWorkers));
   const plan = planSetup(facts, answered, wishes, promotable);
-  const socket = planSocket(facts.hosts, run.release, run.dockerSocket);
+  const socket = planSocket(facts.hosts, run.dockerSocket);
   const steps = [
     ...planLines(plan, facts, run.release),
     ...socket.steps,

@@ -1,10 +1,8 @@
 /** Decides on which hosts /var/run/docker.sock serves the cluster. In: the hosts' facts and --docker-socket. Out: the changes, or faults. Pure. */
 import { usualSocket } from '../../proto/engine/socket-paths.ts';
 import type { dockerSocketTargets } from '../../proto/options/docker-socket.ts';
-import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type HostFacts, isMember } from './facts.ts';
-import type { Release } from './host-faults.ts';
 
 export type SocketTarget = (typeof dockerSocketTargets)[number];
 
@@ -16,12 +14,9 @@ export interface SocketPlan {
   readonly notes: readonly string[];
 }
 
-const firstVersion = '0.6.0';
-
 /** Without a `wish`, members stay as they are. New hosts then get the socket if `isDefault`, or if a member has it. */
 export function planSocket(
   hosts: readonly HostFacts[],
-  release: Release,
   wish: SocketTarget | undefined,
   isDefault = hosts.some(({ has }) => has.includes('host-relay')),
 ): SocketPlan {
@@ -30,7 +25,7 @@ export function planSocket(
     if (target === 'engine') return host.has.includes('moved-socket');
     return !host.has.includes('host-relay') && (wish !== undefined || (isDefault && !isMember(host)));
   });
-  const obstacleOn = (host: HostFacts) => (target === 'cluster' ? obstacleOf(host, release) : undefined);
+  const obstacleOn = (host: HostFacts) => (target === 'cluster' ? obstacleOf(host) : undefined);
   const obstacles = changed.flatMap((host) => {
     const obstacle = obstacleOn(host);
     return obstacle ? `${host.name}: ${usualSocket} can’t serve the cluster, because ${obstacle}` : [];
@@ -51,10 +46,7 @@ export function planSocket(
   };
 }
 
-function obstacleOf(host: HostFacts, release: Release): string | undefined {
-  const version = (isMember(host) && host.shoal?.version) || release.version;
-  if (compareVersions(version, firstVersion) < 0)
-    return `that needs Shoal ${firstVersion}: first upgrade with --upgrade`;
+function obstacleOf(host: HostFacts): string | undefined {
   return host.has.includes('docker-socket') && !host.has.includes('socket-unit')
     ? 'dockerd opens that socket itself: replace its unix:// address by fd:// in -H or "hosts", restart Docker, and run "shoal setup --docker-socket cluster HOST…"'
     : undefined;

@@ -1,7 +1,7 @@
 /** Decides which hosts `shoal setup --upgrade` upgrades, and in which order. Pure. */
 
 import { nodeName } from '../../proto/objects/node.ts';
-import { compareVersions } from '../../proto/syntax/release.ts';
+import { compareVersions, isSupportedBy } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, unnamedNodes, versionOf } from './facts.ts';
 import { clusterFaults, hostFaults, type Release } from './host-faults.ts';
@@ -66,11 +66,7 @@ function stepFaults(name: string, from: string, to: string): string[] {
     return [
       `${name}: it runs Shoal ${from}, and setup does not go back to ${to} (docs/upgrade.md#going-back)`,
     ];
-  const [[major = 0, minor = 0], [toMajor = 0, toMinor = 0]] = [from, to].map((one) =>
-    one.split('.').map(Number),
-  ) as [number[], number[]];
-  const isNext = toMajor === major ? toMinor <= minor + 1 : toMajor === major + 1 && toMinor === 0;
-  return isNext
+  return isSupportedBy(to, from)
     ? []
     : [
         `${name}: it runs Shoal ${from}, and only consecutive releases work together: upgrade to each release before ${to} in turn`,

@@ -104,7 +104,7 @@ export const extensions: Record<string, Record<string, string>> = {
   },
   'Cluster and nodes': {
     'POST /swarm/backup':
-      "Returns a backup of the cluster's state. `X-Shoal-Backup-Key` can carry its key in base64. `?format=2` allows the format of 0.6.0, whose key takes longer to guess.",
+      "Returns a backup of the cluster's state. `X-Shoal-Backup-Key` can carry its key in base64. `?format=2` allows format 2, whose key takes longer to guess.",
     'POST /swarm/backups': 'Sends such a backup to the backup target. Takes `?check=all` or `?check=repair`.',
     'POST /swarm/restore':
       'Restores the backup in the body, with the same header. Takes `listenAddr`, `advertiseAddr`, `availability` and `awaitNodesMs`.',

@@ -16,11 +16,13 @@ import express, {
   type Response,
   Router,
 } from 'express';
-import { errorResponse, unknownPath } from '../../proto/api/http-errors.ts';
+import { clientHeader } from '../../proto/api/client-header.ts';
+import { errorResponse } from '../../proto/api/http-errors.ts';
 import { EngineClient } from '../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { maximumMinor, minimumMinor } from '../../proto/runtime/version.ts';
+import { isSupportedBy } from '../../proto/syntax/release.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
 import { Access, type Destination, type RequestHead } from './access/access.ts';
 import { ApiTls, type TlsMaterial } from './access/api-tls.ts';
@@ -217,6 +219,7 @@ export function createApp(
   app.response.json = plainJson;
   app.use(commonHeaders(host, engine));
   app.use(versionPrefix);
+  app.use(refuseOldClient(host));
   app.use(refuseWhileLocked(host));
   app.use(routerOf(addBackupHandlers, host));
   app.use(routerOf(addImportHandlers, host));
@@ -323,6 +326,17 @@ const versionPrefix: RequestHandler = (request, _response, next) => {
   next();
 };
 
+/** Other programs than `shoal` name no release. A ping passes, because clients don't show why a ping has failed. */
+function refuseOldClient(host: ApiHost): RequestHandler {
+  return (request, _response, next) => {
+    const { version } = host;
+    const release = request.get(clientHeader);
+    if (release === undefined || request.path === '/_ping' || isSupportedBy(version, release)) return next();
+    const message = `this client of Shoal ${release} is too old for the daemon, which runs Shoal ${version}: install the client of Shoal ${version}`;
+    request.on('end', () => next(new ShoalError('not-supported', message))).resume();
+  };
+}
+
 /**
  * Refuses requests to a locked manager before validating them. The body is read to its end first, because clients read a response
  * only after they have sent everything.
@@ -350,7 +364,7 @@ function versionFault({ major, minor }: { major: number; minor: number }): strin
 }
 
 const respondNotFound: RequestHandler = () => {
-  throw new ShoalError('not-found', unknownPath);
+  throw new ShoalError('not-found', 'page not found');
 };
 
 function sendError(host: ApiHost): ErrorRequestHandler {

@@ -29,7 +29,7 @@ export interface SwarmInfo {
   readonly Cluster?: Pick<Cluster, 'ID' | 'Spec' | 'TLSInfo' | 'FeatureVersion'>;
   /** A warning that explains why other nodes may be unable to reach this node at its address. */
   readonly AddressWarning?: string;
-  /** `AddressWarning`, split into its cause and remedies. Daemons of 0.3.0 don't send this field. */
+  /** `AddressWarning`, split into its cause and remedies. */
   readonly AddressProblem?: { readonly Cause: string; readonly Remedies: readonly string[] };
 }
 

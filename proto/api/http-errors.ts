@@ -50,14 +50,6 @@ export function errorOfResponse(status: number, code: unknown, body: string): Sh
   return new ShoalError(foreignCode(status, message), message);
 }
 
-/** Docker's message for an unknown route, which all releases send. */
-export const unknownPath = 'page not found';
-
-/** Whether the error means that the daemon has no handler for the request, which can happen with an older release. */
-export function lacksHandler(error: unknown): boolean {
-  return isShoalError(error, 'not-found') && error.message === unknownPath;
-}
-
 /** Docker Engines send no error code, so only the message distinguishes a conflict from other failures. */
 function foreignCode(status: number, message: string): ErrorCode {
   if (message.includes('update out of sequence')) return 'out-of-sequence';

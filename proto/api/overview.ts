@@ -37,8 +37,8 @@ export interface ServiceRow {
   Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;
   Cron: CronRow | undefined;
   Autoscale: string | undefined;
-  /** Whether `Reason` describes the last failure of a task. Daemons of 0.2.0 don't send this field. */
-  HasFailed?: boolean;
+  /** Whether `Reason` describes the last failure of a task. */
+  HasFailed: boolean;
   Reason: string | undefined;
 }
 
@@ -89,7 +89,7 @@ export interface OverviewMessage {
   readonly Changed: { [K in RowKind]?: Rows[K][] };
   /** The ids of removed objects, which may include ids that the client never received. A service's tasks are removed with the service. */
   readonly Removed: { [K in RowKind]?: string[] };
-  /** The whole list of problems, sent when it has changed. Daemons of 0.2.0 don't send it. */
+  /** The whole list of problems, sent when it has changed. */
   readonly Problems?: readonly Problem[];
   /** Whether further lines follow at once. */
   readonly More: boolean;

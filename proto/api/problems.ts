@@ -49,7 +49,7 @@ export interface Remedy {
 }
 
 export interface Advised {
-  /** The remedies, best first. Managers of 0.3.0 don't send this field, so clients read it through `adviceOf`. */
+  /** The remedies, best first. */
   readonly Advice: readonly Remedy[];
   /** The same remedies as lines of text. */
   readonly Remedies: readonly string[];

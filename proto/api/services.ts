@@ -13,11 +13,11 @@ export interface HistoryEntry {
   readonly At: string;
   readonly By: string;
   readonly What: string;
-  /** The structured form of `What`. Absent if a manager of 0.3.0 or earlier sent the response, or recorded the change of a service. */
+  /** The structured form of `What`. Absent if the change was recorded only as text. */
   readonly Updates?: readonly DescribedUpdate[] | undefined;
   /** Whether a rollback to this entry is possible. */
   readonly IsKept: boolean;
-  /** The following fields belong to a stack's deployments, and are absent for those of 0.5.0 and earlier. */
+  /** The following fields belong to a stack's deployments. */
   readonly Outcome?: DeploymentOutcome | undefined;
   /** Whether all services of a pending deployment run. */
   readonly IsReady?: true | undefined;
@@ -49,8 +49,8 @@ export interface ServiceWhy {
   readonly Name: string;
   /** Why the whole service waits (for its update or its dependencies), and which of its requirements nodes can't meet. */
   readonly Reasons: readonly string[];
-  /** The service's entries in the list of problems. Daemons of 0.2.0 don't send them. */
-  readonly Problems?: readonly Problem[];
+  /** The service's entries in the list of problems. */
+  readonly Problems: readonly Problem[];
   /** Absent when the service has no routes. */
   readonly Routes?: readonly ListedRoute[];
   readonly Tasks: readonly TaskWhy[];
@@ -83,8 +83,8 @@ export interface ServicePreview {
 /** A service that changes, with the differences between its specs. */
 export interface PlannedService extends ServicePreview {
   readonly Differences: readonly string[];
-  /** The same differences in structured form. Managers of 0.3.0 don't send them. */
-  readonly Changes?: readonly FieldChange[];
+  /** The same differences in structured form. */
+  readonly Changes: readonly FieldChange[];
 }
 
 export interface Plan {

@@ -80,10 +80,10 @@ export interface ImportSummary {
   readonly absent: readonly string[];
   /** Names of new stacks. */
   readonly stacks: readonly string[];
-  /** The volumes that the import records, each with its host. Releases before 0.3.0 don't send this field. */
-  readonly volumes?: readonly { readonly name: string; readonly hostname: string }[];
-  /** The volumes that need an owner, for which the request names none or several. Releases before 0.5.0 don't send this field. */
-  readonly undecided?: readonly string[];
+  /** The volumes that the import records, each with its host. */
+  readonly volumes: readonly { readonly name: string; readonly hostname: string }[];
+  /** The volumes that need an owner, for which the request names none or several. */
+  readonly undecided: readonly string[];
 }
 
 export interface DeployAnswer {
@@ -92,7 +92,7 @@ export interface DeployAnswer {
   Removed: ObjectName[];
   Unchanged: ObjectName[];
   Warnings?: readonly string[] | null;
-  /** The number of the deployment that a deploy has made. Managers of 0.5.0 don't send it. */
+  /** The number of the deployment that a deploy has made. */
   Deployment?: number | undefined;
 }
 

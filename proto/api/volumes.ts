@@ -57,7 +57,7 @@ export interface ListedVolume extends VolumeSize {
   readonly Backup?: BackupState;
   /** The copies of a replicated volume, with the primary first. Absent for other volumes. */
   readonly Mirrors?: readonly ListedMirror[];
-  /** Why the secondary could not take over now. Absent for a protected volume, for a volume with one copy, and on managers of 0.4.0. */
+  /** Why the secondary could not take over now. Absent for a protected volume and for a volume with one copy. */
   readonly Unprotected?: string;
 }
 

@@ -26,10 +26,7 @@ export function registryOfLoginKey(key: string): string {
   return hostsOfDockerHub.includes(host) ? dockerHub : host;
 }
 
-/**
- * Adds base64 padding to a value of X-Registry-Auth. Without padding, engines pull anonymously. Services created with `shoal`
- * 0.2.0 or earlier have unpadded credentials.
- */
+/** Adds base64 padding to a value of X-Registry-Auth. Without padding, engines pull anonymously. */
 export function paddedRegistryAuth(value: string): string {
   const missing = (4 - (value.length % 4)) % 4;
   return missing === 3 ? value : `${value}${'='.repeat(missing)}`;

@@ -61,7 +61,7 @@ export async function resolveStackImages(
   const open = specs.filter(
     (spec) => isPlainName(imageOf(spec)) && (isWanted(spec) || (when === 'changed' && !keepsDigest(spec))),
   );
-  const listed = open.length > 0 ? await listImages().catch(noneIfUnknown) : [];
+  const listed = open.length > 0 ? await listImages() : [];
   const pushedOf = (spec: ServiceSpec) => (open.includes(spec) ? defaultImageOf(spec, listed) : undefined);
   const asked = specs.filter((spec) => isWanted(spec) && !pushedOf(spec) && !isSettled(spec));
   const answers = await lookUpAll(asked.map(imageOf), lookUp);
@@ -116,16 +116,6 @@ function isPlainName(image: string): boolean {
 /** Whether the spec already has a cluster image and its platforms. `compose up` sets both for the images that it builds. */
 function isSettled(spec: ServiceSpec): boolean {
   return isClusterImage(imageOf(spec)) && spec.TaskTemplate.Placement?.Platforms !== undefined;
-}
-
-/**
- * Treats errors as an empty list. Docker and older managers forward the request to the engine, which the user may not be allowed
- * to query.
- */
-export function noneIfUnknown(error: unknown): never[] {
-  if (isShoalError(error) && ['not-found', 'not-supported', 'permission-denied'].includes(error.code))
-    return [];
-  throw error;
 }
 
 /** Chooses a cluster image for the spec. It prefers the service's own stack, then images without a stack, then the newest. */

@@ -8,11 +8,6 @@ export function advised(Advice: readonly Remedy[]): Advised {
   return { Advice, Remedies: Advice.map((remedy) => remedyLine(remedy)) };
 }
 
-/** A manager of 0.3.0 sends only lines of text, which become remedies without commands. */
-export function adviceOf({ Advice, Remedies }: Partial<Advised>): readonly Remedy[] {
-  return Advice ?? Remedies?.map((Text) => ({ Text })) ?? [];
-}
-
 export function readOnly(Text: string, Command: string, Host?: string): Remedy {
   return { Text, Command, ...(Host && { Host }), IsReadOnly: true };
 }

@@ -110,8 +110,8 @@ describe('client: what-if', () => {
     assert.match(await notesFor(filling), /db stays down without h1.*shoal node what-if --stack shop/s);
   });
 
-  it('compose up goes on when the manager runs 0.4.0', async () => {
-    const unknown = new ShoalError('not-found', 'page not found');
-    assert.match(await notesFor(unknown), /^Warning: it is not known .* upgrade it to Shoal 0\.5\.0/);
+  it('compose up goes on when the manager gives no answer', async () => {
+    const unknown = new ShoalError('no-quorum', 'no leader');
+    assert.match(await notesFor(unknown), /^Warning: it is not known .* no leader/);
   });
 });

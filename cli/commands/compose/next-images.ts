@@ -95,7 +95,7 @@ async function pull(
     const { spec } = await resolveImage(tagged, access);
     const found = imageOf(spec);
     if (found.includes('@')) {
-      const isStored = await rememberImages(context, stack, [spec]);
+      await rememberImages(context, stack, [spec]);
       const RegistryAuth = access.headersOf(image)['X-Registry-Auth'];
       await download(context, {
         ...pinnedImageOf(spec),
@@ -106,8 +106,7 @@ async function pull(
       const isDeployed = stack.services.some(
         (one) => one.name === name && imageOf(one.service.Spec) === found,
       );
-      const next = isStored ? `deploys ${found}` : `pulls ${image} again`;
-      say(`${name}: ${isDeployed ? `${image} is up to date` : `the next \`up\` ${next}`}`);
+      say(`${name}: ${isDeployed ? `${image} is up to date` : `the next \`up\` deploys ${found}`}`);
     } else if (!build) {
       const { reason = 'no registry has it' } = await answerOf(image, access.lookUp);
       failures.push(

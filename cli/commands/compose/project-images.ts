@@ -3,7 +3,6 @@ import type { RememberedImage } from '../../../proto/api/stacks.ts';
 import {
   imageOf,
   isPinnedFrom,
-  noneIfUnknown,
   pinnedImageOf,
   resolveStackImages,
   stackImageLabel,
@@ -26,10 +25,7 @@ export async function knownImages(
   stack: StackState,
   specs: readonly ServiceSpec[],
 ): Promise<ServiceSpec[]> {
-  const remembered = await context
-    .client()
-    .get<RememberedImage[]>(`${stackPath(stack.name)}/images`)
-    .catch(noneIfUnknown);
+  const remembered = await context.client().get<RememberedImage[]>(`${stackPath(stack.name)}/images`);
   const deployed = stack.services.map(({ service }) => service.Spec);
   const { known, warnings } = withKnownImages(specs, deployed, remembered);
   printWarnings(warnings);
@@ -57,34 +53,22 @@ export async function withResolvedImages(
     !known.some((one) => one.Name === spec.Name && imageOf(one) === imageOf(spec));
   // A plan that is out of date must change nothing. The leader records the images of a plan that is deployed.
   if (!flags.dryRun && flags.planVersion === undefined)
-    await rememberImages(context, stack, resolved.filter(isNew), specs);
+    await rememberImages(context, stack, resolved.filter(isNew));
   return {
     specs: specs.map((spec) => resolved.find(({ Name }) => Name === spec.Name) ?? knownOf(spec) ?? spec),
     resolved: resolved.map(({ Name }) => Name),
   };
 }
 
-/** Stores the images of `specs` for their tags. Managers of 0.4.0 can only mark the outdated services, so that `up` pulls or builds again. The result is then false. */
+/** Stores the images of `specs` for their tags. */
 export async function rememberImages(
   context: Context,
   stack: StackState,
   specs: readonly ServiceSpec[],
-  built: readonly ServiceSpec[] = [],
-): Promise<boolean> {
+): Promise<void> {
   const tagged = specs.filter((spec) => isPinnedFrom(imageOf(spec), spec.Labels[stackImageLabel] ?? ''));
-  try {
-    if (tagged.length > 0)
-      await context.client().post(`${stackPath(stack.name)}/images`, tagged.map(pinnedImageOf));
-    return true;
-  } catch (error) {
-    noneIfUnknown(error);
-    for (const spec of tagged) {
-      const isOutdated = ({ service: { Spec } }: ServiceState) =>
-        Spec.Labels[stackImageLabel] === spec.Labels[stackImageLabel] && imageOf(Spec) !== imageOf(spec);
-      await markImages(context, stack.services.filter(isOutdated), built.includes(spec) ? 'build' : 'pull');
-    }
-    return false;
-  }
+  if (tagged.length > 0)
+    await context.client().post(`${stackPath(stack.name)}/images`, tagged.map(pinnedImageOf));
 }
 
 /** Sets the services' NextImage, or removes it. */

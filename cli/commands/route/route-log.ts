@@ -1,9 +1,8 @@
 /** shoal route logs: prints the requests that the nodes have answered. */
 
-import { lacksHandler } from '../../../proto/api/http-errors.ts';
 import type { RouteList, RouteLog, RouteRequest } from '../../../proto/api/routes.ts';
 import { wildcardOf } from '../../../proto/routes/route.ts';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseCount, parseTime } from '../../flags/value-parsers.ts';
@@ -44,10 +43,7 @@ export async function printRouteLog(
     return Cursor;
   };
   const count = tail === 'all' ? tail : String(parseCount(tail, '--tail'));
-  const first = await read({ tail: count }).catch(async (error) => {
-    if (!lacksHandler(error)) throw error;
-    throw new ShoalError('not-supported', 'the manager runs an older shoald without this log: upgrade it');
-  });
+  const first = await read({ tail: count });
   let cursor = show(first);
   if (host && first.Requests.length === 0) {
     const { Routes } = await client.get<RouteList>('/swarm/routes');

@@ -76,7 +76,7 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     stdout.endLine();
     stderr.endLine();
   }
-  // Unlike Docker, exit with 0. Scripts for earlier releases expect the command to succeed with partial logs while a node is down.
+  // Unlike Docker, exit with 0. Scripts expect the command to succeed with partial logs while a node is down.
   if (failure !== '') printNote(failure.trim());
 }
 

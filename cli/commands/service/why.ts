@@ -4,7 +4,6 @@ import type { Command } from 'commander';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { ListedRoute } from '../../../proto/api/routes.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
-import { adviceOf } from '../../../proto/problems/remedies.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { findingOf, findingText, remedies } from '../../diagnosis/finding.ts';
@@ -61,7 +60,7 @@ export function addServiceWhy(service: Command, context: Context): void {
   ).action(async (name: string, flags: WhyFlags) => {
     const why = await context.client().get<ServiceWhy>(`/services/${encodeURIComponent(name)}/why`);
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
-    const { Problems = [] } = why;
+    const { Problems } = why;
     for (const problem of Problems)
       print(findingText(findingOf(withoutWhy(problem, why.Name)), context.clock.now()));
     if (why.Tasks.some(isOpen)) await printVolumeProblems(context, why.Name);
@@ -85,7 +84,7 @@ async function printVolumeProblems(context: Context, service: string): Promise<v
   );
   for (const { Name, Problem, Users } of volumes) {
     if (!Problem || !Users.some(({ Service, IsBound }) => Service === service && IsBound)) continue;
-    const finding = { where: `volume ${Name}`, what: Problem.Message, ...remedies(...adviceOf(Problem)) };
+    const finding = { where: `volume ${Name}`, what: Problem.Message, ...remedies(...Problem.Advice) };
     print(findingText(finding, context.clock.now()));
   }
 }
@@ -95,7 +94,7 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
   const columns = routeColumns(nowMs).filter(({ field }) => field !== 'Service');
   printList(routes, columns, (row) => row.URL, {});
   // Collect the remedies already shown, so that a route's note doesn't repeat the remedy for its certificate problem.
-  const told = problems.flatMap(adviceOf).map(({ Text }) => Text);
+  const told = problems.flatMap(({ Advice }) => Advice).map(({ Text }) => Text);
   const isTold = ({ Certificate: { Remedy = '' } }: ListedRoute) => told.includes(Remedy);
   print(
     certificateNotes(
@@ -108,7 +107,7 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
 function withoutWhy(problem: Problem, service: string): Problem {
   return {
     ...problem,
-    Advice: adviceOf(problem).filter(({ Command }) => Command !== `shoal service why ${service}`),
+    Advice: problem.Advice.filter(({ Command }) => Command !== `shoal service why ${service}`),
   };
 }
 

@@ -1,6 +1,8 @@
 /** Backs up the volumes that a stack writes to, before a deploy. The managers say which volumes those are. */
 import type { DeployBackups } from '../../../proto/api/stacks.ts';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
@@ -32,12 +34,13 @@ export async function backUpStack(
 }
 
 async function backUpVolumes(context: Context, stack: string, body: object, flags: Flags): Promise<string[]> {
+  if (!isUpgraded(await context.client().requireShoal()))
+    throw refusal(`--backup-first needs Shoal ${packageVersion()} on the managers`);
   const { Volumes, Unsaved } = await context
     .client()
     .post<DeployBackups>(`/stacks/${encodeURIComponent(stack)}/backup/prepare`, body)
     .catch((cause) => {
-      const isOlder = isShoalError(cause, 'not-found');
-      throw refusal(isOlder ? '--backup-first needs Shoal 0.7.0 on the managers' : messageOf(cause), cause);
+      throw refusal(messageOf(cause), cause);
     });
   const say = flags.keepsStdoutFree ? printNote : print;
   const faults = [...Unsaved];

@@ -53,7 +53,6 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-/** This is not in the body, because managers of 0.4.0 refuse unknown fields there. */
 function keepQuery({ keepVersions = [] }: CompiledStack) {
   return { keep: keepVersions.join(',') || undefined };
 }
@@ -74,7 +73,6 @@ export async function deployStack(
   flags: DeployFlags,
 ): Promise<{ routes: string[]; guarded: number | undefined }> {
   const { body: plain, routes } = await requestOf(context, name, compiled, flags);
-  // Older managers refuse these fields, as they should.
   const asked = { ...plain, ...(flags.rollbackOnFailure && { RollbackOnFailure: true }) };
   const body = flags.backupFirst ? await withBackups(context, name, compiled, asked, flags) : asked;
   const done = await context.client().put<DeployAnswer>(stackPath(name), body, {

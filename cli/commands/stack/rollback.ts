@@ -2,9 +2,8 @@
 import type { Command } from 'commander';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
-import { firstReleaseWithOutcomes, outcomeText } from '../../../proto/objects/stack.ts';
+import { outcomeText } from '../../../proto/objects/stack.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { compareVersions } from '../../../proto/syntax/release.ts';
 import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { addHistory } from '../service/history.ts';
@@ -41,7 +40,6 @@ export function addStackRollback(stack: Command, context: Context): void {
 }
 
 async function rollBack(context: Context, name: string, flags: RollbackFlags): Promise<void> {
-  if (flags.skipJobs) await requireSkipping(context);
   const query = { to: flags.to, skipJobs: flags.skipJobs && 'true' };
   const done = await context.client().post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, query);
   printWarnings(done.Warnings);
@@ -62,17 +60,4 @@ async function rollBack(context: Context, name: string, flags: RollbackFlags): P
     const advice = `To go back without running jobs, run: shoal stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;
     throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
   });
-}
-
-/** An older manager would ignore the parameter, and run the jobs. */
-async function requireSkipping(context: Context): Promise<void> {
-  const { Components } = await context
-    .client()
-    .get<{ Components: { Name: string; Version: string }[] }>('/version');
-  const version = Components.find(({ Name }) => Name === 'Shoal')?.Version ?? '';
-  if (compareVersions(version, firstReleaseWithOutcomes) < 0)
-    throw new ShoalError(
-      'not-supported',
-      `--skip-jobs needs Shoal ${firstReleaseWithOutcomes} on the managers: upgrade them first`,
-    );
 }

@@ -44,8 +44,7 @@ export function reportCheck(
     print(`Removed the snapshots whose data is lost: ${Check.Removed.join(', ')}.`);
   let fault: string | undefined;
   if (isNew && Check.Error) fault = `${subject} could not be checked: ${Check.Error}`;
-  else if (isRequested && !isNew)
-    fault = `${subject} was not checked: upgrade the managers to 0.4.0 or newer, and try again`;
+  else if (isRequested && !isNew) fault = `${subject} was not checked: try again`;
   else if (Check?.Damage) {
     const remedy = flags.repair ? 'See "shoal doctor"' : `Repair it with "${command} --repair"`;
     fault = `${subject} is damaged, so restores can fail: ${Check.Damage.Message}. ${remedy}`;

@@ -9,7 +9,7 @@ import {
   stateText,
   userName,
 } from '../../../proto/api/volumes.ts';
-import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
+import { remedyLine } from '../../../proto/problems/remedies.ts';
 import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
@@ -98,7 +98,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs).toLowerCase()}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
   const Schedule = volume.Backup?.Schedule;
   // Omit the remedy that suggests this same command. The remedies include it because `doctor` shows them too.
-  const remedies = adviceOf(Problem ?? {})
+  const remedies = (Problem?.Advice ?? [])
     .filter(({ Command }) => Command !== `shoal volume inspect --pretty ${Name}`)
     .map((one) => remedyLine(one, nowMs));
   const fields = {

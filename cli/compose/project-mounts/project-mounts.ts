@@ -28,7 +28,6 @@ import { decideRelative, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source, usesOf } from './sources.ts';
 import {
-  acceptsFileLabels,
   asFiles,
   type Decided,
   type Decision,
@@ -118,7 +117,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   attempt('the mounted files', () => requireFewFiles(decided));
   const proxied = decideProxies(survey);
   const project = withMounts(proxied.project, stackName, decided, {
-    givesFilesToUser: survey.isMac === true && acceptsFileLabels(survey),
+    givesFilesToUser: survey.isMac === true,
   });
   const ties: Tie[] = [
     ...proxied.ties,

@@ -2,7 +2,6 @@
 
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { ClusterNode, Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
@@ -10,7 +9,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
-import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
+import { hasData } from '../../../proto/volumes/path-holders.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
 import { type Project, type ProjectService, serviceName } from '../project/project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
@@ -269,45 +268,30 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
 
 function asWritableFile(survey: Survey, source: Source, files: readonly LocalFile[]): Decision {
   const writers = source.uses.filter(({ isWritable }) => isWritable);
-  const reason = whyReadOnly(survey, writers, files);
+  const reason = whyReadOnly(writers, files);
   if (reason)
     return {
       choice: { kind: 'files', files },
       note: `is sent with the deploy as a read-only file, so writing fails: ${reason}`,
     };
-  const older = allowedHosts(survey, servicesOf(writers)).filter((host) => !knowsFileLabels(host));
-  const except = older.length > 0 ? `. It is read-only on ${hostNames(older)}, without shoald 0.6.0` : '';
   return {
     choice: { kind: 'files', files, isWritable: true },
-    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${except}${restartAdvice(survey, source)}`,
+    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${restartAdvice(survey, source)}`,
   };
 }
 
-function whyReadOnly(
-  survey: Survey,
-  writers: readonly Use[],
-  files: readonly LocalFile[],
-): string | undefined {
+function whyReadOnly(writers: readonly Use[], files: readonly LocalFile[]): string | undefined {
   if (files.some(isPrivate)) return 'not everyone may read it, which makes it a secret';
   if (!writers.every(({ target }) => fitsIntoList(target)))
     return 'its target has a comma or ends with a space';
-  return acceptsFileLabels(survey) ? undefined : 'writable files need 0.6.0 on all managers';
+  return undefined;
 }
 
 export function fitsIntoList(target: string): boolean {
   return !/,|\s$/.test(target);
 }
 
-function knowsFileLabels({ node }: Host): boolean {
-  return hasCapability(node.Description.Engine.Labels ?? {}, 'writable-files');
-}
-
-/** Older managers refuse a spec with the labels `shoal.files.*`. */
-export function acceptsFileLabels({ hosts }: Survey): boolean {
-  return hosts.every((host) => host.node.Spec.Role !== 'manager' || knowsFileLabels(host));
-}
-
-/** A label makes a file writable, so that projects of earlier releases restart nothing. Running containers therefore keep their mounts. */
+/** A label makes a file writable, so that the change restarts nothing. Running containers therefore keep their mounts. */
 function restartAdvice(survey: Survey, source: Source): string {
   const outdated = source.uses.filter((use) => {
     const { Labels = {} } = deployedSpec(survey, use.service) ?? {};

@@ -21,7 +21,7 @@ export function withKnownImages(
   const known = specs.flatMap((spec) => {
     // Another user must not choose the code of a service that this user may not be allowed to deploy.
     const [access] = hostAccessOfContainers(spec);
-    // Managers of 0.4.0 remember nothing.
+    // The running images stand in for a remembered one that is missing or not trusted.
     const running = [
       ...deployed.filter(({ Name }) => Name === spec.Name),
       ...deployed.filter(

@@ -22,7 +22,7 @@ export function settingsAtStart(stored: NodeSettings, host: HostAtStart): NodeSe
   if (advertiseFlag === '') return recorded;
   const advertiseAddress = withPort(advertiseFlag, '--advertise-addr', portOf(stored.advertiseAddress));
   if (advertiseAddress === stored.advertiseAddress) return recorded;
-  // Version 0.2.0 did not record the flag, so it is not known whether the flag has changed.
+  // Without a recorded flag, as in a file that the user has written, it is not known whether the flag has changed.
   if (stored.advertiseFlag === undefined || stored.advertiseFlag === advertiseFlag) return recorded;
 
   const listenHost = hostOf(stored.listenAddress);

@@ -3,7 +3,7 @@
  * the process exits:
  *
  * - flock(2) on the directory holds across network namespaces, for example against a daemon in a container.
- * - An abstract Unix socket holds within one network namespace. It is the only lock that version 0.2.0 takes, and it also works
+ * - An abstract Unix socket holds within one network namespace. It also works
  * where the program `flock` is missing or the file system has no locks.
  */
 import { spawnSync } from 'node:child_process';

@@ -1,6 +1,6 @@
 /** Makes Shoal's Debian package without Debian's tools. In: a release and an architecture. Out: a .deb file. */
 import { mkdir, readFile } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { packAr, packFiles, unpackAr, unpackFiles } from './archives.ts';
@@ -32,18 +32,16 @@ export async function makePackage(
   return path;
 }
 
-/**
- * Reads the control fields of a package of Shoal. Node can't decompress xz, which dpkg-deb uses. So unless the control archive
- * has gzip, the fields come from Debian's convention for file names, NAME_VERSION_ARCHITECTURE.deb.
- */
+/** Reads the control fields of a package of Shoal. */
 export async function describePackage(path: string): Promise<{ version: string; architecture: string }> {
   try {
     const members = unpackAr(await readFile(path));
     if (![...(members?.keys() ?? [])].some((name) => name.startsWith('data.tar')))
       throw new Error('it is not a Debian package, or it is incomplete');
     const control = members?.get('control.tar.gz');
-    const [name, version, architecture] = control ? await controlFields(control) : nameFields(path);
-    if (name !== 'shoal' || !version || !architecture) throw new Error('it is not a package of Shoal');
+    const [name, version, architecture] = control ? await controlFields(control) : [];
+    if (name !== 'shoal' || !version || !architecture)
+      throw new Error('it is not a package of Shoal, or it was repacked without gzip');
     return { version, architecture };
   } catch (error) {
     throw new ShoalError('invalid-argument', `can't use the package ${path}: ${messageOf(error)}`, {
@@ -56,13 +54,5 @@ async function controlFields(archive: Uint8Array): Promise<(string | undefined)[
   const text = Buffer.from((await unpackFiles(archive)).files.get('control')?.data ?? []).toString();
   return ['Package', 'Version', 'Architecture'].map(
     (field) => new RegExp(`^${field}: *(\\S+)`, 'm').exec(text)?.[1],
-  );
-}
-
-function nameFields(path: string): string[] {
-  const fields = /^([^_]+)_(\d[^_]*)_([a-z0-9]+)\.deb$/.exec(basename(path));
-  if (fields) return fields.slice(1);
-  throw new Error(
-    'its compression hides its version. Give the file its original name, shoal_VERSION_ARCHITECTURE.deb',
   );
 }

@@ -64,11 +64,11 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
   const body: ImportBody = { ...request, Volumes: owners.chosen };
   const summary = choices.preview(body);
   const setup = planHosts(inspection, choices);
-  const socket = planSocket(hosts, choices.release, choices.dockerSocket, true);
+  const socket = planSocket(hosts, choices.dockerSocket, true);
   const uses = hosts.flatMap(({ hostname, containers }) =>
     volumeUses(containers, swarm).flatMap(({ name, isAnonymous }) => (isAnonymous ? [] : { name, hostname })),
   );
-  const recorded = summary.volumes ?? [];
+  const recorded = summary.volumes;
   const unowned = uses.filter((use) => !recorded.some(({ name }) => name === use.name));
   const preparation = planLines({ ...setup, joins: [] }, { hosts, cluster: undefined }, choices.release);
   const faults = [
@@ -189,7 +189,7 @@ function holdersOf({ hosts }: Inspection, name: string) {
 function chooseOwners(
   inspection: Inspection,
   wished: Choices['volumes'],
-  { volumes = [], undecided = [] }: ImportSummary,
+  { volumes, undecided }: ImportSummary,
 ) {
   const chosen: Record<string, string> = {};
   const faults: string[] = [];

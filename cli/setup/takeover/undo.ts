@@ -65,7 +65,7 @@ export async function undo(run: Run): Promise<void> {
   if (!record) return undoPreparation(run, facts.hosts);
   await checkUndo(run, facts, record);
   const pruned = await prunedImages(fleet, facts, record);
-  printPlan(undoSteps(run, facts.hosts), undoNotes(facts.hosts, record, pruned));
+  printPlan(undoSteps(facts.hosts), undoNotes(facts.hosts, record, pruned));
   if (run.isDryRun) return;
   const key = record.keyDigest && (await askUnlockKey(run, record.keyDigest));
   if (!run.isConfirmed) await confirm('Bring the Swarm back?', 'bring the Swarm back', 'nothing was changed');
@@ -84,10 +84,10 @@ async function undoPreparation({ fleet, isDryRun }: Run, hosts: readonly EngineH
   print('There is nothing to undo: these hosts are in their Swarm.');
 }
 
-function undoSteps({ release }: Run, hosts: readonly EngineHost[]): string[] {
+function undoSteps(hosts: readonly EngineHost[]): string[] {
   const steps: string[] = [];
   if (hosts.some(isMember)) steps.push('stop all tasks, and dissolve the Shoal cluster');
-  steps.push(...planSocket(hosts, release, 'engine').steps);
+  steps.push(...planSocket(hosts, 'engine').steps);
   const restored = hosts.filter(hasLeft).map(({ name }) => name);
   if (restored.length > 0)
     steps.push(
@@ -153,18 +153,14 @@ export async function bringBack(
   await startSwarm(fleet, facts.hosts, record);
 }
 
-async function leaveShoal(
-  { fleet, release }: Run,
-  { hosts, cluster }: Survey,
-  record: TakeoverRecord,
-): Promise<void> {
+async function leaveShoal({ fleet }: Run, { hosts, cluster }: Survey, record: TakeoverRecord): Promise<void> {
   if (cluster) await stopTasks(fleet, hosts, cluster);
   // A container is left alone if its host is back in the Swarm, or has never left it.
   const stranded = new ContainerMoves(fleet, hosts.filter(hasLeft), record.containers);
   await stranded.stop();
   await stranded.disconnect();
   await dissolve(fleet, hosts);
-  await switchSockets(fleet, planSocket(hosts, release, 'engine'));
+  await switchSockets(fleet, planSocket(hosts, 'engine'));
 }
 
 /** Starts the tasks and the standalone containers, and then removes the record. */

@@ -245,14 +245,6 @@ describe('service forward', function () {
     await failure;
   });
 
-  it('names the release that it needs when the manager ignores the port, as 0.4.0 does', async () => {
-    const client = new ApiClient({ kind: 'unix', path: cluster.local.socketPath });
-    const post = client.post.bind(client);
-    client.post = (path) => post(path, {});
-    const target = { taskId: tasks()[0]!.ID, taskName: 'web', port: 80 };
-    await assert.rejects(PortTunnel.open(client, new VirtualClock(), target), /0.5.0 on the manager/);
-  });
-
   it('a node refuses a process of another container, and says when nsenter is missing or fails', async () => {
     const engineWith = (Pid: number) =>
       ({ get: async () => ({ State: { Pid } }) }) as unknown as EngineClient;

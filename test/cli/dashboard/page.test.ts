@@ -371,28 +371,6 @@ configs: {site: {content: old}}`;
     await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
-  it('shows the remedies from a Shoal 0.3.0 manager, which sends them only as text', async () => {
-    const Remedies = ['start h9', 'to restore a backup: shoal volume restore old --node NODE --force'];
-    const old = {
-      ID: 'volume/old',
-      Kind: 'volume',
-      Object: { Type: 'volume', ID: '', Name: 'old' },
-      Cause: 'it is on node h9, which is down',
-      Since: new Date().toISOString(),
-      Remedies,
-    };
-    const { problems } = api.host;
-    const { list } = problems;
-    Object.assign(problems, { list: () => [old] });
-    try {
-      await show(page, '');
-      for (const line of Remedies)
-        await page.getByRole('region', { name: 'Problems' }).getByText(line).waitFor();
-    } finally {
-      Object.assign(problems, { list });
-    }
-  });
-
   it('lists volumes, also on the pages of services and nodes, and warns before a node is drained', async () => {
     const volumes = new TestVolumes(api);
     volumes.record('shop_db', 'h1', 'shop');

@@ -142,6 +142,8 @@ describe('import: the request to the manager', () => {
       labelled: ['h1'],
       absent: ['h2'],
       stacks: ['s'],
+      volumes: [],
+      undecided: [],
     };
     const signs = formatSummary(summary, [{ what: 'x', why: 'y' }], true).map((line) => line.slice(0, 2));
     assert.deepEqual(signs, ['+ ', '+ ', '~ ', '= ', '! ', '! ', '! ', 'Wo']);

@@ -26,7 +26,7 @@ export class RoutedCluster {
   static async start(): Promise<RoutedCluster> {
     const cluster = new RoutedCluster(await TwoStacks.start());
     const { host } = cluster;
-    Object.assign(host, { version: '0.3.0' }).clock.advance(Date.now() - host.clock.now());
+    host.clock.advance(Date.now() - host.clock.now());
     await succeeds(
       cluster.stacks.local.post('/networks/create', { Name: 'ingress', Driver: 'overlay', Ingress: true }),
     );

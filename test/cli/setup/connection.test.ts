@@ -105,7 +105,7 @@ describe('the context that shoal setup saves', function () {
     assert.deepEqual((await finish(prod, 'p1')).managers, urlsOf('p1 down'));
   });
 
-  it('takes over a connection of 0.4.0 only if it leads to the same cluster', async () => {
+  it('takes over a saved connection only if it leads to the same cluster', async () => {
     await saveHost('ssh://p2');
     assert.match(
       (await finish(staging, 's1', { name: 'staging' })).warning!,

@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import type { HostFacts } from '../../../cli/setup/facts.ts';
 import { planSocket, type SocketTarget } from '../../../cli/setup/socket-plan.ts';
-import { bare, member, release, tools } from './hosts.ts';
+import { bare, member, tools } from './hosts.ts';
 
 describe('setup: the host’s Docker socket', () => {
-  const current = { ...release, version: '0.6.0' };
-  const plain = { ...member(1, 'manager', '0.6.0'), has: [...tools, 'socket-unit'] };
+  const plain = { ...member(1, 'manager'), has: [...tools, 'socket-unit'] };
   const relayed = { ...plain, has: [...plain.has, 'moved-socket', 'host-relay'] };
   const interrupted = { ...plain, has: [...plain.has, 'moved-socket'] };
   const ownSocket = bare(2, { has: tools });
@@ -21,19 +20,12 @@ describe('setup: the host’s Docker socket', () => {
     ['changes only once', [relayed], 'cluster', []],
     ['is completed after an interruption', [interrupted], 'cluster', ['h1']],
     ['is given back after an interruption', [interrupted, bare(2)], 'engine', ['h1']],
-    [
-      'is refused on an older release',
-      [{ ...member(1, 'manager', '0.5.0') }],
-      'cluster',
-      [],
-      /^h1: .* --upgrade$/,
-    ],
     ['is refused if dockerd opens it', [ownSocket], 'cluster', [], /^h2: .* fd:\/\//],
     ['is left out by default if dockerd opens it', [relayed, ownSocket], undefined, []],
   ];
   for (const [title, hosts, wish, changed, fault = /^$/] of cases) {
     it(title, () => {
-      const plan = planSocket(hosts, current, wish);
+      const plan = planSocket(hosts, wish);
       assert.deepEqual(plan.hosts, changed);
       assert.match(plan.faults.join(), fault);
     });

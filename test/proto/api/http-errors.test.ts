@@ -4,7 +4,6 @@ import {
   errorCodeHeader,
   errorOfResponse,
   errorResponse,
-  lacksHandler,
   swarmError,
 } from '../../../proto/api/http-errors.ts';
 import { type ErrorCode, errorTable, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -23,19 +22,6 @@ describe('proto/api/http-errors', () => {
   it('puts only Docker’s message into the body, with a single SwarmKit prefix', () => {
     const { body } = errorResponse(asSwarmError(swarmError('not-found', 'gone')), 'internal');
     assert.deepEqual(JSON.parse(body), { message: 'rpc error: code = NotFound desc = gone' });
-  });
-
-  it('distinguishes an API path that the daemon lacks from a missing object', () => {
-    for (const [status, code, message, expected] of [
-      [404, undefined, 'page not found', true],
-      [404, null, 'no such volume', false],
-      // This is the response of Shoal 0.3.0.
-      [404, 'not-found', 'page not found', true],
-      [404, 'not-found', 'volume page not found', false],
-      [404, 'of-a-later-release', 'volume page not found', false],
-      [503, undefined, 'page not found', false],
-    ] as const)
-      assert.equal(lacksHandler(errorOfResponse(status, code, message)), expected, `${status} ${code}`);
   });
 
   it('recognizes a conflict from a daemon that sends no code or an unknown code', () => {

@@ -215,12 +215,8 @@ describe('resolution of images that the cluster stores', () => {
     );
   });
 
-  it('queries the registry when the manager stores no images, and fails when the manager does not answer', async () => {
+  it('fails when the manager does not answer', async () => {
     const sources = (code: ErrorCode) => ({ ...registry().sources, listImages: rejecting(code, 'no') });
-    assert.equal(
-      imageOf((await resolveImage(specOf('app:1'), sources('not-found'))).spec),
-      `app:1@${digest}`,
-    );
     await assert.rejects(resolveImage(specOf('app:1'), sources('no-quorum')), { code: 'no-quorum' });
   });
 });

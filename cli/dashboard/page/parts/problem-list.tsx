@@ -6,7 +6,7 @@ import {
   type Problem,
   type ProblemObject,
 } from '../../../../proto/api/problems.ts';
-import { adviceOf, remedyLine, remedySentence } from '../../../../proto/problems/remedies.ts';
+import { remedyLine, remedySentence } from '../../../../proto/problems/remedies.ts';
 import { now } from '../data/clock.ts';
 import { problemHealth } from '../data/health.ts';
 import { byUrgency } from '../data/problems.ts';
@@ -70,7 +70,7 @@ function Item(problem: Problem) {
 export function AdviceList({ of }: { of: Advised }) {
   return (
     <div class="toolbar">
-      {adviceOf(of).map((remedy) => (
+      {of.Advice.map((remedy) => (
         <div key={remedyLine(remedy)} class="remedy">
           <small>
             <Sentence text={remedySentence(remedy, remedy.DataFrom ? now.value : undefined)} />

@@ -20,7 +20,7 @@ describe('the addresses of a node at its start', () => {
       '10.0.0.2',
       [any, outside],
     ],
-    ['stay at the first start after version 0.2.0', any, outside, undefined, '10.0.0.2', [any, outside]],
+    ['stay if the flag was not recorded', any, outside, undefined, '10.0.0.2', [any, outside]],
     ['follow a new flag', any, old, '', '10.0.0.2', [any, fresh]],
     [
       'follow a changed flag, with a listener on the old address',

@@ -48,9 +48,8 @@ describe('Debian packages', function () {
       assert.deepEqual(await describePackage(build('shoal_9.9.9_amd64.deb', 'gzip')), fields);
     });
 
-    it('are described by their name if they have xz, and refused without that name', async () => {
-      assert.deepEqual(await describePackage(build('shoal_0.3.0_arm64.deb', 'xz')), fields);
-      await assert.rejects(describePackage(build('new.deb', 'xz')), /new\.deb.*original name/);
+    it('are refused if they have xz', async () => {
+      await assert.rejects(describePackage(build('new.deb', 'xz')), /new\.deb.*without gzip/);
     });
 
     it('are refused if they are another program, cut off, missing or no package', async () => {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { clientHeader } from '../../../../proto/api/client-header.ts';
+import { packageVersion } from '../../../../proto/runtime/version.ts';
 import { TestApi } from '../host.ts';
 
 const web = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'nginx:1.27' } } };
@@ -13,7 +14,7 @@ describe('api: the client that deploys a service', () => {
   const inspect = async () => (await api.get('/services/web')).json;
 
   it('remembers for good that shoal has created or updated a service, and shows that to no client', async () => {
-    const fromShoal = { [clientHeader]: '1' };
+    const fromShoal = { [clientHeader]: packageVersion() };
     const isMarked = (name: string) =>
       api.host.store.find('service', 'name', name)[0]!.Private.IsDeployedByShoal;
     const update = async (headers = {}) => {
@@ -29,5 +30,14 @@ describe('api: the client that deploys a service', () => {
     await update();
     assert.equal(isMarked('web'), true);
     assert.doesNotMatch(JSON.stringify(await inspect()), /DeployedByShoal/);
+  });
+
+  it('is refused if it names a release that is too old', async () => {
+    Object.assign(api.host, { version: '1.3.0' });
+    const create = (Name: string, release: string) =>
+      api.post('/services/create', { ...web, Name }, { [clientHeader]: release });
+    assert.match((await create('old', '1.1.9')).text, /client of Shoal 1\.1\.9 is too old .* Shoal 1\.3\.0/);
+    assert.equal((await api.get('/services/old')).status, 404);
+    assert.equal((await create('previous', '1.2.0')).status, 201);
   });
 });

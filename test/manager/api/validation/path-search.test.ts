@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { clientHeader } from '../../../../proto/api/client-header.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
+import { packageVersion } from '../../../../proto/runtime/version.ts';
 import type { HostPathsRequest, PathState } from '../../../../proto/volumes/host-paths.ts';
 import { labelsOf, succeeds, TwoStacks } from '../access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../extensions/volumes/test-volumes.ts';
@@ -9,7 +10,7 @@ import { mountingSpec, TestVolumes, volumeMount } from '../extensions/volumes/te
 describe('API: the search for the node that has a new service’s path', () => {
   let stacks: TwoStacks;
   let cluster: TestVolumes;
-  const fromShoal = { [clientHeader]: '1' };
+  const fromShoal = { [clientHeader]: packageVersion() };
   const bind = { Type: 'bind', Source: '/srv/ledger', Target: '/ledger' };
   const files: PathState = { Kind: 'directory' };
   type Found = Record<string, PathState | 'down'>;

@@ -353,10 +353,10 @@ describe('a mounted file without :ro', () => {
     return { label: app.deploy?.labels?.['shoal.files.writable'], note: notes.join() };
   }
 
-  it('is writable, except on older nodes', () => {
-    const { label, note } = sent(0o644, { outdated: 'h2' });
+  it('is writable', () => {
+    const { label, note } = sent(0o644);
     assert.equal(label, '/a.ini');
-    assert.match(note, /loses the changes.*read-only on node h2.*volume import/);
+    assert.match(note, /loses the changes.*volume import/);
   });
 
   it('stays writable for the service’s user after the advised import', () => {
@@ -375,11 +375,10 @@ describe('a mounted file without :ro', () => {
     assert.match(decide({ app: './a.ini:/a.ini db:/db' }, { local }).notes.join(), /--node NODE .*NODE is/);
   });
 
-  it('stays read-only if it is private, or if a manager would refuse the label', () => {
-    for (const { label, note } of [sent(0o600), sent(0o644, { outdated: 'h1' })]) {
-      assert.equal(label, undefined);
-      assert.match(note, /writing fails.*volume import/);
-    }
+  it('stays read-only if it is private', () => {
+    const { label, note } = sent(0o600);
+    assert.equal(label, undefined);
+    assert.match(note, /writing fails.*volume import/);
   });
 });
 

@@ -9,8 +9,6 @@ import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
 export interface Situation {
   readonly mayImport?: boolean;
   readonly isMac?: boolean;
-  /** The node with shoald 0.5.0. */
-  readonly outdated?: string;
   /** The paths that exist on the client. */
   readonly local?: Record<string, LocalPath>;
   /** The paths that exist on the nodes h1, h2 and h3. */
@@ -70,10 +68,7 @@ export function decide(services: Parameters<typeof projectOf>[0], situation: Sit
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const asked = [...sources.map(({ path }) => path), deployed?.[0].Source ?? ''];
   const hosts = ['h1', 'h2', 'h3'].map((name): Host => {
-    const Labels =
-      name === stock
-        ? {}
-        : { [capabilitiesLabel]: name === situation.outdated ? 'volumes' : 'volumes,writable-files' };
+    const Labels = name === stock ? {} : { [capabilitiesLabel]: 'volumes' };
     const node = {
       ID: name,
       Spec: { Role: name === 'h1' ? 'manager' : 'worker', Availability: 'active', Labels: {} },
