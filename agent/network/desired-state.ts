@@ -32,8 +32,8 @@ export interface DesiredNetwork {
   readonly vxlanId: number;
   /** The network's IPv4 and IPv6 subnets, in CIDR form. */
   readonly subnets: readonly string[];
-  /** The parts of the subnets from which the managers assign addresses. Managers running 0.5.0 don't send them. */
-  readonly assignableRanges?: readonly string[];
+  /** The parts of the subnets from which the managers assign addresses. */
+  readonly assignableRanges: readonly string[];
   /** This node's own addresses on the network, in CIDR form. */
   readonly gateways: readonly string[];
   readonly mtu: number;
@@ -44,8 +44,8 @@ export interface DesiredNetwork {
   readonly isIngress: boolean;
   readonly labels: Readonly<Record<string, string>>;
   readonly peers: readonly Peer[];
-  /** The network's standalone containers on all nodes. Absent in files that older versions saved. */
-  readonly containers?: readonly {
+  /** The network's standalone containers on all nodes. */
+  readonly containers: readonly {
     readonly names: readonly string[];
     readonly addresses: readonly string[];
   }[];
@@ -84,7 +84,7 @@ export interface Endpoint {
   readonly nodeId: string;
   readonly hostname: string;
   readonly slot: number;
-  /** The short id and the host name of the task's container. Managers running 0.2.0 don't send these names. */
+  /** The short id and the host name of the task's container. Absent while there are none. */
   readonly names?: readonly string[];
   /** Network id → the task's IPv4 and IPv6 addresses on that network, without prefix length. */
   readonly addresses: Readonly<Record<string, readonly string[]>>;
@@ -191,7 +191,7 @@ function replaced<T extends { readonly id: string }>(
 }
 
 /**
- * A leader of 0.5.0 passes on any text that a peer reports as its address, and that text goes into commands for root. Host names and brackets are
+ * A peer reports its own address, and that text goes into commands for root. Host names and brackets are
  * allowed, because a manager may be known by its advertised address.
  */
 function hasPlainAddresses({ underlay = '', addresses = [] }: OverlayPeer): boolean {
@@ -210,7 +210,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
     isInternal: wire.internal === true,
     isEncrypted: wire.encrypted === true,
     isIngress: wire.ingress === true,
-    ...(wire.assignable_ranges?.length ? { assignableRanges: wire.assignable_ranges } : {}),
+    assignableRanges: wire.assignable_ranges ?? [],
     labels: wire.labels ?? {},
     peers: (wire.peers ?? []).filter(hasPlainAddresses).map((peer) => ({
       nodeId: peer.node_id ?? '',

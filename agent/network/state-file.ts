@@ -9,30 +9,10 @@ import pLimit from 'p-limit';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
-import type { DesiredDataPlane, DesiredService, PublishedPort } from './desired-state.ts';
+import { migrateNetworkState } from '../migrations/saved-states.ts';
+import type { DesiredDataPlane } from './desired-state.ts';
 
 const gatherMs = 500;
-
-/** Address-bound ports are stored separately from `ports`. After a downgrade, a 0.2.0 agent would otherwise open them on all addresses. */
-interface StoredState extends DesiredDataPlane {
-  readonly services: readonly (DesiredService & { readonly boundPorts?: readonly PublishedPort[] })[];
-}
-
-function toStored(state: DesiredDataPlane): StoredState {
-  const services = state.services.map((service) => {
-    const boundPorts = service.ports.filter(({ address }) => address !== undefined);
-    if (boundPorts.length === 0) return service;
-    return { ...service, ports: service.ports.filter(({ address }) => address === undefined), boundPorts };
-  });
-  return { ...state, services };
-}
-
-function fromStored(state: StoredState): DesiredDataPlane {
-  const services = state.services.map(({ boundPorts, ...service }) =>
-    boundPorts ? { ...service, ports: [...service.ports, ...boundPorts] } : service,
-  );
-  return { ...state, services };
-}
 
 export interface StateFileOptions extends ClockAndLog {
   /** The directory of network.json: <data-dir>/agent. */
@@ -57,10 +37,11 @@ export class StateFile {
   }
 
   /** Reads the saved state. Resolves with undefined when the file is missing or unreadable, and logs read errors. */
-  async read(): Promise<DesiredDataPlane | undefined> {
+  read(): Promise<DesiredDataPlane | undefined> {
     const consequence = 'the networks will be set up when a manager answers';
-    const stored = await readRebuildableJsonFile<StoredState>(this.#file, this.#options.log, consequence);
-    return stored && fromStored(stored);
+    return readRebuildableJsonFile(this.#file, this.#options.log, consequence, (text) =>
+      migrateNetworkState(JSON.parse(text)),
+    );
   }
 
   /** Saves `desired` after a short delay. */
@@ -96,7 +77,7 @@ export class StateFile {
     const state = this.#latest;
     if (state === undefined || this.#isWritten(state)) return;
     try {
-      await writeJsonFile(this.#file, toStored(state), { flush: false });
+      await writeJsonFile(this.#file, state, { flush: false });
       this.#written = state;
       this.#problem = undefined;
     } catch (error) {

@@ -18,7 +18,7 @@ export interface ProxyPlan {
   readonly backends: readonly Backend[];
   readonly certificates: readonly CertificateEntry[];
   readonly maps: LiveMaps;
-  readonly passwords: NonNullable<ServedState['passwords']>;
+  readonly passwords: ServedState['passwords'];
 }
 
 /** `refused` says why HAProxy can't load a certificate or backend, by its name. */
@@ -32,9 +32,7 @@ export function planProxy(
     refused.has(one.name) ? refusedFor(one, refused.get(one.name)!) : one,
   );
   const lists = new Set(backends.map(({ passwordsId, refusal }) => (refusal ? undefined : passwordsId)));
-  const passwords = Object.fromEntries(
-    Object.entries(served.passwords ?? {}).filter(([id]) => lists.has(id)),
-  );
+  const passwords = Object.fromEntries(Object.entries(served.passwords).filter(([id]) => lists.has(id)));
   const certificates = served.certificates
     .flatMap(({ entries }) => entries)
     .filter(({ name }) => !refused.has(name));

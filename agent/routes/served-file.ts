@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Log, Random } from '../../proto/runtime/runtime.ts';
+import { migrateServedState } from '../migrations/saved-states.ts';
 import type { RouteProblem } from './route-table.ts';
 import type { ServedState } from './served-state.ts';
 
@@ -59,7 +60,8 @@ export class ServedFile {
       (text): ServedState => {
         const [nonce, tag, data] = (JSON.parse(text) as string[]).map((part) => Buffer.from(part, 'base64'));
         const decipher = createDecipheriv(cipherName, keyOf(key), nonce!).setAuthTag(tag!);
-        return JSON.parse(Buffer.concat([decipher.update(data!), decipher.final()]).toString());
+        const plain = Buffer.concat([decipher.update(data!), decipher.final()]);
+        return migrateServedState(JSON.parse(plain.toString()));
       },
     );
     this.#saved = state && { state, key };

@@ -34,12 +34,13 @@ export interface ServedState {
   /** The ACME challenges, as pairs of token and key authorization. */
   readonly challenges: readonly (readonly [string, string])[];
   readonly trustedProxies: readonly string[];
-  /** Lists of USER:HASH by their id. Absent in files that 0.3.0 saved. */
-  readonly passwords?: Readonly<Record<string, readonly string[]>>;
+  /** Lists of USER:HASH by their id. */
+  readonly passwords: Readonly<Record<string, readonly string[]>>;
 }
 
 export function withRoutesUpdate(before: ServedState | undefined, update: RoutesUpdate): ServedState {
-  if (!update.serves) return { serves: false, certificates: [], challenges: [], trustedProxies: [] };
+  if (!update.serves)
+    return { serves: false, certificates: [], challenges: [], trustedProxies: [], passwords: {} };
   const byId = new Map((update.complete ? [] : (before?.certificates ?? [])).map((one) => [one.id, one]));
   for (const id of update.removed_certificates ?? []) byId.delete(id);
   for (const wire of update.certificates ?? []) byId.set(wire.id ?? '', certificateOf(wire));

@@ -10,6 +10,7 @@ import type { Agent } from '../../agent/agent.ts';
 import { KeepalivedProcess } from '../../agent/entry-address/keepalived-process.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
+import { migrateDataDirectory } from '../../agent/migrations/migrations.ts';
 import { endHaproxy } from '../../agent/routes/haproxy-process.ts';
 import { storeFirstManagers } from '../../agent/tasks/task-store.ts';
 import type {
@@ -129,6 +130,7 @@ export class Daemon implements ApiHost {
     const { dataDir } = this.#node;
     try {
       await refuseNewerState(dataDir);
+      await migrateDataDirectory(dataDir, this);
       await this.#addresses.load();
       const held = await this.#identity.load().catch(async (error) => {
         // Check the key file now, or damage to it would be found only when someone tries to unlock the manager.

@@ -50,6 +50,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   agent: ['execs', 'grpc', 'reconnecting-stream', 'returning'],
   'agent/engine': ['docker-engine', 'out-of-memory'],
   'agent/entry-address': ['keepalived'],
+  'agent/migrations': ['migrations'],
   'agent/network': ['bound-ports', 'capability-probe', 'data-plane', 'data-plane-plan'],
   'agent/network/bridge': ['stale-networks'],
   'agent/network/dns': ['dns-server', 'dns-supervisor'],

@@ -11,7 +11,7 @@ const consensus = [...shared, ...below('manager', '* backup ca event-loop model 
 const scheduling = [
   ...consensus,
   ...below('manager', 'allocator dispatcher leader node-streams orchestrator scheduler stack'),
-  ...below('agent', '* engine identity tasks'),
+  ...below('agent', '* engine identity migrations tasks'),
 ];
 /** What every test with real daemons and clients uses. */
 const cluster = [

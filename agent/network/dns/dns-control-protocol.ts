@@ -9,10 +9,10 @@ import type { DesiredDataPlane } from '../desired-state.ts';
 import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
 /**
- * The last release that changed the code or the messages of the DNS process. Update it with each such change. An agent replaces the DNS process only
+ * Raise this number with each change to the behaviour or the messages of the DNS process. An agent replaces the DNS process only
  * when this version differs, because queries fail briefly during the replacement.
  */
-export const dnsProcessVersion = '0.3.0';
+export const dnsProcessVersion = '3';
 
 /** The messages that the agent sends. Each message except `end` gets a `done` response with the same id. */
 export type SupervisorMessage =

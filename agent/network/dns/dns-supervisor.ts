@@ -2,8 +2,7 @@
  * Supervises the DNS process (dns-process.ts) for the agent. In: states of the data plane. Out: a DNS process that has the newest state.
  *
  * A process that a previous agent started is reused, and a process that has exited is restarted. A process of another version is replaced. The new
- * process is ready to listen before the old process exits, so queries fail only briefly. A DNS process of version 0.2.0 listens on another port, and
- * exits once the rules point to the new process.
+ * process has the state before the old process exits, so queries fail only briefly.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
@@ -13,6 +12,7 @@ import { connected, sendSignal, startDetached } from '../../../proto/runtime/det
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { findProcess, killUnlessBusy } from '../../../proto/runtime/process-activity.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
+import { migrateDnsVersion } from '../../migrations/saved-states.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import type { DnsResponder } from './dns-server.ts';
@@ -40,8 +40,6 @@ type Request<Kind = SupervisorMessage> = Kind extends { readonly id: number } ? 
 export class DnsSupervisor implements DnsResponder {
   readonly #options: DnsSupervisorOptions;
   #link: Link | undefined;
-  /** Processes of other versions that still answer queries. */
-  #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
   /** The socket of a process that an earlier agent started, and that has not answered. */
   #silentSocket: string | undefined;
@@ -71,17 +69,10 @@ export class DnsSupervisor implements DnsResponder {
         await this.end();
         return [];
       }
-      // Stop any old processes that an earlier call left running. The rules have been programmed since that call, so queries reach the new process.
-      await this.#endPredecessors();
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
       });
-      const link = await this.#opening;
-      const problems = await this.#listen(link, desired);
-      if (problems.length === 0 || this.#predecessors.length === 0) return problems;
-      // The old DNS process must exit first, because it listens on the same port.
-      await this.#endPredecessors();
-      return await this.#listen(link, desired);
+      return await this.#listen(await this.#opening, desired);
     } catch (error) {
       return [`DNS queries are not answered: ${messageOf(error)}`];
     }
@@ -100,7 +91,7 @@ export class DnsSupervisor implements DnsResponder {
   /** Whether there is a DNS process that answers no message. */
   async isSilent(): Promise<boolean> {
     if (!this.#link) return (await this.#pid()) !== undefined;
-    // Older processes know no message that does nothing. This one changes nothing, and doesn't grow with the cluster.
+    // This message changes nothing, and doesn't grow with the cluster.
     const [listed] = this.#containers;
     if (!listed) return false;
     const answer = this.#link
@@ -120,22 +111,13 @@ export class DnsSupervisor implements DnsResponder {
     return this.#silentSocket ? findProcess('shoal-names', this.#silentSocket) : undefined;
   }
 
-  async #endPredecessors(): Promise<void> {
-    const predecessors = this.#predecessors;
-    this.#predecessors = [];
-    for (const one of predecessors) await one.end();
-  }
-
   stop(): void {
     this.#isStopped = true;
-    for (const one of this.#predecessors) one.close();
-    this.#predecessors = [];
     this.#link?.close();
     this.#link = undefined;
   }
 
   async end(): Promise<void> {
-    await this.#endPredecessors();
     const link = this.#link;
     this.#link = undefined;
     for (const one of link === undefined ? await this.#runningProcesses() : [link]) await one.end();
@@ -171,13 +153,17 @@ export class DnsSupervisor implements DnsResponder {
     this.#link = link;
     for (const [kind, containers] of this.#containers) void this.#sendContainers(kind, containers);
     await this.#sendState(undefined);
-    this.#predecessors = running.filter((other) => other !== link);
     void link.closed.then(() => {
       if (this.#link !== link || this.#isStopped) return;
       this.#link = undefined;
       log.warn({}, 'the DNS process has exited; starting a new process');
       onLost();
     });
+    // Other processes hold the port. They go on answering if the agent has stopped meanwhile.
+    for (const other of running.filter((candidate) => candidate !== link)) {
+      if (this.#isStopped) other.close();
+      else await other.end();
+    }
     return link;
   }
 
@@ -266,7 +252,7 @@ class Link {
       onLines<ProcessMessage>(socket, (message) => {
         switch (message.kind) {
           case 'hello':
-            this.version = message.version;
+            this.version = migrateDnsVersion(message.version);
             this.pid = message.pid;
             resolve('ready');
             break;

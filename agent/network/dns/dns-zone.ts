@@ -127,7 +127,7 @@ export class DnsZone {
     );
     this.#containers = new Multimap();
     this.#containerAt = new Multimap();
-    for (const { id, containers = [] } of networks) {
+    for (const { id, containers } of networks) {
       for (const { names, addresses } of containers) {
         for (const address of addresses) {
           for (const name of names) this.#containers.add(id, name.toLowerCase(), address);

@@ -41,7 +41,7 @@ export function findIntruders(
 }
 
 /** Users may keep the addresses outside of `--ip-range` for their own containers. */
-function isAssignable(text: string, { assignableRanges = [] }: DesiredNetwork): boolean {
+function isAssignable(text: string, { assignableRanges }: DesiredNetwork): boolean {
   const address = parseAddress(text);
   const ranges = assignableRanges.flatMap((range) => parseSubnet(range) ?? []);
   return address !== undefined && ranges.some((range) => contains(range, address));

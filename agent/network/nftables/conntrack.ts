@@ -53,7 +53,7 @@ export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]
 }
 
 /**
- * To be called after adding the rules that redirect DNS queries. Earlier queries, for example to the DNS process of 0.2.0, left conntrack entries that
+ * To be called after adding the rules that redirect DNS queries. Queries that arrived while the rules were missing left conntrack entries that
  * point to port 53. A new query from the same source port would be refused. Rejects with 'unavailable' when the conntrack tool can't be run.
  */
 export async function deleteUnredirectedQueries(

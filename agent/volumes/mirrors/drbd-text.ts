@@ -190,7 +190,7 @@ export function variablesOfMirror(entry: MirrorEntry, self: NodeId): Record<stri
 
 export function reservationWarning(fileSystem: string): string {
   const risk = `its space is not reserved, because ${fileSystem} needs new space for each overwrite. The copy fails when that disk is full`;
-  // Only files that release 0.4.0 has created on btrfs lack the attribute that prevents this.
+  // On btrfs, new files get an attribute that prevents this. It can't be added to a file that has data.
   const remedy =
     fileSystem === 'btrfs'
       ? 'convert the volume to one copy and back to two, which creates files that btrfs overwrites in place'

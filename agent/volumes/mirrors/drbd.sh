@@ -29,8 +29,6 @@ enter_folder() {
 
 # adm COMMAND [OPTION...]
 adm() {
-  # Release 0.4.0 wrote the host's name, which may have changed since. The addresses must stay, because they identify the connection.
-  grep -q _this_host config || sed -i '0,/^  on "[^"]*"/s//  on "_this_host"/' config || true
   command=$1
   shift
   drbdadm -c "$FOLDER/config" -- "$@" "$command" "$RESOURCE"
@@ -79,7 +77,6 @@ write_config() {
 }
 
 # Each unmount removes the mount point, and a full disk has no block for a new one. These last for four mounts without space in between.
-# They are outside the folder, which release 0.5.0 could otherwise not delete.
 keep_spare_directories() {
   spare=../.spare/$RESOURCE
   mkdir -p "$spare/1" "$spare/2" "$spare/3" "$spare/4" 2>/dev/null || true

@@ -6,7 +6,7 @@ import { readJsonFileSync } from '../../../proto/runtime/json-file.ts';
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import type { MirrorEntry } from './devices.ts';
 
-/** Each entry has this number, because release 0.4.0 reads only an array of entries. An entry without a number has format 1. */
+/** The file is an array, so each entry has this number. */
 const format = 1;
 const remedy =
   'the copies that it listed are not affected. Follow the steps at the end of docs/replicated-volumes.md';

@@ -64,9 +64,6 @@ export class Mirrors {
   }
 
   start(): void {
-    // Release 0.5.0 has reserved no space for the list. If this fails, the next change tries again and reports the error.
-    if (this.#stored.size > 0)
-      this.#writes(() => this.#options.devices.save([...this.#stored.values()])).catch(() => {});
     for (const mirror of this.#mirrors) {
       this.#start(mirror);
       this.#pointers.checkIn(0, mirror.entry.name);

@@ -1,36 +1,15 @@
 /** Unit tests for ports that are bound to one address. test/lab/networks/reach.test.ts sends real packets to such ports. */
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import type { DesiredDataPlane, PublishedPort } from '../../../agent/network/desired-state.ts';
+import type { PublishedPort } from '../../../agent/network/desired-state.ts';
 import { reportedProblems } from '../../../agent/network/problem-report.ts';
 import { PortReservations } from '../../../agent/network/proxy/port-reservations.ts';
 import { proxiedPorts, proxyProblems } from '../../../agent/network/proxy/proxied-ports.ts';
-import { StateFile } from '../../../agent/network/state-file.ts';
-import { realClock } from '../../../cli/runtime.ts';
-import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { desired, endpoint, here, service } from './desired-objects.ts';
 
 const open: PublishedPort = { name: '', protocol: 'tcp', targetPort: 90, publishedPort: 91 };
 const on = (address: string): PublishedPort => ({ ...open, targetPort: 80, publishedPort: 28_431, address });
 
 describe('a port that is bound to an address', () => {
-  it('is saved in a field that a Shoal 0.2.0 agent ignores, and can be read back', async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'shoal-bound-'));
-    try {
-      const file = new StateFile({ folder, clock: realClock, log: silentLog });
-      const state = desired([], [service('web', { ports: [open, on('127.0.0.1')] })]);
-      file.keep(state);
-      await file.flush();
-      const stored = JSON.parse(await readFile(join(folder, 'network.json'), 'utf8')) as DesiredDataPlane;
-      assert.deepEqual(stored.services[0]?.ports, [open]);
-      assert.deepEqual(await file.read(), state);
-    } finally {
-      await rm(folder, { recursive: true });
-    }
-  });
-
   it('is reserved only on that address, and causes no error while the host lacks the address', async () => {
     const [first, second] = [new PortReservations(), new PortReservations()];
     try {

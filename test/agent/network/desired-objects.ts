@@ -22,6 +22,8 @@ export function network(vxlanId: number, fields: Partial<DesiredNetwork> = {}): 
     isEncrypted: false,
     isIngress: false,
     labels: {},
+    assignableRanges: [],
+    containers: [],
     peers: [
       { nodeId: 'node-2', hostname: 'h2', underlay: '192.0.2.2', gateways: [], wireguardPublicKey: '' },
       { nodeId: 'node-3', hostname: 'h3', underlay: '192.0.2.3', gateways: [], wireguardPublicKey: '' },

@@ -279,6 +279,8 @@ describe('an overlay network on an engine', () => {
     isIngress: false,
     labels: {},
     peers: [],
+    assignableRanges: [],
+    containers: [],
   };
 
   it('reports a conflicting bridge as stale unless the bridge belongs to one of the engine’s networks', async () => {

@@ -7,7 +7,7 @@ import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import packet from 'dns-packet';
-import { sendLine } from '../../../../agent/network/dns/dns-control-protocol.ts';
+import { dnsProcessVersion, sendLine } from '../../../../agent/network/dns/dns-control-protocol.ts';
 import { DnsProcess } from '../../../../agent/network/dns/dns-process.ts';
 import { DnsSupervisor } from '../../../../agent/network/dns/dns-supervisor.ts';
 import { realClock } from '../../../../cli/runtime.ts';
@@ -96,13 +96,14 @@ describe('a DNS process', function () {
   });
 
   it('keeps running without an agent, and is reused and updated by the next agent', async () => {
-    const first = agent();
+    // Release 0.6.0 starts the process with this version.
+    const first = agent('0.3.0');
     await first.setState(state('10.60.1.10'));
     assert.deepEqual(await first.listen(state('10.60.1.10')), []);
     assert.deepEqual(await webs(), ['10.60.1.10']);
     first.stop();
     assert.deepEqual(await webs(), ['10.60.1.10']);
-    const second = agent();
+    const second = agent(dnsProcessVersion);
     await second.setState(state('10.60.1.11'));
     assert.deepEqual(await second.listen(state('10.60.1.11')), []);
     assert.deepEqual(await webs(), ['10.60.1.11']);

@@ -48,7 +48,7 @@ describe('containers with addresses that the managers did not assign', () => {
     assert.deepEqual(found(all, [network(4098)], assigned), []);
   });
 
-  it('keep a requested address before a manager has answered, and under a leader of 0.5.0', () => {
+  it('keep a requested address before a manager has answered, and while the network’s ranges are unknown', () => {
     assert.deepEqual(found(all, [front], undefined), ['plain']);
     assert.deepEqual(found(all, [network(4097)], assigned), ['plain']);
   });

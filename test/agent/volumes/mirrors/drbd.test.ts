@@ -7,20 +7,20 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { migrateDataDirectory } from '../../../../agent/migrations/migrations.ts';
 import type { DeviceStep, MirrorEntry } from '../../../../agent/volumes/mirrors/devices.ts';
 import { Drbd } from '../../../../agent/volumes/mirrors/drbd.ts';
 import { minorOf, timeLimitMs } from '../../../../agent/volumes/mirrors/drbd-text.ts';
 import { refuseNewerState } from '../../../../cli/daemon/directory/stored-state.ts';
+import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { writeFiles } from '../../../cli/compose/project-folder.ts';
 import { repositoryRoot } from '../../../lab/lab.ts';
 import { n2 } from '../../../manager/volumes/replication/pair-examples.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
+import { released } from '../../migrations/released.ts';
 import { waitFor } from '../../wait.ts';
 
-/** The files that the code of release 0.4.0 wrote, on a host with the name former-name. */
-const released = (name: string) =>
-  readFileSync(join(repositoryRoot, 'test/agent/volumes/mirrors/release-0.4.0', name), 'utf8');
-const releasedEntry: MirrorEntry = JSON.parse(released('mirrors.json.txt'))[0];
+const releasedEntry: MirrorEntry = JSON.parse(released('0.4.0', 'mirrors.json.txt'))[0];
 const drbdadm = join(repositoryRoot, 'deploy/engine/drbd/lib/drbd/drbdadm-84');
 const patienceMs = 30_000;
 const path = process.env.PATH;
@@ -264,7 +264,9 @@ describe('the steps of a mirror on the host', () => {
   it('work under any host name, also with the configuration of release 0.4.0', async function () {
     if (!existsSync(drbdadm)) this.skip();
     program('drbdadm', `exec ${drbdadm} --dry-run "$@" >>${root}/calls`);
-    writeFiles(entry.folder, { config: released('config'), data: '' });
+    writeFiles(entry.folder, { config: released('0.4.0', 'config'), data: '' });
+    await drbd.save([entry]);
+    await migrateDataDirectory(root, { clock, log: silentLog });
     await run('disconnect');
     assert.match(
       calls(),
@@ -410,11 +412,9 @@ describe('the steps of a mirror on the host', () => {
     assert.deepEqual(changed, ['one', 'two']);
   });
 
-  it('read the list of release 0.4.0, write one that it can read, and refuse newer or damaged lists', async () => {
+  it('write the list, read it, and refuse newer or damaged lists', async () => {
     assert.deepEqual(drbd.load(), []);
-    writeFiles(root, { 'mirrors.json': released('mirrors.json.txt') });
-    assert.deepEqual(drbd.load(), [releasedEntry]);
-    await drbd.save(drbd.load());
+    await drbd.save([releasedEntry]);
     assert.deepEqual(JSON.parse(sh('cat mirrors.json')), [{ ...releasedEntry, format: 1 }]);
     assert.deepEqual(drbd.load(), [releasedEntry]);
     for (const newer of [[{ ...releasedEntry, format: 2 }], { format: 2 }]) {
