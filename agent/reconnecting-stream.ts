@@ -120,7 +120,7 @@ export class ReconnectingStream<Method extends MethodName> {
             { stream: this.#method, reason: reasonOfEnd(error) },
             'a stream to the manager ended',
           );
-          // An older manager lacks the method. Don't retry: an upgrade of the manager would start a new session anyway.
+          // Docker's managers and the previous release may lack the method. Don't retry: an upgrade of the manager would start a new session anyway.
           if (isShoalError(error, 'not-supported')) this.#close();
           else reopen();
         },

@@ -34,7 +34,7 @@ export async function announceEnd(
         );
         return;
       } catch (error) {
-        // Older managers and Docker's managers don't support the announcement.
+        // Docker's managers don't support the announcement.
         if (isShoalError(error, 'not-supported')) return;
         reason = messageOf(error);
       }

@@ -148,8 +148,8 @@ export class AgentIdentity {
   }
 
   /**
-   * Fetches the unlock key for a node that becomes a manager, so that none of its keys reaches the disk unencrypted. A leader of 0.5.0 refuses that.
-   * The keys are then encrypted once the node has the cluster's state.
+   * Fetches the unlock key for a node that becomes a manager, so that none of its keys reaches the disk unencrypted. If no manager answers,
+   * the keys are encrypted once the node has the cluster's state.
    */
   async #unlockKeyFor(identity: NodeIdentity, addresses: readonly string[]): Promise<string | undefined> {
     const { clock, version, log } = this.#options;

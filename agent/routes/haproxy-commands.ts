@@ -134,7 +134,7 @@ export function shutdownCommand(id: string): string {
   return `shutdown sessions server ${id}`;
 }
 
-/** Command lines are limited to half of the buffer of 16 kB that a worker of 0.3.0 has. */
+/** Command lines are limited to half of HAProxy's default buffer of 16 kB. A worker with that buffer may have outlived an upgrade. */
 const longestLine = 8_000;
 
 /** Joins server commands into a few lines, because a new task of a service with 1,000 routes needs 3,000 commands. */

@@ -42,7 +42,7 @@ import {
 import { certificateProblem, type ServedState } from './served-state.ts';
 import { StalledServers } from './stalled-servers.ts';
 
-/** How long the confirmation of a drain waits for requests in progress. A leader of 0.4.0 stops the task then, and a newer one waits for `sessions`. */
+/** How long the confirmation of a drain waits for requests in progress. After that, the leader waits for `sessions`. */
 const inFlightMs = 2_000;
 const inFlightPollMs = 50;
 const cleanUpMs = 10_000;

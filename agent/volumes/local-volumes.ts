@@ -83,7 +83,7 @@ export class LocalVolumes {
     return this.#engine.volumes.create(name, labels, needsOption ? unprunableOptions : options);
   }
 
-  /** Keeps prunes from removing the data of a bind mount whose volume 0.6.0 has created. Other volumes are left alone. */
+  /** Keeps prunes from removing the data of a bind mount whose volume lacks `unprunableOptions`. Other volumes are left alone. */
   async protect(name: string, log: Log): Promise<void> {
     if (!replacesBindMount(name)) return;
     // Moving the data of a user's own volume could hide it from the host's backups. Not every volume of a bind mount has the label.

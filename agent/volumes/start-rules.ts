@@ -13,7 +13,7 @@ import type { WireTask } from '../message-conversion.ts';
 
 type Labels = VolumeContainer['labels'];
 
-/** Returns an empty list for tasks from older managers. */
+/** Returns an empty list for a task without the label, such as one from Docker's managers. */
 export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
   return JSON.parse(task.annotations?.labels?.[taskVolumesLabel] ?? '[]');
 }

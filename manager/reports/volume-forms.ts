@@ -145,7 +145,7 @@ const source = z.object({
   labels: z.record(z.string(), z.string()),
   bytes: count,
   diskBytes: count,
-  files: count.optional(),
+  files: count,
   remap: z.string().regex(/^\d+:\d+$/),
 });
 const composeContainer = z.object({

@@ -80,12 +80,11 @@ export function wildcardOf(host: string): string {
   return host.replace(/^[^.]+\./, '*.');
 }
 
-/** Whether the route is more than a port, which is all that Shoal 0.3.0 knows. */
+/** Whether the route is more than a port. */
 export function hasOptions(route: Route): boolean {
   return routeTarget(route) !== String(route.port);
 }
 
-/** Whether Shoal 0.4.0 would skip the route. */
 export function isWildcardOrSticky({ host, isSticky }: Route): boolean {
   return isWildcard(host) || isSticky === true;
 }

@@ -27,18 +27,17 @@ export interface BackupRequest {
     readonly series: string;
     /** The name under which the snapshot is stored, if that is not the volume's name. */
     readonly repository?: string | undefined;
-    /** Managers of 0.3.0 don't send this field. */
-    readonly upkeep?: Omit<Upkeep, 'retention'>;
+    readonly upkeep: Omit<Upkeep, 'retention'>;
   })[];
   /** The volumes whose writers are paused: `volumes`, and the volumes that tasks mount together with them. */
   readonly paused: readonly string[];
   readonly method: BackupMethod;
   readonly retention: Retention;
-  /** The hosts whose repository locks are removed. Managers of 0.3.0 don't send this field. */
-  readonly lostHosts?: readonly string[];
+  /** The hosts whose repository locks are removed. */
+  readonly lostHosts: readonly string[];
   /** The volumes that another request of the same run saves. */
   readonly together?: readonly string[];
-  /** Allows `failed` in the response. A leader of 0.6.0 expects all volumes to be saved, or an error. */
+  /** Allows `failed` in the response. A leader of the previous release expects all volumes to be saved, or an error. */
   readonly mayFailPartly?: true;
 }
 
@@ -60,7 +59,7 @@ export interface RestoreOperation extends ReplaceOperation {
   Snapshots: { From: string; To: string; ID: string; Bytes: number }[];
   /**
    * Set when a dump is restored. The database server of this service and slot loads the dump into `Volumes`, and the other volumes get their files.
-   * 0.6.0 loads it into all volumes. Needs feature version 3.
+   * Without `Volumes`, the dump stands for all volumes.
    */
   Load?: { ServiceID: ServiceId; Slot: number; Volumes?: string[] };
 }

@@ -66,6 +66,6 @@ export interface NodeReport extends HostReport {
   readonly NodeID: string;
   /** The volumes as the node last reported them. */
   readonly Volumes: readonly VolumeCopy[];
-  /** The requested volumes that were removed while a node may have kept a copy. Managers of 0.3.0 omit this field. */
-  readonly Removed?: readonly string[];
+  /** The requested volumes that were removed while a node may have kept a copy. */
+  readonly Removed: readonly string[];
 }

@@ -55,7 +55,7 @@ export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRe
       readonly path: string;
       readonly labels: Labels;
       readonly contents?: 'data' | 'none';
-      /** Also accepts a regular file. A leader of 0.6.0 would treat the file as a directory. */
+      /** Also accepts a regular file. A leader of the previous release would treat the file as a directory. */
       readonly mayBeFile?: boolean | undefined;
       /** If set, any path on a network file system is accepted, and reported as an external volume. */
       readonly mayBeShared?: boolean;

@@ -13,7 +13,7 @@ interface Hosts {
   ): Promise<TargetDirectory>;
 }
 
-/** Nodes that are down, stock engines and agents of 0.6.0 give no answer, and are left out. */
+/** Nodes that are down, stock engines and agents of the previous release give no answer, and are left out. */
 export async function targetDirectories(
   hosts: Hosts,
   nodes: readonly { readonly ID: NodeId }[],

@@ -44,8 +44,8 @@ export interface StagingNeeds {
 interface CopyPass {
   readonly channel: TransferChannel;
   readonly isFinal: boolean;
-  /** Set when the leader will compare digests after the final pass. Leaders of 0.3.0 don't compare digests, so agents refuse to copy for them. */
-  readonly isCompared?: true;
+  /** Only agents of the previous release read this, and refuse to copy without it. Delete it with the callers of `isAgentUpgraded`. */
+  readonly isCompared: true;
 }
 
 /** Two directories have the same data when both parts are equal. */
@@ -57,8 +57,8 @@ export interface DirectoryDigest {
 }
 
 interface DigestFormat {
-  /** Asks for a digest that is made of a hash for each file, so that kept hashes can be used. Needs the capability `kept-hashes`. */
-  readonly isPerFile?: boolean;
+  /** Asks for a digest that is made of a hash for each file, so that kept hashes can be used. */
+  readonly isPerFile: boolean;
 }
 
 type Nothing = Record<string, never>;
@@ -71,8 +71,7 @@ export interface TransferRequests {
       readonly labels: Labels;
       readonly bytes: number;
       readonly diskBytes: number;
-      /** Absent on agents of 0.4.0. */
-      readonly files?: number;
+      readonly files: number;
       /** UID:GID of the containers' root on the host; 0:0 without userns-remap. */
       readonly remap: string;
     };

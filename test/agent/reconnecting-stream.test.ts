@@ -134,7 +134,7 @@ describe('a reconnecting stream', () => {
   }
 
   const peers: [title: string, ManagerKind, worksWithDocker: boolean, attempts: number][] = [
-    ['asks an older manager that lacks the method once a session', 'shoal', false, 1],
+    ['asks a manager that lacks the method once a session', 'shoal', false, 1],
     ['does not ask a Docker Swarm manager for a method of Shoal', 'docker', false, 0],
     ['asks a Docker Swarm manager that lacks one of Docker’s methods once a session', 'docker', true, 1],
   ];

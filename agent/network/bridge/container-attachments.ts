@@ -124,12 +124,6 @@ export class AttachmentRequests {
         const code = response.problem_code ?? '';
         throw new ShoalError(isErrorCode(code) ? code : 'failed-precondition', response.problem);
       }
-      if (!hasAll(response.addresses ?? [], chosen)) {
-        throw new ShoalError(
-          'not-supported',
-          `choosing an address on network ${network} needs Shoal 0.6.0 on the managers: upgrade them, or remove --ip and --ip6`,
-        );
-      }
       const { name, nameservers } = await ready(response.network_id ?? '');
       return {
         name,

@@ -9,7 +9,7 @@ import { type BridgeState, type HostListing, refusedAlias } from './host-listing
  * Returns why the node refuses `network`, or undefined if it accepts the network. `managers` are addresses without ports.
  *
  * A network that is in use is refused only if it cuts the host off. For a smaller overlap, losing the network would do more harm than the overlap. A
- * network is in use if its bridge exists on this node, or if it was created by an earlier release that accepted every subnet.
+ * network is in use if its bridge exists on this node, or if its vxlan id is from the time before subnets were checked.
  */
 export function subnetRefusal(
   network: DesiredNetwork,

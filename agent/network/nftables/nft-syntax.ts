@@ -89,7 +89,7 @@ function parseChain(lines: readonly string[]): Chain {
   return { hook: isHook ? lines[0]! : '', rules: (isHook ? lines.slice(1) : lines).map(asWritten) };
 }
 
-/** Converts the name of a neighbour solicitation's target field back to the name that we write. Newer nft lists a name that older releases don't accept. */
+/** Converts the name of a neighbour solicitation's target field back to the name that we write. Newer nft lists a name that older nft doesn't accept. */
 function asWritten(line: string): string {
   return line.replace('icmpv6 taddr', '@th,64,128');
 }

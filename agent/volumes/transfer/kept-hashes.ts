@@ -16,7 +16,7 @@ const trustedFileSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
 /** The kernel's clock for files advances in ticks of up to 10 ms, which can be late. Half of this margin is for steps of the clock. */
 const marginMs = 200;
 
-export async function computeDigest(directory: string, signal: AbortSignal, isPerFile = false) {
+export async function computeDigest(directory: string, signal: AbortSignal, isPerFile: boolean) {
   const { send, end } = startDigestProgram(signal);
   return send({ kind: 'digest', directory, isPerFile }).finally(end);
 }

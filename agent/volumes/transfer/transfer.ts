@@ -103,15 +103,6 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof T
   };
 }
 
-/** Rejects requests from a 0.3.0 leader, which would assign the volume to the new node without verifying the copy. */
-function requireComparison({ isCompared }: { readonly isCompared?: true }): void {
-  if (isCompared) return;
-  throw new ShoalError(
-    'failed-precondition',
-    "the leader runs Shoal 0.3.0, which can't verify a moved volume: upgrade the managers to 0.4.0 or newer (docs/upgrade.md)",
-  );
-}
-
 class Transfers {
   readonly #context: VolumeContext;
   /** The staging volumes whose last rsync pass completed and left no hard links. */
@@ -174,7 +165,6 @@ class Transfers {
   }
 
   async sendCopy({ channel, isFinal, ...source }: VolumeRequestOf<'send-copy'>, call: Call): Promise<void> {
-    requireComparison(source);
     const directory = directoryOf(await this.source(source));
     if (isFinal) await this.#requireNoWriter(source.name);
     // After a flush, the next write through mmap updates the file's mtime, so a later pass detects the change.
@@ -189,7 +179,6 @@ class Transfers {
 
   async receiveCopy(request: VolumeRequestOf<'receive-copy'>, call: Call) {
     const { staging, channel, isFinal, repair } = request;
-    requireComparison(request);
     const directory = await stagingDirectory(this.#context, staging);
     if (repair === 'links') await dropHardLinks(directory, call.signal);
     const isInPlace = this.#withoutLinks.delete(staging) && !repair;
@@ -215,7 +204,7 @@ class Transfers {
     await this.#hashes.get(name)?.update(directoryOf(await this.source({ name })), signal);
   }
 
-  async digest(name: string, directory: string, isPerFile: boolean | undefined, signal: AbortSignal) {
+  async digest(name: string, directory: string, isPerFile: boolean, signal: AbortSignal) {
     const fromKept = isPerFile ? await this.#hashes.get(name)?.digest(directory) : undefined;
     return fromKept ?? computeDigest(directory, signal, isPerFile);
   }

@@ -170,7 +170,7 @@ async function saveDumpApart(
   } = await attempt(run, [volume], () => {
     const request = backupRequest(run, [volume], method());
     const source = request.volumes[0]!;
-    const upkeep = { check: source.upkeep?.check, lastGood: volume.Backup?.LastSuccess?.Dump?.Snapshot };
+    const upkeep = { check: source.upkeep.check, lastGood: volume.Backup?.LastSuccess?.Dump?.Snapshot };
     return {
       ...request,
       run: `${run.id}-dump`,

@@ -66,16 +66,6 @@ describe('network attachments of standalone containers', () => {
     assert.deepEqual(ids(), []);
   });
 
-  it('fail if an older leader ignores the chosen address', async () => {
-    const { attachments, ids, word } = begin();
-    attachments.answered([]);
-    const refused = assert.rejects(attachments.attach('front', [], ['10.1.0.77']), /needs Shoal 0.6.0/);
-    await settle();
-    attachments.answered([word(ids()[0]!, '10.1.0.9')]);
-    await refused;
-    assert.deepEqual(ids(), []);
-  });
-
   it('pass to a successor on the same node, but only with both addresses', async () => {
     const { attachments, ids, used } = begin(new Set(['10.1.0.9']));
     attachments.answered([{ id: 'old', network_id: 'net1', addresses: ['10.1.0.9/24', 'fd00::9/64'] }]);

@@ -100,7 +100,7 @@ for (const [release, suite] of [
       assert.equal((await readKernelCounters(kernel)).drops.refused, 7);
     });
 
-    it('replaces a table from Shoal 0.2.0 in which an object’s name is an nft keyword', async () => {
+    it('replaces a table in which an object’s name is an nft keyword', async () => {
       const timeout = {
         family: 'inet',
         table: 'shoal',

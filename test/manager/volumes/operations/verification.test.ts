@@ -175,15 +175,6 @@ describe('verifying a moved volume', () => {
     });
   }
 
-  for (const refusing of ['send-copy', 'receive-copy']) {
-    it(`an agent refuses ${refusing} from a leader that runs 0.3.0`, async () => {
-      cluster.onRequest = (_node, kind, request) => kind === refusing && delete request.isCompared;
-      await cluster.move();
-      assert.match((await cluster.ended()) ?? '', /the leader runs Shoal 0.3.0.*upgrade the managers/);
-      await cluster.isCompleteOn(cluster.source);
-    });
-  }
-
   for (const isPerFile of [false, true]) {
     it(`gives equal directories the same digest${isPerFile ? ' per file' : ''}, and a different digest for each kind of difference`, async () => {
       const files = `mkdir d; echo a > d/a; echo a > d/b; ln -s a link; truncate -s 1M holes; echo x > "$(printf '\\377')"`;
