@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { buildRelease } from '../lab/upgrade/previous-release.ts';
 import type { Line } from './report.ts';
 
-export const baselineVersion = '0.3.0';
+export const baselineVersion = '0.6.0';
 
 export async function measureBaseline(words: readonly string[]): Promise<Line[]> {
   const { status, stdout } = spawnSync(process.execPath, ['dist/test/bench/bench.js', ...words, '--json'], {

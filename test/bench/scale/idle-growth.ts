@@ -1,5 +1,5 @@
 /**
- * Measures what an idle node costs beyond the last release without self-tests. Each node has a task on an overlay network, because most self-tests need one.
+ * Measures what an idle node costs beyond the baseline release. Each node has a task on an overlay network, because most self-tests need one.
  * All of a host's processes count, also those that shoald and the engine start for a moment.
  */
 import { realClock } from '../../../cli/runtime.ts';
@@ -8,6 +8,7 @@ import { formCluster } from '../../lab/cluster.ts';
 import type { LabHost } from '../../lab/lab.ts';
 import { create, idle, waitForRunning } from '../../lab/requests.ts';
 import { buildRelease } from '../../lab/upgrade/previous-release.ts';
+import { baselineVersion } from '../baseline.ts';
 import { type BenchOptions, sized } from '../bench-options.ts';
 import { cpuMsOfHost } from '../host-usage.ts';
 import { labUp } from '../measured-cluster.ts';
@@ -17,17 +18,17 @@ import { type Metric, ownMetric } from '../report.ts';
 const roles = ['leader', 'follower', 'worker'] as const;
 const settleMs = sized(60_000, 0);
 const measureMs = sized(300_000, 500);
-const mostGrowthPercent = 0.2;
-const versionWithoutSelfTests = '0.5.0';
+/** Regular checks may cost 0.2 % of a core in all, and the baseline's self-tests have used 0.08 of that. */
+const mostGrowthPercent = 0.12;
 
 export async function measureGrowth({ progress }: BenchOptions): Promise<Metric[]> {
-  const release = await buildRelease(versionWithoutSelfTests);
+  const release = await buildRelease(baselineVersion);
   const lab = await labUp(2 * roles.length);
   try {
     const [ours, previous] = [lab.hosts.slice(0, roles.length), lab.hosts.slice(roles.length)];
     for (const host of previous) host.release = release;
     await Promise.all([ours, previous].map(formWithTasks));
-    progress(`${versionWithoutSelfTests} runs too; the result follows in ${(settleMs + measureMs) / 1000} s`);
+    progress(`${baselineVersion} runs too; the result follows in ${(settleMs + measureMs) / 1000} s`);
     await delay(realClock, settleMs);
     const indexBefore = await commitIndex(ours[0]!);
     const percents = await Promise.all(lab.hosts.map(percentOfCore));
@@ -36,7 +37,7 @@ export async function measureGrowth({ progress }: BenchOptions): Promise<Metric[
       const [now, before] = [percents[at]!, percents[roles.length + at]!];
       return [
         {
-          name: `${role}-with-a-task-beside-${versionWithoutSelfTests}`,
+          name: `${role}-with-a-task-beside-${baselineVersion}`,
           unit: '% of a core',
           ours: [now],
           peer: [before],

@@ -88,7 +88,6 @@ async function writesWithout(shop: Shop, host: LabHost): Promise<void> {
 const silentEngine = (name: 'KILL' | 'STOP') => async (shop: Shop) => {
   const [host] = await shop.roles();
   await signal(host, 'dockerd', name);
-  // A 0.5.0 on this host can't stop the old container, so its engine starts again while that container hangs on the frozen volume.
   await writesWithout(shop, host);
   await (name === 'KILL' ? shop.lab.script('start', host.name) : signal(host, 'dockerd', 'CONT'));
 };

@@ -1,4 +1,4 @@
-/** Builds earlier releases from the repository's history. */
+/** Builds the previous release and the benches' baseline from the repository's history. */
 import { execFile } from 'node:child_process';
 import {
   existsSync,
@@ -16,11 +16,8 @@ import { repositoryRoot } from '../lab.ts';
 
 const run = promisify(execFile);
 
-/** Full hashes, because releases up to 0.6.0 have no tags, and a shallow clone can fetch only a full hash. */
+/** Full hashes, because 0.6.0 has no tag, and a shallow clone can fetch only a full hash. */
 const commits = {
-  '0.3.0': 'dd2471a953afa5a076721615c0b6d27c6e2d5f9b',
-  '0.4.0': '74e05280f0e810480e27ba1d2f2a8f9bf1f85958',
-  '0.5.0': '0270afb007d2d51578a58c52c6f1514edc998b16',
   '0.6.0': '0d197842aac6502db966f02dba0c4605920a02dd',
 };
 export const previousVersion = '0.6.0';
