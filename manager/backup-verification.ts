@@ -10,8 +10,8 @@ import { messageOf } from '../proto/runtime/errors.ts';
 import type { Runtime } from '../proto/runtime/runtime.ts';
 import { type ConsistencyReport, checkConsistency } from './backup/consistency-check.ts';
 import { planRestore } from './backup/restore.ts';
-import { upgradeStep } from './leader/upgrade-step.ts';
 import { Manager, type ManagerOptions, newRaftId } from './manager.ts';
+import { isMigrated, upgradeStep } from './migrations/upgrade-step.ts';
 import { kinds } from './model/tables.ts';
 import { createKeyFile, openKeyFile } from './raft/log/key-file.ts';
 import { MemoryDisk } from './raft/log/memory-disk.ts';
@@ -28,6 +28,10 @@ export async function verifyBackup(backup: Backup, context: Runtime): Promise<Co
   const { clock, random } = context;
   const store = new Store();
   store.restore(backup.facts.index, backup.state);
+  // A step that fails is reported by the trial restore below.
+  const migrates = () =>
+    store.applyEntry(store.index + 1, { now: clock.now(), changes: upgradeStep(store, []) }).ok;
+  while (!isMigrated(store)) if (!migrates()) break;
   const found = await checkConsistency(store, clock.now(), random);
   if (!store.cluster()) return found;
   try {
@@ -76,7 +80,7 @@ async function restoreAndRestart(
   });
   let before: Record<string, string>;
   try {
-    await first.readBarrier();
+    await first.raft.readBarrier();
     await retryOnConflict(() => migrate(first));
     before = contentOf(first.store);
   } finally {
@@ -100,7 +104,7 @@ async function restoreAndRestart(
 /** Migrates an older release's state to this release. The leader would migrate it too, but would only log a failure. */
 async function migrate(manager: Manager): Promise<void> {
   for (;;) {
-    const changes = upgradeStep(manager.store, manager.raft.status());
+    const changes = upgradeStep(manager.store, []);
     if (changes.length === 0) return;
     await manager.propose(changes);
   }

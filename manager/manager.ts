@@ -8,7 +8,12 @@
 
 import pLimit from 'p-limit';
 import { type Problem, problemFor } from '../proto/api/problems.ts';
-import { type BackupFacts, latestBackupFormat, sealBackup } from '../proto/backup/backup-file.ts';
+import {
+  type BackupFacts,
+  type BackupFormat,
+  latestBackupFormat,
+  sealBackup,
+} from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
 import { quorumLostAfterMs } from '../proto/options/isolation.ts';
@@ -18,7 +23,6 @@ import { delay, type Random } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
-import { backupFormatFor } from './backup/backup-format.ts';
 import type { RestoredState } from './backup/restore.ts';
 import { type Authority, CertificateIssuer, x509Authority } from './ca/certificate-issuer.ts';
 import type { Dispatcher } from './dispatcher/dispatcher.ts';
@@ -26,10 +30,10 @@ import { KeySealer, type KeySealerOptions } from './key-sealer.ts';
 import type { Leader, LeaderOptions } from './leader/leader.ts';
 import { Leadership } from './leader/leadership.ts';
 import { refuseReplaced } from './leader/role-manager.ts';
-import { otherMembers } from './leader/upgrade-step.ts';
+import { isMigrated } from './migrations/upgrade-step.ts';
 import { dismissal } from './model/access/dismissed-managers.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
-import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
+import { requireManagerRelease } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import type { View } from './model/view.ts';
 import { recoveryChanges } from './model/volumes/recovery.ts';
@@ -84,6 +88,7 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
 const bootstrapIndex = 1;
 const raftIdBytes = 6;
 const applyPollMs = 5;
+const migrationWaitMs = 5_000;
 const selfIssueTimeoutMs = 10_000;
 /** The maximum number of allocation attempts for a proposal whose addresses are taken by concurrent proposals. */
 const maxAllocations = 10;
@@ -115,7 +120,7 @@ export class Manager {
       ...options,
       store,
       propose: (changes) => this.propose(changes),
-      readBarrier: () => raft.readBarrier(),
+      readBarrier: () => this.readBarrier(),
     });
     this.problems = new ProblemList(store, options.clock, volumeAdviser, replicationProblems);
     this.refusals = new RefusalRecorder({ ...options, store, propose: (changes) => this.propose(changes) });
@@ -236,13 +241,23 @@ export class Manager {
   }
 
   async #proposeOnce(changes: readonly Change[], audit: Entry['audit']): Promise<number> {
-    requireFeatures(this.store, changes, () => otherMembers(this.raft.status()));
     const data = encodeEntry({ now: this.#options.clock.now(), changes, ...(audit && { audit }) });
     return committed(await this.raft.propose(data));
   }
 
-  readBarrier(): Promise<void> {
-    return this.raft.readBarrier();
+  /** Waits until this manager has all acknowledged changes, in a form that this release can use. */
+  async readBarrier(): Promise<void> {
+    await this.raft.readBarrier();
+    const { clock } = this.#options;
+    const endMs = clock.monotonicMs() + migrationWaitMs;
+    while (!isMigrated(this.store)) {
+      if (this.#stopped || clock.monotonicMs() > endMs)
+        throw new ShoalError(
+          'unavailable',
+          `the leader has not converted the cluster's state for Shoal ${packageVersion()}: upgrade the leader, or read its log (docs/upgrade.md)`,
+        );
+      await delay(clock, applyPollMs);
+    }
   }
 
   /** Like readBarrier, but never times out while entries are being applied, because applying a long log can exceed a read's timeout. */
@@ -274,7 +289,7 @@ export class Manager {
   /** See ManagedCluster.backup. */
   async sealedBackup(
     key: string | undefined,
-    readableFormat: number = latestBackupFormat,
+    format: BackupFormat = latestBackupFormat,
   ): Promise<AsyncIterable<Uint8Array>> {
     const { clock, random } = this.#options;
     const { facts, state } = await this.stateForBackup();
@@ -287,7 +302,7 @@ export class Manager {
       );
     }
     const head = {
-      format: backupFormatFor(this.store, readableFormat),
+      format,
       clusterId: cluster?.ID ?? '',
       createdAt: new Date(clock.now()).toISOString(),
       version: packageVersion(),

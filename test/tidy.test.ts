@@ -65,7 +65,8 @@ const managerMayImport: Record<string, string[]> = {
   'event-loop': [],
   'node-streams': [],
 
-  store: ['model', 'event-loop'],
+  migrations: ['model'],
+  store: ['model', 'event-loop', 'migrations'],
   raft: ['event-loop'],
   orchestrator: ['model'],
   scheduler: ['model'],
@@ -146,7 +147,7 @@ const pureFiles = [
   /^manager\/problems\/(?!problem-list)/,
   /^manager\/reports\/(?!refusal-recorder)/,
   /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
-  /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
+  /^manager\/(raft\/core|model|migrations|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(request-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
@@ -156,7 +157,7 @@ const pureFiles = [
   /^cli\/commands\/route\/route-notes\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
-  /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
+  /^manager\/leader\/(wake-queue|clock-step-detector)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|member-rules|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
@@ -200,7 +201,8 @@ const readersOfText = [
   /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
   /^agent\/(maintenance\/firewall-listings|self-tests\/host-tests|volumes\/(transfer\/tar|backup\/paused-copy))\.ts$/,
   /^cli\/(client\/local-docker|commands\/volume\/local-archive|daemon\/daemon-flags)\.ts$/,
-  /^proto\/(api\/http-errors|backup\/restic.*|rpc\/grpc-server|objects\/older-sentences)\.ts$/,
+  /^proto\/(api\/http-errors|backup\/restic.*|rpc\/grpc-server)\.ts$/,
+  /^manager\/(migrations\/.*|model\/volumes\/last-use)\.ts$/,
 ];
 
 describe('architecture rules', () => {

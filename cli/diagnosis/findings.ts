@@ -3,8 +3,7 @@
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
-import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { hasRegistered, nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { doctorCommand } from '../../proto/problems/remedies.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, finding, findingOf } from './finding.ts';
@@ -81,11 +80,9 @@ export function needsAttention({ planned, where, note }: Finding): boolean {
 
 /** Returns a note on the nodes that don't support host checks, or undefined when all nodes do. */
 export function uncheckedNote(nodes: readonly ListedNode[]): string | undefined {
-  const unable = nodes.filter(
-    (node) => hasRegistered(node) && !hasCapability(node.Description.Engine.Labels, 'maintenance'),
-  );
+  const unable = nodes.filter((node) => hasRegistered(node) && !runsShoald(node));
   if (unable.length === 0) return undefined;
-  return `UDP ports, clocks and disks are not checked on stock engines and older versions of shoald: ${shortList(unable.map(nodeName))}`;
+  return `UDP ports, clocks and disks are not checked on stock engines: ${shortList(unable.map(nodeName))}`;
 }
 
 function failureFinding(reason: string): Finding {

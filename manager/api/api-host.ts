@@ -11,6 +11,7 @@ import type { Problem } from '../../proto/api/problems.ts';
 import type { RouteLog, RouteLogQuery } from '../../proto/api/routes.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
 import type { WhatIf } from '../../proto/api/what-if.ts';
+import type { BackupFormat } from '../../proto/backup/backup-file.ts';
 import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -146,7 +147,7 @@ export interface ManagedCluster {
    * Returns a backup of everything acknowledged before the call, as a file sealed with `key`, or with the cluster's unlock key
    * when `key` is undefined. Throws 'invalid-argument' when there is neither key. `readableFormat` is the latest format that the client reads.
    */
-  backup(key: string | undefined, readableFormat: number): Promise<AsyncIterable<Uint8Array>>;
+  backup(key: string | undefined, format: BackupFormat): Promise<AsyncIterable<Uint8Array>>;
   /** Exec sessions in running tasks that clients started at this manager. */
   readonly commands: TaskExec;
   readonly dataPlanes: DataPlanes;

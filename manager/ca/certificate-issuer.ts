@@ -10,6 +10,7 @@ import pLimit from 'p-limit';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, NodeAvailability, NodeRole } from '../../proto/objects/objects.ts';
+import { refusalOfRelease } from '../../proto/rpc/upgraded.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 import type { Change } from '../model/change.ts';
@@ -144,6 +145,9 @@ export class CertificateIssuer {
     const { store, random, log } = this.#options;
     const { requestPem, availability } = request;
     const role = joiningRole(cluster, token, request.release !== undefined);
+    // Stock engines name no release.
+    const refusal = request.release && refusalOfRelease(request.release);
+    if (refusal) throw new ShoalError('failed-precondition', `this node ${refusal}`);
     if (role === 'manager') requireManagerRelease(store, 'this node', request.release);
     // An identical earlier request may have created the node, because a node repeats its request when the response is lost.
     const known = store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);

@@ -9,7 +9,7 @@
  * re-enrol.
  */
 import { type Id, newId } from '../../proto/objects/ids.ts';
-import { engineIdLabel } from '../../proto/objects/node-labels.ts';
+import { runsShoald } from '../../proto/objects/node.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import { readNodeCertificate, rootDigestOf } from '../../proto/pki/certificate.ts';
 import { formatJoinToken } from '../../proto/pki/credentials.ts';
@@ -75,8 +75,7 @@ function awaitedUntilMs(node: ClusterNode, canReturn: boolean, now: number): num
   const isManager = node.Spec.Role === 'manager' || node.Private.Role === 'manager' || !!node.ManagerStatus;
   const pem = node.Private.Certificate?.Pem;
   if (isManager || node.Status.State !== 'down' || !pem) return Number.POSITIVE_INFINITY;
-  const isOurs = node.Description.Engine.Labels[engineIdLabel] !== undefined;
-  if (isOurs && canReturn) return 0;
+  if (runsShoald(node) && canReturn) return 0;
   const { notBeforeMs, notAfterMs } = readNodeCertificate(pem);
   // TLS refuses a certificate that is not valid yet.
   return notBeforeMs > now ? 0 : notAfterMs;

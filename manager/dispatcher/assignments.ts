@@ -8,19 +8,17 @@
 
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
-import { obeysAddresses } from '../../proto/networks/node-addresses.ts';
 import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
+import { runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode, ContainerSpec, Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
-import { reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
 import { newMirrorOn } from '../model/volumes/pairs.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 import { forStockEngine } from './messages/container-spec.ts';
-import { isStockEngine } from './messages/node-messages.ts';
 import { wireFile } from './messages/object-messages.ts';
 import { wireTask } from './messages/task-messages.ts';
 
@@ -123,10 +121,9 @@ export class AssignmentSet {
       service: view.get('service', task.ServiceID),
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
-      volumes: node && reportsVolumes(node) ? volumesToCheck(view, task, node) : [],
-      obeysAddresses: node !== undefined && obeysAddresses(node),
+      volumes: node && runsShoald(node) ? volumesToCheck(view, task, node) : [],
     });
-    const sent = node !== undefined && isStockEngine(node) ? forStockEngine(message) : message;
+    const sent = node !== undefined && !runsShoald(node) ? forStockEngine(message) : message;
     changes.tasks.push({ assignment: { task: sent, item: 'task' }, action: 'UPDATE' });
   }
 
@@ -162,7 +159,7 @@ export class AssignmentSet {
 /** Volume records are read when the task is sent, because they may have changed since the scheduler placed the task. */
 function volumesToCheck(view: View, task: Task, node: ClusterNode): TaskVolume[] {
   return volumesOfTask(view, task)
-    .filter((volume) => !isSlotPin(volume.Spec.Name) && (!volume.Path || reportsCopiesOf(node, volume)))
+    .filter((volume) => !isSlotPin(volume.Spec.Name))
     .map((volume) => {
       const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
       const refusal = refusalOn(view, volume, task.NodeID);

@@ -13,6 +13,7 @@ import type { SessionRequest__Output as WireSessionRequest } from '../../proto/g
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { type Id, type NodeId, newId, type TaskId } from '../../proto/objects/ids.ts';
+import { runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { asShoalError, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -41,7 +42,7 @@ import {
 } from './liveness/session-heartbeats.ts';
 import { SlowDaemons } from './liveness/slow-daemons.ts';
 import { wireDuration } from './messages/container-spec.ts';
-import { isShoalAgent, isStockEngine, sessionMessage } from './messages/node-messages.ts';
+import { isShoalAgent, requireSupportedAgent, sessionMessage } from './messages/node-messages.ts';
 import { Registrar } from './registrar.ts';
 import { SendQueue } from './send-queue.ts';
 import { nodeNotFound, notLeader, stockManager } from './session-errors.ts';
@@ -127,7 +128,7 @@ export class Dispatcher {
       // Restarting nodes are handled by node-restarts.ts.
       if (node.Status.RestartingUntil !== undefined) continue;
       if (node.Status.State === 'ready' || node.Status.State === 'disconnected') {
-        this.#table.expect(node.ID, isStockEngine(node) ? Math.max(graceMs, stockReturnMs) : graceMs);
+        this.#table.expect(node.ID, !runsShoald(node) ? Math.max(graceMs, stockReturnMs) : graceMs);
       }
     }
   }
@@ -159,13 +160,14 @@ export class Dispatcher {
 
   /**
    * Registers an agent: stores its description, sets its node to ready, and sends it a session message. A new message is sent whenever the node, the
-   * managers or the keys change. Rejects with `not-found` when the node is no longer in the cluster, and with `failed-precondition` for a stock engine
-   * with a manager's certificate. Another host can't take over an open session: see session-claims.ts.
+   * managers or the keys change. Rejects with `not-found` when the node is no longer in the cluster, and with `failed-precondition` for a daemon
+   * that is too old or a stock engine with a manager's certificate. Another host can't take over an open session: see session-claims.ts.
    */
   async session(agent: Agent, request: WireSessionRequest, sink: Sink<WireSession>): Promise<SessionHandle> {
     this.#requireStarted();
     const node = this.#requireNode(agent.nodeId);
     if (agent.role === 'manager' && !isShoalAgent(request.description)) throw stockManager(agent.nodeId);
+    requireSupportedAgent(request.description);
     const previous = this.#connections.get(agent.nodeId);
     this.#registrar.refuseSecondHost(node, agent, previous);
     if (previous) this.#end(previous, new ShoalError('conflict', 'the node opened a newer session'));

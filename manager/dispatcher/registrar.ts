@@ -12,7 +12,7 @@ import type { Agent, Connection } from './connection.ts';
 import { dockerDescription } from './messages/node-messages.ts';
 import type { StatusBatch } from './status-batch.ts';
 
-/** The minimum interval between stored refusals, because stock engines and older agents keep retrying after a refusal. */
+/** The minimum interval between stored refusals, because stock engines keep retrying after a refusal. */
 const recordEveryMs = 60_000;
 
 export class Registrar {

@@ -4,8 +4,7 @@
  */
 import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { nodeName } from '../../proto/objects/node.ts';
-import { engineIdLabel } from '../../proto/objects/node-labels.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { type ErrorCode, leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
 import type { View } from '../model/view.ts';
@@ -46,7 +45,7 @@ export class ExecDispatcher {
     if (node === undefined) return new ShoalError('not-found', `node ${nodeId} not found`);
     const refusal = (code: ErrorCode, reason: string) =>
       new ShoalError(code, `can't run commands on node ${nodeName(node)}: ${reason}`);
-    if (node.Description.Engine.Labels[engineIdLabel] === undefined)
+    if (!runsShoald(node))
       return refusal('not-supported', 'it is a stock Docker Engine; use docker exec on that node');
     if (node.Status.State !== 'ready') return refusal('failed-precondition', `it is ${node.Status.State}`);
     return refusal('unavailable', 'its agent is not connected; try again');

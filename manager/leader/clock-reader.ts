@@ -6,7 +6,6 @@ import { connect } from 'node:tls';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { agentKeepalive } from '../../proto/rpc/keepalive.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
-import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import { backdateMs } from '../ca/root.ts';
@@ -41,10 +40,8 @@ export function clockReader(identity: () => NodeIdentity, clock: Clock): ClockRe
     async read(address) {
       try {
         return await readClock(channelTo(address, identity()), clock);
-      } catch (error) {
+      } catch {
         close(address);
-        // Managers of earlier releases can't report their clock.
-        if (isShoalError(error, 'not-supported')) return undefined;
         const reading = await estimateClock(address, identity().rootsPem, clock);
         return reading && { ...reading, isEstimate: true };
       }

@@ -19,8 +19,9 @@ import { ExecDispatcher } from '../exec/exec-dispatcher.ts';
 import { LogBroker } from '../logs/broker.ts';
 import { readLogs } from '../logs/reader.ts';
 import { Maintenance } from '../maintenance/maintenance.ts';
+import { upgradeStep } from '../migrations/upgrade-step.ts';
 import type { Change, Propose } from '../model/change.ts';
-import { featureVersionOf } from '../model/feature-version.ts';
+import { areManagersUpgraded, featureVersionOf } from '../model/feature-version.ts';
 import { imageExpiry } from '../model/images/image-changes.ts';
 import { projectImages } from '../model/images/project-images.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
@@ -53,7 +54,6 @@ import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
-import { upgradeStep } from './upgrade-step.ts';
 
 const rolePeriodMs = 500;
 const lastLines = { serviceIds: [], stdout: true, stderr: true, follow: false, tail: 20 };
@@ -233,15 +233,15 @@ export class Leader {
 
   async #upgrade(): Promise<void> {
     const { store, raft, log } = this.#options;
-    const before = featureVersionOf(store);
-    const changes = upgradeStep(store, raft.status());
+    const { members, raftId } = raft.status();
+    const others = members.filter((member) => member.raftId !== raftId);
+    const changes = upgradeStep(store, others);
     if (changes.length === 0) return;
     await this.#proposeUnlessChanged(changes);
-    const featureVersion = featureVersionOf(store);
-    if (featureVersion > before)
+    if (areManagersUpgraded(store))
       log.info(
-        { featureVersion },
-        'all managers are upgraded; older releases can no longer manage this cluster',
+        { featureVersion: featureVersionOf(store) },
+        'all managers are upgraded; the previous release can no longer manage this cluster',
       );
   }
 

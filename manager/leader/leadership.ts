@@ -2,6 +2,7 @@
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
+import { isMigrated, upgradeStep } from '../migrations/upgrade-step.ts';
 import type { RaftStatus } from '../raft/raft-node.ts';
 import { Leader, type LeaderOptions } from './leader.ts';
 
@@ -39,19 +40,20 @@ export class Leadership {
   }
 
   /**
-   * Waits until everything acknowledged before `term` is applied here. Returns whether this manager still leads in
+   * Waits until everything acknowledged before `term` is applied here, and converts a state of an old release. Returns whether this manager still leads in
    * that term.
    */
   async #catchUpToLead(term: number): Promise<boolean> {
-    const { clock, log } = this.#options;
+    const { raft, store, propose, clock, log } = this.#options;
     while (this.#leadsIn(term)) {
       try {
-        await this.#options.raft.readBarrier();
+        await raft.readBarrier();
+        while (!isMigrated(store)) await propose(upgradeStep(store, []));
         return this.#leadsIn(term);
       } catch (error) {
         if (!this.#leadsIn(term)) return false;
         // A long log or a slow disk can make catching up slow. No other manager takes over meanwhile, because this leader is still active.
-        const { appliedIndex, lastIndex } = this.#options.raft.status();
+        const { appliedIndex, lastIndex } = raft.status();
         const fields = { term, appliedIndex, lastIndex, error: messageOf(error) };
         log.warn(
           fields,

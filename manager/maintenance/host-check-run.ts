@@ -5,8 +5,8 @@ import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts'
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
 import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { entryAddressesOf } from '../../proto/routes/settings.ts';
@@ -149,8 +149,8 @@ export class HostCheckRun {
   }
 }
 
-export function canBeChecked({ Status, Description }: ClusterNode): boolean {
-  return Status.State === 'ready' && hasCapability(Description.Engine.Labels, 'maintenance');
+export function canBeChecked(node: ClusterNode): boolean {
+  return node.Status.State === 'ready' && runsShoald(node);
 }
 
 function lifetimeOf(pem: string | undefined): HostCheck['Certificate'] {

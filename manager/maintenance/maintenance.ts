@@ -11,7 +11,6 @@ import type { HostResponse__Output as HostResponse } from '../../proto/generated
 import type { CleanupPlan, HostChecks } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
 import { pendingReboot, rebootRefusal } from '../../proto/options/reboot.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
@@ -103,7 +102,7 @@ export class Maintenance {
     if (!node || !canBeChecked(node)) {
       throw new ShoalError(
         'failed-precondition',
-        `node ${nodeNameById(this.#store, nodeId)} is not ready, or runs a stock engine or an older shoald: remove images on its host`,
+        `node ${nodeNameById(this.#store, nodeId)} is not ready, or runs a stock engine: remove images on its host`,
       );
     }
     const stream = this.#streams.byNode.get(nodeId);
@@ -121,12 +120,8 @@ export class Maintenance {
     const refusal = (reason: string) =>
       new ShoalError('failed-precondition', `node ${nodeNameById(this.#store, nodeId)} ${reason}`);
     if (node?.Status.State !== 'ready') throw refusal('is not ready: start it, and try again');
-    // Docker Engine workers and agents of Shoal 0.1.0 don't support cleanup policies.
+    // Docker Engine workers don't support cleanup policies.
     if (!canBeChecked(node)) return { Items: [] };
-    if (!hasCapability(node.Description.Engine.Labels, 'cleanup-plans'))
-      throw refusal(
-        'runs an older shoald, which has no dry run and also removes stopped containers with volumes or a restart policy: upgrade it',
-      );
     const response = await this.#ask(nodeId, { plan_cleanup: policy }, planTimeoutMs);
     if (!response.cleanup_plan_json) throw refusal('has sent a plan in a wrong form: see "shoal doctor"');
     return JSON.parse(response.cleanup_plan_json);

@@ -9,7 +9,6 @@ import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { FailedProbe, HostCheck, HostFirewall } from '../../proto/objects/host-checks.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { View } from '../model/view.ts';
 import {
@@ -59,10 +58,7 @@ export class NetworkCheckRun {
 
   async run(nodes: readonly ClusterNode[], entryCandidates: readonly NodeId[] = []): Promise<FailedProbe[]> {
     const store = this.#store;
-    const senders = nodes.filter(
-      (node) =>
-        hasCapability(node.Description.Engine.Labels, 'network-probes') && dataPlaneOf(node).kind === 'vxlan',
-    );
+    const senders = nodes.filter((node) => dataPlaneOf(node).kind === 'vxlan');
     this.#plan = planProbes(store, senders);
     const servers = nodes
       .filter(({ ID, RouteServer }) => RouteServer?.IsServing || entryCandidates.includes(ID))

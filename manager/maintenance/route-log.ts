@@ -3,7 +3,6 @@ import pLimit from 'p-limit';
 import type { NodeRouteLog, RouteLog, RouteLogQuery, RouteRequest } from '../../proto/api/routes.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
@@ -30,7 +29,7 @@ export async function readRouteLog(
       tail,
       after: Number.parseInt(positions.get(key) ?? '', 36) || 0,
     });
-    let Reason = whyNoLog(node);
+    let Reason = node.Status.State === 'down' ? 'it is down' : undefined;
     try {
       if (Reason === undefined) {
         const response = await ask(node.ID, { read_route_log: { json } });
@@ -52,10 +51,4 @@ export async function readRouteLog(
     Missing,
     Cursor: [...positions].map((entry) => entry.join('-')).join('.'),
   };
-}
-
-function whyNoLog({ Status, Description }: ClusterNode): string | undefined {
-  if (Status.State === 'down') return 'it is down';
-  if (hasCapability(Description.Engine.Labels, 'route-options')) return undefined;
-  return 'its shoald is older than 0.4.0 and keeps no log: upgrade it';
 }

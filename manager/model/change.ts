@@ -43,7 +43,7 @@ export type Change = { [K in Kind]: ChangeOf<K> }[Kind];
 export interface Entry {
   readonly now: number;
   readonly changes: readonly Change[];
-  /** Records that are added to the audit log if the changes are applied. Managers of 0.1.0 ignore this field. */
+  /** Records that are added to the audit log if the changes are applied. */
   readonly audit?: readonly AuditRecord[];
 }
 

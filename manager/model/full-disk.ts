@@ -4,20 +4,14 @@ import type { Remedy } from '../../proto/api/problems.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineDiskFullLabel, leastFreeBytes } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 
-/** The label also covers inodes and the disk of the images. Agents of 0.5.0 report only the free space. */
+/** The label also covers inodes and the disk of the images. */
 export function hasFullDisk({ Description, FreeBytes }: ClusterNode): boolean {
   return (
     Description.Engine.Labels[engineDiskFullLabel] === 'true' ||
     (FreeBytes ?? leastFreeBytes) < leastFreeBytes
   );
-}
-
-/** Whether the node can't follow a change of a pair, because its agent needs free space to store the change. */
-export function cantRecordPairs(node: ClusterNode): boolean {
-  return hasFullDisk(node) && !hasCapability(node.Description.Engine.Labels, 'reserved-pairs');
 }
 
 export function refusalOfDisk(node: ClusterNode): string | undefined {

@@ -1,7 +1,6 @@
 /** Chooses the node names that appear in problems and their remedies. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
-import { nodeName, nodeReference } from '../../proto/objects/node.ts';
-import { engineIdLabel } from '../../proto/objects/node-labels.ts';
+import { nodeName, nodeReference, runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 
@@ -23,11 +22,6 @@ export function namedNodes(nodes: readonly ClusterNode[]): NamedNode[] {
   });
 }
 
-/** Whether the node runs shoald rather than Docker’s own agent. */
-export function isOurs({ Description }: ClusterNode): boolean {
-  return Description.Engine.Labels?.[engineIdLabel] !== undefined;
-}
-
 export function startRemedy(node: ClusterNode): Remedy {
   const Host = nodeName(node);
   const needed = node.Private.Certificate?.NeededReturnWithin;
@@ -38,7 +32,7 @@ export function startRemedy(node: ClusterNode): Remedy {
     };
   return {
     Text: `start the host ${Host} or, if only its daemon is stopped`,
-    Command: `systemctl start ${node.ManagerStatus || isOurs(node) ? 'shoald' : 'docker'}`,
+    Command: `systemctl start ${node.ManagerStatus || runsShoald(node) ? 'shoald' : 'docker'}`,
     Host,
   };
 }

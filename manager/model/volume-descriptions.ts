@@ -8,7 +8,7 @@ import type {
   ListedVolumeUser,
   VolumeState,
 } from '../../proto/api/volumes.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
@@ -17,7 +17,7 @@ import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/c
 import { stackOfVolume } from './access/ownership.ts';
 import type { View } from './view.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
-import { copyOn, damageOf, isRemovedCopy, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
+import { copyOn, damageOf, isRemovedCopy, mayHoldData, ownerName } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
 import { listedMirrors, pairObstacle } from './volumes/pair-descriptions.ts';
 import { boundUsersOf, namesPlacedWith, presentUsersOf } from './volumes/users.ts';
@@ -160,7 +160,7 @@ export function copiesOf(view: View, name: string): ListedCopy[] {
   const volume = volumeNamed(view, name);
   const nodes = view.find('node', 'volume', name).filter((node) => copyOn(node, name));
   const owner = view.get('node', volume?.NodeID);
-  const isUnreported = owner && !reportsVolumes(owner) && !copyOn(owner, name) && !isSlotPin(name);
+  const isUnreported = owner && !runsShoald(owner) && !copyOn(owner, name) && !isSlotPin(name);
   return [...nodes, ...(isUnreported ? [owner] : [])]
     .map((node) => ({ ...placeOf(node), Status: statusOf(view, node, name) }))
     .sort(

@@ -110,7 +110,6 @@ export function planMessage(seen: Observation, announced: readonly Problem[]): P
   const due = dueOf(starts).sort((a, b) => rankOf(a) - rankOf(b));
   const Began = due.slice(0, maxAnnounced - lasting.length).map(shortened);
   return {
-    // Problems stored by a Shoal 0.3.0 manager have no `Advice`.
     content: { Began, Ended: Ended.map(remembered), Omitted: due.length - Began.length },
     announced: [...lasting, ...Began.map(remembered)],
   };

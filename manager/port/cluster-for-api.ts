@@ -5,7 +5,7 @@
 
 import { newId } from '../../proto/objects/ids.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { resultOf } from '../../proto/volumes/messages.ts';
 import type { ManagedCluster } from '../api/api-host.ts';
 import { notLeader } from '../logs/broker.ts';
@@ -42,7 +42,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),
-    backup: (key, readableFormat) => manager.sealedBackup(key, readableFormat),
+    backup: (key, format) => manager.sealedBackup(key, format),
     commands: context.commands,
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),
@@ -107,19 +107,11 @@ function leaderQueries(context: PortContext): Pick<ManagedCluster, 'dataPlanes' 
   };
 }
 
-/** Calls a method that leaders of older releases may lack. */
-function callNewerLeader<T>(context: PortContext, address: string, call: ManagerCall<T>): Promise<T> {
-  return callManager(context, address, call).catch((error: unknown) => {
-    if (!isShoalError(error, 'not-supported')) throw error;
-    throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
-  });
-}
-
 function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'] {
   const { manager } = context;
   const forward = async <T>(call: ManagerCall<T>): Promise<T> => {
     const address = leaderAddress(manager, 'connections to the hosts');
-    return callNewerLeader(context, address, (channel, deadline) => call(channel, deadline + nodesWaitMs));
+    return callManager(context, address, (channel, deadline) => call(channel, deadline + nodesWaitMs));
   };
   return {
     checkHosts: (wireguard) =>
@@ -146,7 +138,7 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
       forward(async (channel, deadline) => {
         await channel.call('Maintenance', 'Reboot', { node_id, force }, { deadline });
       }),
-    // Errors are ignored: an older leader lacks the check, and the promotion itself reports a missing leader.
+    // Errors are ignored, because the promotion itself reports a missing leader.
     promotionObstacle: (node_id) =>
       manager.leading()?.maintenance.promotionObstacle(node_id) ??
       forward(async (channel, deadline) => {
@@ -170,7 +162,7 @@ function volumeHostsOfLeader(context: PortContext): ManagedCluster['volumeHosts'
       if (hosts) return hosts.request(node_id, kind, request, { timeoutMs });
       const address = leaderAddress(manager, 'connections to the nodes’ volumes');
       const question = { node_id, kind, json: JSON.stringify(request), timeout_ms: timeoutMs };
-      const { reply = {} } = await callNewerLeader(context, address, (channel, deadline) =>
+      const { reply = {} } = await callManager(context, address, (channel, deadline) =>
         channel.call('Volumes', 'Ask', question, { deadline: deadline + timeoutMs }),
       );
       return resultOf(reply);

@@ -6,11 +6,10 @@ import { clusterKeyVariable } from '../../proto/backup/backup-secret.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { featureVersionOf } from '../model/feature-version.ts';
 import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { hasShortClusterKey } from '../model/volumes/backup-credentials.ts';
-import { disagreementsOf, refusalOfCheck } from '../model/volumes/backup-policy.ts';
+import { disagreementsOf } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { refusalOfSource } from '../model/volumes/operations.ts';
 import { describeDisagreement, unsavedData } from '../model/volumes/unsaved-data.ts';
@@ -123,7 +122,6 @@ export function repositoryProblems(view: View, { Volume, Check }: BackupStatus):
 /** Why a backup with --check or --repair would be refused. */
 function obstacleOf(view: View, name: string): string | undefined {
   if (!backupSettingsOf(view.cluster()?.Spec.Labels)) return 'the cluster has no backup target';
-  if (featureVersionOf(view) < 3) return 'a manager runs a release before 0.4.0';
   const volume = volumeNamed(view, name);
-  return volume && (refusalOfSource(view, volume) ?? refusalOfCheck(view, volume));
+  return volume && refusalOfSource(view, volume);
 }

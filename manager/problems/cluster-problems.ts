@@ -2,13 +2,13 @@
 
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import { isBehindNat } from '../../proto/networks/nat.ts';
-import { hasVote } from '../../proto/objects/node.ts';
+import { hasVote, runsShoald } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import { isOurs, type NamedNode, startRemedy } from '../model/named-nodes.ts';
+import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, problemOf, theCluster } from '../model/problem.ts';
 
 export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Problem[] {
@@ -18,7 +18,7 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
     .sort(compareVersions);
   // Skip workers that run an older release than all managers, because promoting them may be refused.
   const ready = nodes
-    .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node))
+    .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && runsShoald(node))
     .filter((one) => compareVersions(versionOf(one), oldest) >= 0);
   // Workers behind NAT come last, because other nodes may not reach them. Workers that share a router are left out.
   const byRouter = groupBy(ready, ({ node }) => (isBehindNat(node) ? node.Status.Addr : ''));
@@ -110,7 +110,7 @@ function moreManagers(what: string, count: number, spare: readonly NamedNode[]):
 }
 
 function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {
-  const ours = nodes.filter(({ node }) => isOurs(node));
+  const ours = nodes.filter(({ node }) => runsShoald(node));
   const versions = groupBy(ours, versionOf);
   if (versions.size < 2) return [];
   const list = [...versions].map(

@@ -95,12 +95,9 @@ export function releaseOf({ details }: ShoalError): Release | undefined {
 
 /**
  * Explains why a manager of release `own` can't talk to another manager, and what to do. The text refers to the other manager as
- * "it". `other` is absent when the TLS handshake failed, which is how releases before 0.2 refuse a connection.
+ * "it".
  */
-export function incompatible(own: Release, other: Release | undefined): string {
-  if (other === undefined) {
-    return `it runs a release from before 0.2, which shares no version of the managers’ protocol with Shoal ${own.version}: upgrade it (docs/upgrade.md)`;
-  }
+export function incompatible(own: Release, other: Release): string {
   const isOlder = Math.max(...other.linkVersions) < Math.max(...own.linkVersions);
   const toDo = isOlder ? 'upgrade it' : `upgrade the managers that run ${own.version}`;
   return `it runs Shoal ${other.version}, which speaks ${describeVersions(other.linkVersions)} of the managers’ protocol, but Shoal ${own.version} needs ${describeVersions(own.linkVersions, 'or')} in this cluster: ${toDo} (docs/upgrade.md)`;

@@ -9,7 +9,6 @@ import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { routesOf } from '../../proto/routes/route.ts';
 import { agreedAcmeSettings } from '../../proto/routes/settings.ts';
 import { type Change, newMeta } from '../model/change.ts';
-import { canStore } from '../model/feature-version.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
 import {
   earlier,
@@ -42,8 +41,7 @@ export const certificateRecords: Reconciler = {
       ...view.list('certificate').map(({ ID }) => ID),
     ]),
   ],
-  reconcile: (view, host, now) =>
-    canStore(view, 'certificate') ? reconcileHost(view, asId<CertificateId>(host), now) : nothing,
+  reconcile: (view, host, now) => reconcileHost(view, asId<CertificateId>(host), now),
 };
 
 function hostsOf({ Spec }: Service): string[] {

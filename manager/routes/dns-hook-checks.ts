@@ -5,7 +5,6 @@ import { dnsHookLabels, dnsHookOf } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
 import { isUsedByDnsHook } from '../model/dns-hook.ts';
-import { requireFeatureVersion } from '../model/feature-version.ts';
 import { imagesFor, referenceOf } from '../model/images/image-use.ts';
 import type { View } from '../model/view.ts';
 
@@ -28,7 +27,6 @@ function checkSettings(view: View, labels: Labels): void {
   const before = view.cluster()?.Spec.Labels ?? {};
   const all = Object.values(dnsHookLabels);
   if (all.every((label) => labels[label] === before[label]) || !all.some((label) => label in labels)) return;
-  requireFeatureVersion(view, 4, 'a DNS hook');
   const refuse = (message: string) => new ShoalError('invalid-argument', message);
   const hook = dnsHookOf(labels);
   if (!hook)

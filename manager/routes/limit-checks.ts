@@ -44,7 +44,7 @@ const totals: Record<keyof typeof routeLimits, Total> = {
   allPasswords: (view) => passwords(view, view.find('service', 'routes', 'true')),
 };
 
-/** A total that an older release has accepted may stay or fall. Only an admin's changes have `raised` limits. */
+/** A stored total that exceeds its limit may stay or fall. Only an admin's changes have `raised` limits. */
 export function checkRouteLimits(
   before: View,
   after: View,

@@ -5,14 +5,13 @@
 
 import { whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
-import { hasAddress, obeysAddresses } from '../../proto/networks/node-addresses.ts';
+import { hasAddress } from '../../proto/networks/node-addresses.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import { hasPortAddresses, isLoopback, withAddresses } from '../../proto/networks/port-addresses.ts';
 import { hasIngressPorts, isIngressPort } from '../../proto/networks/published-ports.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { isEncrypted, type PortConfig, type Service } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
@@ -23,7 +22,7 @@ import { type Attachment, clusterAttachments, ingressNetwork } from '../model/ne
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
 import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import { nodes, nodesHave, whyUnable } from './unschedulable-reason.ts';
+import { nodes, nodesHave, stockAgent } from './unschedulable-reason.ts';
 
 /** Older engines accept packets that another host on the LAN sends to 127.0.0.1. The version is checked because a node can't test itself for this flaw. */
 const firstGuardingEngine = 28;
@@ -47,24 +46,18 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
     return hasMesh && ingress === 'all';
   };
   const passesProxy = () => udp === undefined && !isUnreachable();
-  // Agents without this capability send no PROXY protocol header, and the tasks would wait for it.
-  const lacksCapability = ({ node, plane }: NodeEntry) =>
-    ingress === 'proxy-protocol' &&
-    plane.kind !== 'local' &&
-    !hasCapability(node.Description.Engine.Labels, 'proxy-protocol');
+  // Docker's own agent sends no PROXY protocol header, and the tasks would wait for it.
+  const lacksHeader = ({ plane }: NodeEntry) => ingress === 'proxy-protocol' && plane.kind === 'docker';
   return {
     isStatic: false,
     passes: (entry) =>
-      !lacksCapability(entry) &&
-      (hasRoutingMesh(entry.plane) || (entry.plane.kind === 'proxy' && passesProxy())),
+      !lacksHeader(entry) && (hasRoutingMesh(entry.plane) || (entry.plane.kind === 'proxy' && passesProxy())),
     explain: (failed) =>
-      [
-        ...groupBy(failed, (entry) => (lacksCapability(entry) ? whyUnable(entry.node) : entry.plane.kind)),
-      ].map(([kind, entries]) => {
+      [...groupBy(failed, (entry) => entry.plane.kind)].map(([kind, entries]) => {
         const have = nodesHave(entries);
         const why = firstReason(entries);
-        if (entries.some(lacksCapability)) {
-          return `${what} with a PROXY protocol header (label shoal.ingress=proxy-protocol), and ${have} ${kind}`;
+        if (entries.some(lacksHeader)) {
+          return `${what} with a PROXY protocol header (label shoal.ingress=proxy-protocol), and ${have} ${stockAgent}`;
         }
         if (kind !== 'proxy') return `${what}, and ${have} no routing mesh${why}: publish it in mode=host`;
         const proxy = `a TCP proxy in place of a routing mesh${why}`;
@@ -242,7 +235,7 @@ export function portAddresses({ spec, table }: PlacementRequest): NodeFilter | u
   const onHost = addressesOf(ports.filter((port) => !isIngressPort(port)));
   const onMesh = addressesOf(ports.filter(isIngressPort));
   const obstacleOf = ({ node, plane }: NodeEntry): string | undefined => {
-    if (!obeysAddresses(node)) return whyUnable(node);
+    if (!runsShoald(node)) return stockAgent;
     // If no node has reported the address, allow nodes that don't report their addresses, because they may have it.
     const lacks = (address: string) =>
       !hasAddress(node, address) && (node.HostNetworks !== undefined || table.hasNodeWith(address));

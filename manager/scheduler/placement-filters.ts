@@ -1,9 +1,9 @@
 /** Defines the filters that test whether a node can run a task, and explain to users why no node passes. Filters that don't apply to a task are skipped. */
 
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
+import { runsShoald } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { GenericResource, Mount, Platform, ServiceSpec } from '../../proto/objects/objects.ts';
-import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { isolationLabel } from '../../proto/options/isolation.ts';
 import {
   describeConstraint,
@@ -28,7 +28,7 @@ import {
   workingNetworks,
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
-import { nodes, nodesHave, whyUnable } from './unschedulable-reason.ts';
+import { nodes, nodesHave, stockAgent } from './unschedulable-reason.ts';
 import { removedData, sameStorage } from './volume-placement.ts';
 
 /** The filter factories, in the order in which their filters are applied. */
@@ -100,12 +100,10 @@ function readiness(): NodeFilter {
   return obstacleFilter('static', unavailability, describe);
 }
 
-/** Agents without this capability would silently run the tasks without their privileges. */
+/** Docker's own agent would silently run the tasks without their privileges. */
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
-  const privileges = privilegesOf(spec.Labels);
-  if (privileges === undefined) return undefined;
-  const capability = hasDeviceRequests(privileges) ? 'device-requests' : 'privileges';
-  return withCapability(capability, 'privileges and devices require a node that runs shoald');
+  if (privilegesOf(spec.Labels) === undefined) return undefined;
+  return withShoald('privileges and devices require a node that runs shoald');
 }
 
 function devices({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -117,7 +115,7 @@ function devices({ spec }: PlacementRequest): NodeFilter | undefined {
 
 function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
   if (!isClusterImage(spec.TaskTemplate.ContainerSpec.Image)) return undefined;
-  return withCapability('images', 'an image that the cluster keeps requires a node that runs shoald');
+  return withShoald('an image that the cluster keeps requires a node that runs shoald');
 }
 
 function platform({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -153,13 +151,12 @@ function constraints({ spec }: PlacementRequest): NodeFilter | undefined {
 
 function isolation({ spec }: PlacementRequest): NodeFilter | undefined {
   if (serviceOption(spec.Labels, 'partition.stopOnIsolation') === undefined) return undefined;
-  return withCapability('stop-on-isolation', 'only nodes that run shoald stop a task when they are isolated');
+  return withShoald('only nodes that run shoald stop a task when they are isolated');
 }
 
-/** Creates a filter for a capability that not every agent has. `rule` is the explanation for users. */
-function withCapability(capability: AgentCapability, rule: string): NodeFilter {
-  const lackOf = ({ node }: NodeEntry) =>
-    hasCapability(node.Description.Engine.Labels, capability) ? undefined : whyUnable(node);
+/** Creates a filter that excludes stock engines. `rule` is the explanation for users. */
+function withShoald(rule: string): NodeFilter {
+  const lackOf = ({ node }: NodeEntry) => (runsShoald(node) ? undefined : stockAgent);
   return obstacleFilter('static', lackOf, (why, entries) => `${rule}, and ${nodesHave(entries)} ${why}`);
 }
 

@@ -6,7 +6,6 @@
 import type { NetworkId, RevisionId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
-import { canStore } from '../model/feature-version.ts';
 import { haveSubnets } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
@@ -96,7 +95,7 @@ function emptyGroup(
   if (!stored) return undefined;
   const spec = placedSpec(view, ServiceID, stored);
   const service = view.get('service', ServiceID);
-  const mayChange = service && mayClaim(service.Spec) && canStore(view, 'volume');
+  const mayChange = service && mayClaim(service.Spec);
   return {
     revisionId,
     spec,

@@ -1,7 +1,3 @@
-/** Explains for users why tasks wait. Each node is counted under the first filter that it fails. */
-
-import { engineIdLabel } from '../../proto/objects/node-labels.ts';
-import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
 import type { NodeFilter } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
@@ -39,9 +35,5 @@ export function nodesHave({ length }: readonly NodeEntry[]): string {
   return `${nodes(length)} ${plural(length, 'has', 'have')}`;
 }
 
-/** Describes why a node's agent lacks a capability, as a phrase that follows "has" or "have". */
-export function whyUnable({ Description }: ClusterNode): string {
-  return Description.Engine.Labels[engineIdLabel] === undefined
-    ? "Docker's own agent"
-    : 'an older shoald without this feature: upgrade shoald there';
-}
+/** What a node without shoald "has". */
+export const stockAgent = "Docker's own agent";

@@ -4,7 +4,7 @@
  */
 
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
@@ -12,16 +12,9 @@ import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
-import { canStore } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import {
-  copyOn,
-  isRemovedCopy,
-  isStoredOnNodes,
-  nodesWithData,
-  reportsVolumes,
-} from '../model/volumes/copies.ts';
+import { copyOn, isRemovedCopy, isStoredOnNodes, nodesWithData } from '../model/volumes/copies.ts';
 import { lastStartedTask } from '../model/volumes/last-use.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { labelledCopies, refusalOfMirrors } from '../model/volumes/pairs.ts';
@@ -75,7 +68,6 @@ export class VolumePlacement {
       // When several copies of the volume exist, only the user may choose between them.
       if (candidatesFor(view, name).length > 1) continue;
       this.#reservations.set(name, node.ID);
-      if (!canStore(view, 'volume')) continue;
       const volume = newVolume(this.#newId(), name, stackOfVolume(view, name), node);
       this.changes.push({ op: 'create', kind: 'volume', object: { ...volume, IsReserved: true } });
     }
@@ -101,7 +93,7 @@ function removedDataOn(view: View, node: ClusterNode, name: string): string | un
   const host = nodeName(node);
   if (isRemovedCopy(view, node, name))
     return `node ${host} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${host} ${name}", or use it again with "shoal volume assign ${name} ${host}"`;
-  if (node.Volumes || !reportsVolumes(node)) return undefined;
+  if (node.Volumes || !runsShoald(node)) return undefined;
   // A machine that rejoins as a new node may hold the removed volume, and becomes ready before it reports its volumes.
   const isNew = view.find('removedVolume', 'name', name).some(({ CreatedAt }) => CreatedAt < node.CreatedAt);
   return isNew ? `node ${host} has not reported yet whether it has the removed volume ${name}` : undefined;

@@ -37,7 +37,6 @@ import {
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { type Change, newMeta } from '../model/change.ts';
-import { canStore } from '../model/feature-version.ts';
 import { describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { createServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
@@ -164,7 +163,6 @@ class ImportPlan {
    */
   volumes(tasks: readonly ImportedTask[], chosen: ReadonlyMap<string, string>): void {
     const view = this.#view;
-    if (!canStore(view, 'volume')) return;
     const tasksOf = groupBy(tasks, (task) => task.Service);
     const uses = [...this.#services.values()].flatMap(({ ID: ServiceID, Spec }) => {
       const { Replicated, ReplicatedJob } = Spec.Mode;

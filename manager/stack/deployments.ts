@@ -6,7 +6,6 @@ import type { Service, Stack } from '../../proto/objects/objects.ts';
 import type { DeployBackup, DeploymentOutcome, StackDeployment } from '../../proto/objects/stack.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../model/change.ts';
-import { isRemovedStack } from '../model/images/project-images.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import { isDeployed, probationMs, verdictOf } from './verdict.ts';
@@ -45,7 +44,7 @@ export function withDeployment(view: View, stored: Stack, source: string, deploy
   const { by, what, now, revisions, rollsBack, returnsTo, backups = [] } = deployment;
   const concluded = withConcludedDeployment(view, stored, now, { isUndone: returnsTo !== undefined });
   const stack = rollsBack ? withPresentState(view, concluded, now) : concluded;
-  const proven = earlierDeployments(stack).find(isGood)?.Revisions ?? [];
+  const proven = deploymentsOf(stack).find(isGood)?.Revisions ?? [];
   const current = stack.Deployment?.Revisions ?? [];
   const next = pushed(stack, source, {
     DeployedAt: timestamp(now),
@@ -65,14 +64,8 @@ function isGood({ Outcome }: StackDeployment): boolean {
   return Outcome?.State === 'good';
 }
 
-/** Returns the deployments that a further one would follow, newest first. */
-function earlierDeployments(stack: Stack): StackDeployment[] {
-  const isNew = !stack.Deployment && (stack.Version.Index === 0 || isRemovedStack(stack));
-  return isNew ? [] : deploymentsOf(stack);
-}
-
 function pushed(stack: Stack, Source: string, deployment: Omit<StackDeployment, 'Source' | 'Number'>): Stack {
-  const earlier = earlierDeployments(stack).map(({ Watched: _, ...one }) => one);
+  const earlier = deploymentsOf(stack).map(({ Watched: _, ...one }) => one);
   const lastGood = earlier.find(isGood);
   const History = earlier.filter((one, index) => index < maximumDeployments || one === lastGood);
   return { ...stack, Source, History, Deployment: { Number: (earlier[0]?.Number ?? 0) + 1, ...deployment } };
@@ -148,15 +141,9 @@ export function lastGoodDeployment(stack: Stack): StackDeployment | undefined {
   return stack.History.find(isGood);
 }
 
-/** Returns all stored deployments, newest first. Deployments stored by earlier releases have no revisions for a rollback. */
-export function deploymentsOf(stack: Stack): StackDeployment[] {
-  return [currentDeployment(stack), ...stack.History];
-}
-
-function currentDeployment(stack: Stack): StackDeployment {
-  const { Deployment, Source, UpdatedAt, History } = stack;
-  if (Deployment) return { ...Deployment, Source };
-  return { Number: History.length + 1, DeployedAt: UpdatedAt, Source };
+/** Returns all stored deployments, newest first. */
+export function deploymentsOf({ Deployment, Source, History }: Stack): StackDeployment[] {
+  return Deployment ? [{ ...Deployment, Source }, ...History] : [];
 }
 
 /** A deployment that has no stored record, and is inferred from the histories of the stack's services. */

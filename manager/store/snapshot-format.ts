@@ -9,6 +9,7 @@
 import { isAscii } from 'node:buffer';
 import { Packr } from 'msgpackr';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { firstSnapshotFormat, tablesOfFirstFormat } from '../migrations/first-snapshot-format.ts';
 import { latestFeatureVersion } from '../model/feature-version.ts';
 import type { ClusterEvent } from '../model/store-event.ts';
 import { type AnyObject, type Kind, kinds, tables } from '../model/tables.ts';
@@ -17,8 +18,6 @@ import type { ClaimsMemory } from './exclusive-claims.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
 import { type PageSnapshot, pageObjects } from './object-table.ts';
 
-/** The first format is a single MessagePack map that includes the objects. It is read, but never written. */
-const firstFormatVersion = 1;
 const latestFormatVersion = formatOf(latestFeatureVersion);
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
@@ -31,10 +30,8 @@ function formatOf(featureVersion: number): number {
 interface Head {
   version: number;
   index: number;
-  /** Absent in snapshots written by Shoal 0.1.0. */
   events?: readonly ClusterEvent[];
   claims?: ClaimsMemory;
-  /** Releases without an audit log skip this field. */
   audit?: AuditMemory;
 }
 
@@ -195,14 +192,15 @@ export function* snapshotParts(
     for (let fields = reader.mapHead(); fields > 0; fields -= 1) {
       while (!reader.has(1)) yield undefined;
       const name = reader.value() as keyof Head | 'tables';
-      // A snapshot written by Shoal 0.1.0 is read only after it has arrived completely.
       while (!(name === 'tables' ? reader.isWhole : reader.has(1))) yield undefined;
-      if (name === 'tables') yield* tablesOfFirstFormat(reader);
-      else Object.assign(head, { [name]: reader.value() });
+      if (name !== 'tables') Object.assign(head, { [name]: reader.value() });
+      else
+        for (const { name, objects } of tablesOfFirstFormat(reader, pageObjects))
+          yield { part: 'objects', kind: knownKind(name), objects };
       if (name === 'version') requireFormat(head.version);
     }
     requireFormat(head.version);
-    if (head.version !== firstFormatVersion) yield* tableParts(reader);
+    if (head.version !== firstSnapshotFormat) yield* tableParts(reader);
     while (!reader.isWhole) yield undefined;
     reader.requireEnd();
   } catch (cause) {
@@ -259,23 +257,13 @@ function requireCounts(found: Counts, expected: Counts): void {
   }
 }
 
-function* tablesOfFirstFormat(reader: MsgpackReader): Generator<SnapshotPart, void> {
-  for (let tables = reader.mapHead(); tables > 0; tables -= 1) {
-    const kind = knownKind(reader.value());
-    for (let left = reader.arrayHead(); left > 0; left -= pageObjects) {
-      const objects = reader.values(Math.min(left, pageObjects)) as AnyObject[];
-      yield { part: 'objects', kind, objects };
-    }
-  }
-}
-
 function knownKind(name: unknown): Kind {
   if (!kinds.includes(name as Kind)) throw new Error(`there is no table "${name}"`);
   return name as Kind;
 }
 
 function requireFormat(version: unknown): void {
-  if (typeof version === 'number' && version >= firstFormatVersion && version <= latestFormatVersion) return;
+  if (typeof version === 'number' && version >= firstSnapshotFormat && version <= latestFormatVersion) return;
   throw new ShoalError(
     'corrupted',
     `the snapshot has format ${version}, and this shoald reads formats up to ${latestFormatVersion}: run the version that wrote it, or a newer one`,

@@ -8,6 +8,7 @@
 
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { presentForm } from '../migrations/old-objects.ts';
 import { type ApplyResult, decodeEntry, type Entry } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import type { ClusterEvent, Commit, StoreEvent } from '../model/store-event.ts';
@@ -253,8 +254,9 @@ function addPart(into: RestoredTables, part: SnapshotPart): void {
     const { kind, objects, encoded } = part;
     const table = into.data[kind];
     const encodedBatch = encoded && { encoded, read: readerOf(kind, into.strings) };
-    const first = table.objects.addBatch(batchOf(kind, objects, into.strings), encodedBatch);
-    for (const [at, object] of objects.entries()) {
+    const batch = batchOf(kind, objects, into.strings);
+    const first = table.objects.addBatch(batch, encodedBatch);
+    for (const [at, object] of batch.objects.entries()) {
       addToIndexes(table, first + at, object, indexesOf[kind]);
       into.claims.note(kind, undefined, object, 0);
     }
@@ -314,7 +316,8 @@ function putObject(table: TableData<AnyObject>, object: AnyObject, changes: read
   }
 }
 
-function batchOf(kind: Kind, objects: readonly AnyObject[], strings: StringInterner): Batch<AnyObject> {
+function batchOf(kind: Kind, stored: readonly AnyObject[], strings: StringInterner): Batch<AnyObject> {
+  const objects = stored.map((object) => presentForm(kind, object));
   for (const object of objects) strings.share(kind, object);
   return { ids: objects.map(({ ID }) => ID), objects };
 }

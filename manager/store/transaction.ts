@@ -6,6 +6,8 @@
 import { portKey } from '../../proto/networks/published-ports.ts';
 import type { TaskId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
+import { checksImages } from '../migrations/old-entries.ts';
+import { presentForm } from '../migrations/old-objects.ts';
 import { type ApplyResult, type Change, mayBecomeDesired, monotonicTaskFields } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import { imageRefusal } from '../model/images/image-changes.ts';
@@ -61,7 +63,7 @@ export class Transaction {
   /** Adds the entry's next change. If the change is invalid, returns a refusal, which applies to the whole entry. */
   add(change: Change): Refusal | undefined {
     const { kind } = change;
-    // Older managers refuse an entry with a kind that they don't know. Newer managers must refuse it too, so that all agree.
+    // A manager of the previous release refuses an entry with a kind that it doesn't know. This one must refuse it too, so that all agree.
     if (tables[kind].since > 1 && tables[kind].since > featureVersionOf(this.#view))
       return refuse('invalid-argument', `the cluster's feature version is too low for a ${kind}`);
     const id = change.op === 'create' || change.op === 'update' ? change.object.ID : change.id;
@@ -73,9 +75,10 @@ export class Transaction {
       this.#note({ kind, op: 'remove', object: previous, previous } as StoreEvent);
       return undefined;
     }
-    const next = this.#next(change, previous);
-    if (next === undefined) return undefined;
-    if ('ok' in next) return next;
+    const changed = this.#next(change, previous);
+    if (changed === undefined) return undefined;
+    if ('ok' in changed) return changed;
+    const next = presentForm(kind, changed);
     const conflict = this.#nameConflict(kind, next) ?? this.#missingReference(kind, next, previous);
     if (conflict) return conflict;
     const event = previous
@@ -90,7 +93,8 @@ export class Transaction {
    * returns a claim's holder before the entry.
    */
   conflict(holderOf: (claim: string) => Holder | undefined): Refusal | undefined {
-    const refusal = (this.#objects.image || this.#objects.revision) && imageRefusal(this.#view, this.events);
+    const concernsImages = this.#objects.image || this.#objects.revision;
+    const refusal = concernsImages && checksImages(this.#view) && imageRefusal(this.#view, this.events);
     if (refusal) return refusal;
     if (!this.#hasNewClaims) return undefined;
     const taken = new Map<string, Holder>();

@@ -13,8 +13,7 @@ import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../proto/syntax/host-directory.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
-import { canStore } from '../model/feature-version.ts';
-import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
+import type { Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -43,7 +42,6 @@ export const volumeOwnership: Reconciler = {
   keysFor,
   allKeys,
   reconcile(view, name, now, newId) {
-    if (!canStore(view, 'volume')) return nothing;
     const settled = settleRemovals(view, name);
     if (settled.length > 0) return { changes: settled };
     const volume = volumeNamed(view, name);
@@ -77,8 +75,6 @@ function keysFor(event: StoreEvent, view: View): readonly string[] {
     }
     case 'node':
       return keysForNode(event, view);
-    case 'cluster':
-      return event.object.FeatureVersion === event.previous?.FeatureVersion ? noKeys : allKeys(view);
     default:
       return noKeys;
   }

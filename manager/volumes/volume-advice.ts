@@ -4,26 +4,23 @@ import type { Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
 import { shortId } from '../../proto/backup/snapshot-tags.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume, VolumeCopy } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { featureVersionOf } from '../model/feature-version.ts';
 import { namedNodes, startRemedy } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, isDumped, volumesSavedWith } from '../model/volumes/backup-policy.ts';
 import { storedFaults } from '../model/volumes/backup-target.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { copyOn, isSingleFile, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
+import { copyOn, isSingleFile, mayHoldData, nodesWithData } from '../model/volumes/copies.ts';
 import { reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
 import { candidatesFor } from '../model/volumes/location.ts';
 import {
   hasData,
-  refusalOfDirectories,
   refusalOfHost,
   refusalOfOverwrite,
   refusalOfSource,
@@ -195,7 +192,7 @@ function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
   const refusals = placementRefusals(view, volumesPlacedWith(view, volume), table);
   const able = refusals.flatMap(({ node, refusal }) => (refusal ? [] : [node]));
-  const nodes = byPreference(view, volume, able).filter((node) => !refusalOfDirectories(node, volume));
+  const nodes = byPreference(view, volume, able).filter((node) => !volume.Path || runsShoald(node));
   const [best] = nodes;
   const noNode =
     'no node can run its services now: add a node or change their constraints, and then check again';
@@ -225,7 +222,7 @@ function withoutCopy(scene: Scene): Remedy[] {
     const Text = `continue with the second copy on ${nodeName(second)}, which ${lack}`;
     remedies.unshift(assignment(scene, Text, second));
   }
-  const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
+  const empty = nodes.find((node) => runsShoald(node) && !mayHoldData(copyOn(node, name)));
   if (!empty) return remedies;
   const condition = volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : '';
   return [
@@ -236,8 +233,8 @@ function withoutCopy(scene: Scene): Remedy[] {
 
 function backup({ view, volume, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
-  const [first] = receivers;
-  if (!settings || !first) return [];
+  const [node] = receivers;
+  if (!settings || !node) return [];
   const last = volume.Backup?.LastSuccess;
   // A cluster that was restored from a cluster backup has no record of the volume backups made after that backup.
   const knownUntil = Date.parse(last?.At ?? volume.CreatedAt);
@@ -248,14 +245,14 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const former = volume.Backup?.FormerTarget;
   if (former) {
     const Text = `its last backup, of ${timeText(former.LastSuccess.At)}, went to the former target ${former.Name}. Set that target again, unless the present one has its snapshots; to restore the latest and discard all later changes`;
-    return [{ Text, Command: `shoal volume restore ${name} --node ${reference(first.ID)} --force` }];
+    return [{ Text, Command: `shoal volume restore ${name} --node ${reference(node.ID)} --force` }];
   }
   if (!last) return mayHaveLater ? [snapshots('to look for its backups')] : [];
   if (volume.Backup?.Check?.Damage)
     return [snapshots('its repository is damaged, so a restore may fail; to choose a backup')];
-  const node = receivers.find((one) => !dumpObstacle(view, volume, one));
-  if (!node) {
-    const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then check again`;
+  const obstacle = dumpObstacle(view, volume);
+  if (obstacle) {
+    const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${obstacle}, and then check again`;
     return [{ Text, DataFrom: last.At }];
   }
   const isShared = storedFaults(view).length === 0 || node.ID === volume.NodeID;
@@ -280,14 +277,12 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   return [snapshots(Text), { ...restore, Text: `${restore.Text}, if it has the right data` }];
 }
 
-/** Returns what must be done before `node` can load the volume's dumps; undefined if nothing, or if the backups are not dumps. */
-function dumpObstacle(view: View, volume: Volume, node: ClusterNode): string | undefined {
+/** Returns what must be done before the volume's dumps can be loaded; undefined if nothing, or if the backups are not dumps. */
+function dumpObstacle(view: View, volume: Volume): string | undefined {
   const saver = backupServiceOf(view, volume);
   if (!saver || !isDumped(view, saver, volume.Spec.Name)) return undefined;
   const service = saver.Spec;
   if (serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
-  if (featureVersionOf(view) < 3 || !hasCapability(node.Description.Engine.Labels, 'dump-loading'))
-    return `upgrade the managers and ${nodeName(node)} to Shoal 0.4.0 or newer`;
   if (serviceOption(service.Labels, 'backup.load') !== undefined) return undefined;
   return `give service ${service.Name} the label shoal.backup.load (docs/restoring.md)`;
 }

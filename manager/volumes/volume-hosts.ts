@@ -8,9 +8,10 @@ import type { VolumeOrder } from '../../proto/generated/shoal/v1/VolumeOrder.ts'
 import type { VolumeReply } from '../../proto/generated/shoal/v1/VolumeReply.ts';
 import type { VolumeReport } from '../../proto/generated/shoal/v1/VolumeReport.ts';
 import type { NodeId, VolumeId } from '../../proto/objects/ids.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { stackLabel, type Task, type Volume } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { untilAborted } from '../../proto/runtime/runtime.ts';
 import { resultOf } from '../../proto/volumes/messages.ts';
@@ -25,13 +26,7 @@ import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { mountsAround } from '../model/volumes/backup-policy.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
-import {
-  copyOn,
-  examinesPaths,
-  mayHoldData,
-  reportsCopiesOf,
-  reportsVolumes,
-} from '../model/volumes/copies.ts';
+import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
 import { pathsToExamine } from '../model/volumes/directories.ts';
 import { refusalOfMirrors } from '../model/volumes/pairs.ts';
 import type { NodeStream } from '../node-streams/node-streams.ts';
@@ -81,8 +76,6 @@ export class VolumeHosts {
         this.#addDirectories(object);
       if (kind === 'service' && op === 'update' && object.Spec !== previous?.Spec && mayClaim(object.Spec))
         for (const task of this.#options.store.find('task', 'service', object.ID)) this.#addDirectories(task);
-      if (kind === 'cluster' && object.FeatureVersion !== previous?.FeatureVersion)
-        for (const nodeId of this.#watchers.byNode.keys()) this.#addDirectoriesOn(nodeId);
       if (kind !== 'node') continue;
       if (object.Description !== previous?.Description) this.#addDirectoriesOn(object.ID);
       const hasGoneDown = object.Status.State === 'down' && previous?.Status.State !== 'down';
@@ -105,8 +98,7 @@ export class VolumeHosts {
 
   /**
    * Resolves with the node's response, once the store has the inventory that preceded the response. Rejects with the agent's
-   * error, with 'unavailable' when the node is not connected or its stream ends, and with 'not-supported' for stock engines and
-   * older agents.
+   * error, with 'unavailable' when the node is not connected or its stream ends, and with 'not-supported' for stock engines.
    */
   async request<Kind extends VolumeRequestKind>(
     nodeId: NodeId,
@@ -139,11 +131,11 @@ export class VolumeHosts {
   async #awaitStream(nodeId: NodeId): Promise<void> {
     const node = this.#options.store.get('node', nodeId);
     if (!node) throw errorAbout(nodeId, 'unavailable', `node ${nodeId} is not part of the cluster`);
-    if (!reportsVolumes(node)) {
+    if (!runsShoald(node)) {
       throw errorAbout(
         nodeId,
         'not-supported',
-        `node ${nodeName(node)} runs a stock engine or an older shoald, which can't manage volumes for the cluster: install the current shoald there`,
+        `node ${nodeName(node)} is a stock engine, which can't manage volumes for the cluster: install shoald there`,
       );
     }
     if (node.Status.State !== 'down') await this.#watchers.awaitOpen(nodeId, streamWaitMs);
@@ -199,8 +191,9 @@ export class VolumeHosts {
     const { store, log } = this.#options;
     for (const { path = '', pin, nameIn } of pathsToExamine(store, task)) {
       const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
-      if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
-      if (pin && !examinesPaths(node)) return;
+      if (!node || !this.#watchers.byNode.has(node.ID)) return;
+      // An agent of the previous release can't tell that a path is on a network file system.
+      if (pin && !isAgentUpgraded(node)) return;
       const service = store.get('service', task.ServiceID);
       const stack = service?.Spec.Labels[stackLabel];
       const labels = stack ? { [stackLabel]: stack } : {};

@@ -11,14 +11,12 @@ import {
   type Task,
   type Volume,
 } from '../../proto/objects/objects.ts';
-import { membersOf } from '../../proto/objects/pair.ts';
 import { currentTask, isAssigned, isLive } from '../../proto/objects/task-state.ts';
 import { mountsDockerSocket } from '../../proto/options/docker-socket.ts';
 import { pinOf } from '../../proto/options/placement-constraint.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
-import { cantRecordPairs } from '../model/full-disk.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { mayRunElsewhere } from '../model/pinned-tasks.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
@@ -44,7 +42,6 @@ import { refusalOfConversion, refusalOfNodes } from '../volumes/replication/conv
 import { directoryRemedy } from '../volumes/replication/failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/placement.ts';
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
-import { diskObstacle } from './full-disks.ts';
 import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
 
 const moreManagers = readOnly('add hosts until there are three managers', 'shoal swarm join-token manager');
@@ -193,12 +190,6 @@ export function copyObstacle(scene: Scene, service: Service, volume: Volume): Ob
     return { Cause: 'unfinished-copy', Reason, Advice };
   }
   if (!volume.Pair) return unpairedObstacle(scene, service, volume);
-  const peer = before.get(
-    'node',
-    membersOf(volume.Pair).find((id) => id !== scene.lost.ID),
-  );
-  const ofDisk = peer && cantRecordPairs(peer) && diskObstacle(peer);
-  if (ofDisk) return ofDisk;
   // Other tasks of the lost node may have taken the room on the secondary.
   const cause = lack?.cause ?? refusalOfFailover(after, volumeNamed(after, Name) ?? volume);
   const target = second?.State === 'current' ? volume.Pair.Secondary : undefined;

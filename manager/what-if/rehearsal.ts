@@ -10,7 +10,6 @@ import { compareTaskStates, isActive, isAssigned, isTerminal } from '../../proto
 import { allocate, networkReconciler } from '../allocator/allocator.ts';
 import { WakeQueue } from '../leader/wake-queue.ts';
 import type { Change } from '../model/change.ts';
-import { cantRecordPairs } from '../model/full-disk.ts';
 import type { Reconciliation } from '../model/reconciler-interface.ts';
 import type { View } from '../model/view.ts';
 import { mirrorOn } from '../model/volumes/pairs.ts';
@@ -160,7 +159,7 @@ export class Rehearsal {
       const volume = view.get('volume', original.ID);
       const peerId = membersOf(original.Pair!).find((id) => id !== this.#options.lost.ID);
       const [peer, status] = [view.get('node', peerId), volume && mirrorOn(view, peerId, volume)];
-      if (!volume?.Pair || !status || peer?.Status.State !== 'ready' || cantRecordPairs(peer)) return false;
+      if (!volume?.Pair || !status || peer?.Status.State !== 'ready') return false;
       if (status.Link === 'off' && status.Pair?.Epoch === volume.Pair.Epoch) return false;
       const Role = writesAlone(volume, peer.ID) ? 'serving' : status.Role === 'idle' ? 'idle' : 'frozen';
       const Mirror: MirrorStatus = { ...status, Pair: volume.Pair, Link: 'off', Role };

@@ -2,7 +2,6 @@
 import { nodeName } from '../objects/node.ts';
 import { dataPlaneMissingLabel, encryptionMissingLabel } from '../objects/node-labels.ts';
 import { type Cluster, isEncrypted, type Network } from '../objects/objects.ts';
-import { hasCapability } from '../options/agent-capabilities.ts';
 import { encryptsTraffic } from '../options/cluster-settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { canEncrypt, type DescribedNode, dataPlaneOf } from './data-plane.ts';
@@ -22,8 +21,6 @@ export function whyCannotEncrypt(node: DescribedNode): string | undefined {
   if (plane.kind === 'docker') return 'it is a stock Docker Engine; install Shoal on it';
   if (plane.kind === 'proxy')
     return `it has no overlay networks (${Labels[dataPlaneMissingLabel]}); see shoal doctor`;
-  if (!hasCapability(Labels, 'cluster-encryption'))
-    return `it runs a release before ${firstEncryptingVersion}; upgrade it`;
   return canEncrypt(node, plane)
     ? undefined
     : `${Labels[encryptionMissingLabel]}; install what is missing, and restart shoald`;

@@ -1,7 +1,6 @@
 /** Decides which nodes can hold an entry address, which moves between the nodes of a LAN. Pure. */
 import { nodeName } from '../objects/node.ts';
 import type { ClusterNode } from '../objects/objects.ts';
-import { hasCapability } from '../options/agent-capabilities.ts';
 import { servesRoutesLabel } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { groupBy } from '../runtime/grouping.ts';
@@ -37,8 +36,6 @@ export function whyCannotHold(node: Node, address: string): string | undefined {
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'a stock Docker Engine; install Shoal';
   if (kind !== 'vxlan') return 'no overlay networks; see shoal doctor';
-  if (!hasCapability(node.Description.Engine.Labels, 'entry-address'))
-    return 'a release before 0.4.0; upgrade Shoal';
   return lanOf(node, address) ? undefined : 'no own address in a subnet that contains it';
 }
 

@@ -33,7 +33,7 @@ export function isPrivateAddress(text: string): boolean {
   return parseUnmapped(text) !== undefined && !isPublicAddress(text) && !isLoopback(text);
 }
 
-/** Returns the addresses of the node's host, without those of the engine's and Shoal's interfaces. Stock engines and older agents report none. */
+/** Returns the addresses of the node's host, without those of the engine's and Shoal's interfaces. Stock engines report none. */
 export function ownAddresses({ HostNetworks = [] }: AddressedNode): string[] {
   return HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : []));
 }

@@ -1,14 +1,10 @@
 /** Determines which nodes can publish a port on a given host address. Pure. */
 import { engineBridge } from '../objects/host-networks.ts';
+import { runsShoald } from '../objects/node.ts';
 import type { ClusterNode } from '../objects/objects.ts';
-import { hasCapability } from '../options/agent-capabilities.ts';
 import { contains, hostOf, parseAddress } from '../syntax/ip-address.ts';
 import { rangeOf } from './host-overlap.ts';
 import { isLoopback } from './port-addresses.ts';
-
-export function obeysAddresses({ Description }: ClusterNode): boolean {
-  return hasCapability(Description.Engine.Labels, 'port-addresses');
-}
 
 /** Whether the node is known to have the address. Nodes without overlay networks report only the address from which they connect. */
 export function hasAddress({ Status, HostNetworks = [] }: ClusterNode, address: string): boolean {
@@ -23,5 +19,5 @@ export function hasAddress({ Status, HostNetworks = [] }: ClusterNode, address: 
 
 /** Whether the node should serve a port that is published on `address`. Undefined means all addresses. */
 export function answersOn(node: ClusterNode, address: string | undefined): boolean {
-  return address === undefined || (obeysAddresses(node) && hasAddress(node, address));
+  return address === undefined || (runsShoald(node) && hasAddress(node, address));
 }

@@ -18,7 +18,7 @@ export const engineBridge = /^(?:docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 export const maxHostNetworks = 64;
 
 /**
- * The lowest vxlan id of new networks. Docker Swarm counts its ids from 4096, as Shoal did before 0.3.0, and a host can use each
+ * The lowest vxlan id of new networks. Docker Swarm counts its ids from 4096, and a host can use each
  * id only once per UDP port. Shoal's ids start too high to collide with a Swarm on the same host.
  */
 export const ingressVxlanId = 5_700_000;

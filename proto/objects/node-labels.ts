@@ -36,7 +36,7 @@ export type NetworkCause =
 
 export type NetworkCauses = Partial<Record<'dataPlane' | 'encryption', NetworkCause | undefined>>;
 
-/** The labels that give the same reasons as machine-readable NetworkCause values. Agents up to 0.2.0 don't set them. */
+/** The labels that give the same reasons as machine-readable NetworkCause values. */
 export const dataPlaneCauseLabel = 'shoal.dataplane.cause';
 export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 
@@ -61,7 +61,7 @@ export const leastFreeBytes = 16 * 2 ** 20;
 /** The agent label with the data path address, if that differs from the node's address. */
 export const dataPathLabel = 'shoal.data-path.address';
 
-/** The version of the node's daemon; absent on stock engines and older daemons. */
+/** The version of the node's daemon; absent on stock engines. */
 export const daemonVersionLabel = 'shoal.version';
 
 /** The agent label with the daemon's ports that are not among usualHostPorts, separated by commas. */

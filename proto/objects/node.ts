@@ -150,11 +150,11 @@ export interface ClusterNode extends Meta<NodeId> {
   Repairs?: readonly Repair[];
   /** Absent until the node has tried to serve routes, and removed when the node should no longer serve any. */
   RouteServer?: RouteServerStatus;
-  /** The addresses, routes and resolvers of the node's host. Absent for stock engines and older agents. */
+  /** The addresses, routes and resolvers of the node's host. Absent for stock engines. */
   HostNetworks?: readonly HostNetwork[];
-  /** The engine's named volumes as last reported, sorted by name. Absent for stock engines and older agents. */
+  /** The engine's named volumes as last reported, sorted by name. Absent for stock engines. */
   Volumes?: readonly VolumeCopy[];
-  /** About how much space is free on the disk of the engine's volumes. `null` or absent unless the node can have mirrors and runs 0.5.0 or newer. */
+  /** About how much space is free on the disk of the engine's volumes. `null` or absent unless the node can have mirrors. */
   FreeBytes?: number | null;
   /** The leader maintains this field while the node is a member of a pair. */
   MemberImages?: readonly MemberImage[];

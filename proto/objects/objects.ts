@@ -4,7 +4,6 @@
  * for managers only and never returned by the API. Stored objects are immutable: a change creates a new object.
  */
 
-import type { User } from './access.ts';
 import type { ClusterId, ConfigId, NetworkId, NodeId, SecretId, StackId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
@@ -74,8 +73,6 @@ export interface Cluster extends Meta<ClusterId> {
   BackupCheck?: { Requested: number; Kind: RequestedCheck };
   /** When the cluster was last restored from a backup or forced to be a new cluster, in ms since the epoch. */
   RecoveredAt?: number;
-  /** Users are stored here only before feature version 2, which makes each user a separate object. */
-  Users?: readonly User[];
   Private: {
     /** PEM (PKCS#8) of the cluster CA's key. */
     CaKeyPem: string;
@@ -115,7 +112,7 @@ export interface Stack extends Meta<StackId> {
   Source: string;
   /** Earlier deployments, newest first: at most 10, and the last good one. */
   History: StackDeployment[];
-  /** The current deployment. Absent if only older releases, which don't store this field, have deployed the stack. */
+  /** The current deployment. Absent before the first deploy, and after a removal. */
   Deployment?: Omit<StackDeployment, 'Source'>;
   Backups?: DeployBackup[];
   /** The image for each tag of a Compose project, oldest tag first, and the last image of each service by its name. */

@@ -21,7 +21,7 @@ export interface Pair {
   readonly Survivor?: NodeId | undefined;
   /**
    * The tasks stop and the primary unmounts, so that the nodes can swap their roles. With `without-engine`, the primary's agent signals the containers
-   * itself. Releases up to 0.5.0 take that for `true`.
+   * itself.
    */
   readonly IsHandover?: true | 'without-engine' | undefined;
   /** The last permission to connect. Each node uses it once. `Term` is the epoch in which it was given. */

@@ -30,7 +30,7 @@ export interface Service extends Meta<ServiceId> {
   JobStatus?: { JobIteration: Version; LastExecution?: string };
   /** Set while a user has stopped the service. It then has no tasks that run, whatever its spec says. Not part of Docker's API. */
   IsStopped?: true;
-  /** Set by `compose build` or `compose pull` if the client or manager is 0.4.0, so that the next `compose up` doesn't keep the running image. Not part of Docker's API. */
+  /** Set by `POST /services/ID/next-image`, so that the next `compose up` doesn't keep the running image. Not part of Docker's API. */
   NextImage?: NextImage;
   Private: {
     /** The revision that tasks should have. */
@@ -62,9 +62,9 @@ export interface ServiceChangeRecord {
   /** Who made the change: a client's certificate, a node's local socket, or the managers. */
   By: string;
   What: string;
-  /** `What` in structured form. Releases up to 0.3.0 did not store it. */
-  Update?: DescribedUpdate;
-  /** Set if only the registry credentials changed. Releases up to 0.5.0 did not store it. */
+  /** `What` in structured form. */
+  Update: DescribedUpdate;
+  /** Set if only the registry credentials changed. */
   IsCredentialsOnly?: true;
 }
 

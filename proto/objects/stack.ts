@@ -3,7 +3,7 @@ import type { RevisionId, TaskId } from './ids.ts';
 
 export const firstReleaseWithOutcomes = '0.6.0';
 
-/** Deployments stored by version 0.1.0 have only a time and a source. */
+/** Only the time and the source are known of every stored deployment. */
 export interface StackDeployment {
   DeployedAt: string;
   Source: string;
@@ -13,7 +13,6 @@ export interface StackDeployment {
   What?: string;
   /** The revisions of the stack's services after the deployment. */
   Revisions?: RevisionId[];
-  /** Releases up to 0.5.0 stored none of the following fields. */
   Outcome?: DeploymentOutcome;
   /** The revisions that decide the outcome: those that are new, or that no good deployment had. */
   Watched?: RevisionId[];
@@ -52,7 +51,7 @@ export interface DeployBackup {
   readonly At: string;
 }
 
-/** Empty for a deployment of an older release. */
+/** Empty if no outcome was recorded. */
 export function outcomeText(outcome: DeploymentOutcome | undefined): string {
   if (outcome?.State === 'good' && outcome.Failure)
     return `good, after a failure: ${outcome.Failure.Service}: ${outcome.Failure.Reason}`;

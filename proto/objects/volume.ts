@@ -22,7 +22,7 @@ export interface Volume extends Meta<VolumeId> {
   AssignedGeneration?: number;
   /** The last restore, with `At` in RFC 3339. Later snapshots in `Series` are based on data that a user chose deliberately. */
   Restored?: { Series: string; At: string };
-  /** How the last generations ended, oldest first. Managers of 0.3.0 leave gaps in this list. */
+  /** How the last generations ended, oldest first. The list may have gaps. */
   Ended?: EndedGeneration[];
   /** Set while no task has started on the volume. If no task ever starts, the record is removed. */
   IsReserved?: true;
@@ -173,9 +173,9 @@ export interface VolumeCopy {
   Name: string;
   /** Set when the data is stored elsewhere: the driver is not `local`, or the options name something like an NFS server. */
   IsExternal?: true;
-  /** Set when the options of an external volume name a directory or a device of the node. Agents of 0.6.0 don't report it. */
+  /** Set when the options of an external volume name a directory or a device of the node. Agents of the previous release don't report it. */
   IsOnNode?: true;
-  /** The hash of the options, if the driver is `local` and the volume has any. Agents of 0.6.0 don't report it. */
+  /** The hash of the options, if the driver is `local` and the volume has any. Agents of the previous release don't report it. */
   Options?: string;
   /** The host directory that the volume's name refers to. */
   Path?: string;

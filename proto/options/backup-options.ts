@@ -51,7 +51,7 @@ export interface BackupSettings {
 /** Returns the cluster's backup settings, or undefined if the cluster has no valid backup target. */
 export function backupSettingsOf(labels: Labels | undefined): BackupSettings | undefined {
   const { target, secret, schedule, timezone, keep } = valuesOf(labels ?? {});
-  // Validate the labels again, because managers of earlier releases store any value.
+  // Validate the labels again, because stored labels may predate their checks.
   if (!target || !secret || firstFault(labels ?? {}) !== undefined) return undefined;
   return {
     target: withoutEndSlash(target),
@@ -64,7 +64,7 @@ export function backupSettingsOf(labels: Labels | undefined): BackupSettings | u
 /** Returns the schedule on which all repositories are checked. */
 export function checkScheduleOf(labels: Labels = {}): BackupSchedule {
   const { check, timezone } = valuesOf(labels);
-  // Fall back to the default, because older managers store any value, and an invalid value must not stop the backups.
+  // Fall back to the default, because an invalid stored value must not stop the backups.
   return { text: check && !scheduleFault(check) ? check : defaultCheckSchedule, timezone: timezone || 'UTC' };
 }
 

@@ -2,7 +2,7 @@
  * The limits of what a request may contain. In: a request's body or a spec. Out: an error that names the field and its limit. Pure.
  *
  * An admin may exceed a limit with a warning. A limit with a `name` protects other stacks, so there the warning ends at a bound, which admins can raise.
- * Only new requests are checked. Code that reads stored specs must accept any size, because older releases had no limits.
+ * Only new requests are checked. Code that reads stored specs must accept any size, because they may predate a limit.
  */
 import { ShoalError } from '../runtime/errors.ts';
 import { highestMaxReplicas } from './cluster-settings.ts';

@@ -25,7 +25,7 @@ export const addressProbePort = 61054;
 /** The size of such a probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const addressProbeBytes = 20;
 
-/** Releases before 0.5.0 let every user publish these ports, so stored services may have them. */
+/** Any user's stored services may have these ports, because they were reserved later than the others. */
 export const formerlyFreePorts: readonly number[] = [
   mirrorDialedPort,
   mirrorListeningPort,

@@ -35,7 +35,7 @@ export function checkRaisedLimits(label: string | undefined): void {
   );
 }
 
-/** Leaves out invalid entries, which a manager of 0.5.0 may have stored. */
+/** Leaves out invalid entries, because a stored label may predate its check. */
 export function raisedLimitsOf(
   cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | undefined,
 ): Map<string, number> {

@@ -10,9 +10,9 @@ import {
   type NodeSpec,
   nodeDrainLabel,
   nodeName,
+  runsShoald,
 } from '../objects/node.ts';
-import { bootIdLabel, engineIdLabel } from '../objects/node-labels.ts';
-import { hasCapability } from './agent-capabilities.ts';
+import { bootIdLabel } from '../objects/node-labels.ts';
 
 /** The label of a node that is drained for a reboot. Its value is `AVAILABILITY:BOOT_ID`, both from before the drain. */
 export const rebootLabel = 'shoal.reboot';
@@ -47,28 +47,17 @@ export function specAfterReboot(spec: NodeSpec): NodeSpec {
 
 /** Returns why the node's host can't be rebooted now. `force` accepts that the cluster has no quorum meanwhile. */
 export function rebootRefusal(node: Node, nodes: readonly Node[], force: boolean): string | undefined {
-  const reason =
-    hostReason(node) ?? olderManagerReason(nodes) ?? (force ? undefined : quorumReason(node, nodes));
+  const reason = hostReason(node) ?? (force ? undefined : quorumReason(node, nodes));
   return reason && `can't reboot ${nodeName(node)}: ${reason}`;
 }
 
 function hostReason(node: Node): string | undefined {
-  const { Labels } = node.Description.Engine;
   const byHand = `Run "shoal node drain --wait ${nodeName(node)}", and reboot its host yourself`;
   if (node.Status.State !== 'ready')
     return `it is ${node.Status.State}. Start it, or name only the other nodes`;
-  if (Labels[engineIdLabel] === undefined) return `it is a Docker Engine without shoald. ${byHand}`;
-  if (!hasCapability(Labels, 'reboot')) return 'it runs an older shoald. Upgrade it first';
+  if (!runsShoald(node)) return `it is a Docker Engine without shoald. ${byHand}`;
   if (bootIdOf(node) !== undefined) return undefined;
   return `its shoald is not a systemd service of its host, or has a simulated engine. ${byHand}`;
-}
-
-/** Any manager may be the leader when the host is back. */
-function olderManagerReason(nodes: readonly Node[]): string | undefined {
-  const older = nodes.find(
-    (one) => one.ManagerStatus && !hasCapability(one.Description.Engine.Labels, 'reboot'),
-  );
-  return older && `manager ${nodeName(older)} runs an older shoald. Upgrade it first`;
 }
 
 function quorumReason(node: Node, nodes: readonly Node[]): string | undefined {

@@ -378,7 +378,7 @@ export function readServiceOptions(labels: Labels): ServiceOptions {
   return read as unknown as ServiceOptions;
 }
 
-/** Reads one option of a stored service. An invalid value, which an older release may have stored, counts as missing. */
+/** Reads one option of a stored service. An invalid value, which may predate the option, counts as missing. */
 export function serviceOption<K extends keyof ServiceOptions>(labels: Labels, option: K): ServiceOptions[K] {
   const value = labels[optionLabel(option)];
   if (value === undefined) return options[option].absent;

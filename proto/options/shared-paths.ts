@@ -5,7 +5,7 @@
 import { type ServiceSpec, stackLabel } from '../objects/objects.ts';
 import { isWithin } from '../syntax/host-directory.ts';
 
-/** The label doesn't begin with `shoal.`, because managers of 0.6.0 would refuse to update its service. */
+/** The label doesn't begin with `shoal.`, because managers of the previous release would refuse to update its service. */
 export const sharedPathsLabel = 'io.shoal.shared-paths';
 
 /** A host path, and the service after which its record is named. */

@@ -2,12 +2,11 @@
  * Negotiates the protocol version of a link between two managers. The opening side offers its versions as TLS application protocols (ALPN), and the
  * accepting side chooses the highest version that it supports. Pure.
  *
- * A release adds a version when it changes the protocol or adds a kind of stored object. It still supports the versions of the previous release. The
- * numbers are also the cluster's feature versions (manager/model/feature-version.ts).
+ * Each release adds a version, and also supports that of the previous release. The numbers are also the cluster's feature versions (manager/model/feature-version.ts).
  */
 
 /** The versions that this release supports. */
-export const linkVersions: readonly number[] = [1, 2, 3, 4];
+export const linkVersions: readonly number[] = [4, 5];
 
 /**
  * A pseudo-version that is always offered, and is chosen when there is no common version. The accepting side then sends its

@@ -4,10 +4,12 @@ import assert from 'node:assert/strict';
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { verifyBackup } from '../../manager/backup-verification.ts';
 import type { Manager } from '../../manager/manager.ts';
+import type { ClusterWithUsers } from '../../manager/migrations/upgrade-step.ts';
 import { encodeEntry } from '../../manager/model/change.ts';
 import { type Kind, kinds, tables } from '../../manager/model/tables.ts';
 import { Store } from '../../manager/store/store.ts';
 import type { Backup } from '../../proto/backup/backup-file.ts';
+import type { DescribedUpdate } from '../../proto/objects/service.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { Bed, decideNothing, nodeId } from './formats/bed.ts';
@@ -53,7 +55,7 @@ describe('data of earlier versions', () => {
     const backup = await openOldBackup('0.2.0');
     const older = new Store();
     older.restore(backup.facts.index, backup.state);
-    const users = older.cluster()!.Users!;
+    const users = (older.cluster() as ClusterWithUsers).Users!;
     assert.equal(users.length, 2);
     const bed = new Bed();
     const { index, term, members } = backup.facts;
@@ -65,7 +67,7 @@ describe('data of earlier versions', () => {
     await bed.untilUpgraded();
     bed.kill();
     const { store } = await bed.start({ kind: 'restart' });
-    assert.equal(store.cluster()!.Users, undefined);
+    assert.ok(!('Users' in store.cluster()!));
     assert.deepEqual(
       store.list('user').map(({ Spec }) => Spec),
       users,
@@ -78,7 +80,7 @@ describe('data of earlier versions', () => {
     const { faults } = await verifyOldBackup('0.2.0', (backup) => {
       const store = new Store();
       store.restore(backup.facts.index, backup.state);
-      const cluster = store.cluster()!;
+      const cluster: ClusterWithUsers = store.cluster()!;
       const object = { ...cluster, Users: [...cluster.Users!, ...cluster.Users!] };
       const index = backup.facts.index + 1;
       store.apply(index, encodeEntry({ now: 0, changes: [{ op: 'update', kind: 'cluster', object }] }));
@@ -124,6 +126,12 @@ describe('data of earlier versions', () => {
   }
 });
 
+/** A change that was stored only as a sentence gets a summary when it is read. */
+function withoutSummaries(objects: object): unknown {
+  const isSummary = (key: string, value: DescribedUpdate) => key === 'Update' && value.Changes.length === 0;
+  return JSON.parse(JSON.stringify(objects), (key, value) => (isSummary(key, value) ? undefined : value));
+}
+
 function everyKindTests(version: string, featureVersion: number): void {
   const { objects, audit } = oldContents(version);
   const listed = (store: Store, kinds: readonly string[]) =>
@@ -133,7 +141,7 @@ function everyKindTests(version: string, featureVersion: number): void {
     const { facts, state } = await openOldBackup(version);
     const store = new Store();
     store.restore(facts.index, state);
-    assert.deepEqual(listed(store, Object.keys(objects)), objects);
+    assert.deepEqual(withoutSummaries(listed(store, Object.keys(objects))), withoutSummaries(objects));
     assert.deepEqual(store.auditRecords(), audit);
     assert.equal(store.cluster()!.FeatureVersion, featureVersion);
     for (const kind of kinds.filter((one) => tables[one].since <= featureVersion))
@@ -146,7 +154,7 @@ function everyKindTests(version: string, featureVersion: number): void {
     const { cluster, node, ...unchanged } = objects;
     const options = { nodeId: node![0]!.ID, decide: decideNothing };
     const checkAll = ({ store }: Manager): void => {
-      assert.deepEqual(listed(store, Object.keys(unchanged)), unchanged);
+      assert.deepEqual(withoutSummaries(listed(store, Object.keys(unchanged))), withoutSummaries(unchanged));
       assert.deepEqual(store.auditRecords(), audit);
       const { Spec, Private, JoinTokens } = store.cluster()!;
       assert.deepEqual({ ...cluster![0], Spec, Private, JoinTokens }, cluster![0]);

@@ -3,15 +3,18 @@
 import assert from 'node:assert/strict';
 import { realRandom } from '../../cli/runtime.ts';
 import { newMeta } from '../../manager/model/change.ts';
-import { latestFeatureVersion } from '../../manager/model/feature-version.ts';
+import {
+  featureVersionOf,
+  latestFeatureVersion,
+  previousFeatureVersion,
+} from '../../manager/model/feature-version.ts';
 import type { Message } from '../../manager/raft/core/types.ts';
 import { encodeMessages } from '../../manager/raft/transport/message-codec.ts';
 import type { ReleaseEncoder } from '../../manager/raft/transport/peer.ts';
-import { asId, type ConfigId, newId, type UserId } from '../../proto/objects/ids.ts';
+import { type ConfigId, newId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { waitFor } from '../agent/wait.ts';
 import { boundMs, ManagersOnPorts, type Seat } from './managers-on-ports.ts';
-import { testUser } from './model/test-user.ts';
 
 /** A build that records the versions that it used. */
 class Build implements ReleaseEncoder {
@@ -60,7 +63,7 @@ describe('managers of two versions', function () {
       'all follow a leader',
     );
 
-  it('store a new kind of object only when all managers support it, and otherwise name the manager that lacks support', async () => {
+  it('raise the feature version only when a manager that was down has returned', async () => {
     const absent = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
     await managers.stop(absent);
     const { manager } = managers.leader();
@@ -71,28 +74,23 @@ describe('managers of two versions', function () {
     );
     const { ID } = manager.store.cluster()!;
     await manager.propose([{ op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: 1 } }]);
-    const object = { ...newMeta(asId<UserId>('ci')), Spec: testUser('ci') };
-    for (const { server } of managers.seats.filter((seat) => seat !== absent)) {
-      await server!.manager.readBarrier();
-      await assert.rejects(server!.manager.propose([{ op: 'create', kind: 'user', object }]), {
-        code: 'failed-precondition',
-        message: new RegExp(`Shoal 0.3.0 or newer: start or demote ${absent.nodeId} \\(${absent.address}\\)`),
-      });
-    }
-    assert.equal(manager.store.cluster()!.FeatureVersion, 1);
+    await waitFor(
+      () => featureVersionOf(manager.store) === previousFeatureVersion,
+      boundMs,
+      'the state is migrated',
+    );
     await managers.start(absent, { kind: 'resume', unlockKey: undefined });
     await waitFor(
       () => manager.store.cluster()!.FeatureVersion === latestFeatureVersion,
       boundMs,
       'the feature version is raised',
     );
-    await manager.propose([{ op: 'create', kind: 'user', object }]);
   });
 
   it('use the highest common version while they are upgraded one after the other', async () => {
     const builds: Build[] = [];
     for (const [number, seat] of managers.seats.entries()) {
-      const build = new Build('0.6.0', [4, 5]);
+      const build = new Build('0.8.0', [5, 6]);
       builds.push(build);
       await restart(seat, build);
       await settled();
@@ -100,15 +98,15 @@ describe('managers of two versions', function () {
     }
     const written = builds.map((build) => [...build.written].sort());
     // The second manager is not checked, because it connects to the old build only under some leaders.
-    assert.deepEqual([written[0], written[2]], [[4, 5], [5]]);
+    assert.deepEqual([written[0], written[2]], [[5, 6], [6]]);
   });
 
   it('when two managers have no common version, the error shows their versions and names the manager to upgrade', async () => {
     const odd = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
-    const build = new Build('0.8.0', [6, 7]);
+    const build = new Build('0.10.0', [7, 8]);
     await restart(odd, build);
     const expected =
-      /it runs Shoal 0\.8\.0, which speaks versions 6 and 7 of the managers’ protocol, but Shoal 0\.6\.0 needs version 4 or 5 in this cluster: upgrade the managers that run 0\.6\.0/;
+      /it runs Shoal 0\.10\.0, which speaks versions 7 and 8 of the managers’ protocol, but Shoal 0\.8\.0 needs version 5 or 6 in this cluster: upgrade the managers that run 0\.8\.0/;
     await waitFor(
       () =>
         expected.test(managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem ?? ''),
@@ -119,12 +117,12 @@ describe('managers of two versions', function () {
     for (const seat of managers.seats) if (seat !== odd) await write(seat, `without-${seat.nodeId}`);
     await assert.rejects(odd.server!.manager.readBarrier(), (error) => {
       assert.ok(isShoalError(error, 'no-quorum'), messageOf(error));
-      assert.match(error.message, /is up, but it runs Shoal 0\.6\.0, .*: upgrade it/);
+      assert.match(error.message, /is up, but it runs Shoal 0\.8\.0, .*: upgrade it/);
       assert.doesNotMatch(error.message, /force-new-cluster/);
       return true;
     });
     assert.equal(build.written.size, 0);
-    await restart(odd, new Build('0.7.0', [5, 6]));
+    await restart(odd, new Build('0.9.0', [6, 7]));
     await odd.server!.manager.readBarrier();
     await waitFor(
       () => managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem === undefined,

@@ -76,7 +76,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   if (cluster.leader() === undefined) invariants.violate('converges', 'the cluster did not form');
   if (options.plant?.weather) cluster.network.weather = options.plant.weather;
   if (cluster.scope.overload) await runLoad(cluster, cluster.scope.overload);
-  await cluster.volumes?.start();
+  cluster.volumes?.start();
   await cluster.replication?.start();
   workload.start(cluster.scope.clients);
   faults.start();

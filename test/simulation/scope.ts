@@ -41,11 +41,6 @@ export interface Scope {
   readonly isScarce: boolean;
   /** Whether users also run services with volumes. */
   readonly hasVolumes: boolean;
-  /**
-   * In runs with volumes, the time from the start of the faults until the managers are upgraded. Before the upgrade they act as an earlier release,
-   * which keeps no volume records.
-   */
-  readonly upgradeAfterMs: number | undefined;
   /** An action that the simulated volume users choose half of the time. It is set when the run's planted bug needs that action. */
   readonly frequentAction?: FrequentAction | undefined;
   /** Whether the only service is a database with replicated volumes. */
@@ -149,7 +144,7 @@ export function scopeOf(options: ScopeOptions): Scope {
   if (options.scarce ?? (isScarce && !(options.volumes ?? isDrawn))) {
     return { ...draw({ ...options, whole: true }), isScarce: true, oldFormat: undefined, mostServices: 4 };
   }
-  if (options.volumes ?? isDrawn) return withVolumes(draw({ ...options, whole: true }), options, ofVolumes);
+  if (options.volumes ?? isDrawn) return withVolumes(draw({ ...options, whole: true }), options);
   if (options.overload || isOverloaded) return overloaded(drawn, options, integer);
   if (options.varied) {
     return {
@@ -250,19 +245,12 @@ function whatIf(drawn: Scope, { seed }: ScopeOptions): Scope {
 }
 
 /** Adds volumes to a scope, and extends the faults so that services are changed several times. */
-function withVolumes(
-  drawn: Scope,
-  { steps, frequentAction }: ScopeOptions,
-  integer: (bound: number) => number,
-): Scope {
+function withVolumes(drawn: Scope, { steps, frequentAction }: ScopeOptions): Scope {
   const faultsMs = steps === undefined ? 8_000 + 2 * drawn.faultsMs : drawn.faultsMs;
-  // A single manager is upgraded as soon as it starts.
-  const isUpgraded = (integer(5) === 0 || drawn.oldFormat !== undefined) && drawn.managers > 1;
   return {
     ...drawn,
     hasVolumes: true,
     frequentAction,
-    upgradeAfterMs: isUpgraded ? 1_000 + integer(faultsMs / 2) : undefined,
     clients: 1,
     mostServices: 1,
     faultsMs,
@@ -327,7 +315,6 @@ function draw({ seed, steps, whole, guarded, varied }: ScopeOptions): Scope {
     isVaried: false,
     isScarce: false,
     hasVolumes: false,
-    upgradeAfterMs: undefined,
     overload: undefined,
     oldFormat,
     isExact,

@@ -6,7 +6,7 @@
 const below = (parent: string, names: string) => names.split(' ').map((name) => `${parent}/${name}`);
 
 const shared = ['package.json', 'package-lock.json', 'tsconfig.json', 'deploy/node', 'proto'];
-const consensus = [...shared, ...below('manager', '* backup ca event-loop model raft store')];
+const consensus = [...shared, ...below('manager', '* backup ca event-loop migrations model raft store')];
 /** What every cluster needs to run a task. */
 const scheduling = [
   ...consensus,
@@ -74,7 +74,7 @@ export const table: readonly Row[] = [
   {
     checks: [
       'conformance/raft',
-      ...below('manager', 'raft store'),
+      ...below('manager', 'migrations raft store'),
       ...below('bench', 'raft raft-growth raft-scale'),
     ],
     covers: scheduling,

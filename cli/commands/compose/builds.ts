@@ -5,8 +5,8 @@
 import type { ListedImage } from '../../../proto/api/images.ts';
 import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import { imageOf, resolveImage, withImage } from '../../../proto/images/resolution.ts';
-import type { ClusterNode, Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { runsShoald } from '../../../proto/objects/node.ts';
+import type { Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
 import {
   normalizedPlatform,
   parsePlatform,
@@ -148,7 +148,7 @@ async function planDeliveries(
       `--plan-version can't be used when ${needed[0]!.build.image} has to be built or sent, because the plan does not have that image's digest: omit the flag`,
     );
   }
-  const nodes = stack.nodes.filter(canPull);
+  const nodes = stack.nodes.filter(runsShoald);
   // A dry run needs the local engine only if the nodes have several platforms to choose from.
   const asksEngine = !flags.dryRun || platformsOfNodes(nodes).length > 1;
   const [native] = await Promise.all([
@@ -182,10 +182,6 @@ async function planDeliveries(
     return { build, source, platform };
   });
   return { deliveries, native };
-}
-
-function canPull({ Description }: ClusterNode): boolean {
-  return hasCapability(Description.Engine.Labels, 'images');
 }
 
 function announce({ build, source, platform }: Delivery): Pick<ListedImage, 'Reference' | 'Platform'> {

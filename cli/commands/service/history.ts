@@ -4,7 +4,6 @@ import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
 import { lineWithoutVariables, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
@@ -24,8 +23,7 @@ function numberOf({ Number: number, IsKept }: HistoryEntry): string {
 }
 
 function withoutVariables(entry: HistoryEntry): HistoryEntry {
-  const { Updates, What } = entry;
-  if (!Updates) return { ...entry, What: olderRecordWithoutValues(What, 'variables') };
+  const { Updates = [] } = entry;
   return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutVariables)).join('; ') };
 }
 

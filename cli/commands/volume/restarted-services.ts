@@ -1,6 +1,5 @@
 /** Waits for the services that an operation on volumes has stopped, and fails the command if it leaves one of them down. */
 import { userName } from '../../../proto/api/volumes.ts';
-import { isOlderVolumeWait } from '../../../proto/objects/older-sentences.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
@@ -105,7 +104,7 @@ export class RestartedServices {
     const { State, Err, AwaitedVolume } = task.Status;
     if (isLost || isTerminal(State) || (problem && this.#firstTasks.get(key) !== task.ID)) return false;
     // The scheduler may not have noticed yet that the operation has ended.
-    const isAwaited = (volume: string) => volume === AwaitedVolume || isOlderVolumeWait(Err ?? '', volume);
+    const isAwaited = (volume: string) => volume === AwaitedVolume;
     return State !== 'pending' || !Err || volumes.some(isAwaited);
   }
 }

@@ -1,6 +1,6 @@
 /** Decides which services are tied to which node, so that all of them find the data that they share. */
 
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { runsShoald } from '../../../proto/objects/node.ts';
 import { cdiName, missingDevice, type Privileges } from '../../../proto/options/privileges.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { describeUnaskedHosts, hostNames } from '../../../proto/volumes/path-holders.ts';
@@ -91,8 +91,7 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
   const silent = survey.hosts.filter(
     ({ node, report }) =>
       // A node's copy of a removed volume is never used again.
-      (node.Status.State === 'down' && !report.Removed?.includes(name)) ||
-      !hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'),
+      (node.Status.State === 'down' && !report.Removed?.includes(name)) || !runsShoald(node),
   );
   if (silent.length > 0)
     refuse(
@@ -242,7 +241,7 @@ export function isAvailable({ node }: Host): boolean {
 function newHost(hosts: readonly Host[], services: readonly string[]): Host {
   const active = hosts.filter(isAvailable);
   // Stock engines can't join the networks of Shoal's agents.
-  const own = active.filter(({ node }) => hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'));
+  const own = active.filter(({ node }) => runsShoald(node));
   const best = [own, active].find((some) => some.length > 0) ?? hosts;
   return best[Number.parseInt(hashOf(services.join()), 16) % best.length]!;
 }

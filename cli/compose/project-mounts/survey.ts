@@ -1,6 +1,7 @@
 /** Describes a project's data on the client and in the cluster, with helpers that the decisions about mounts share. */
 
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
+import { runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
@@ -9,7 +10,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
-import { hasData } from '../../../proto/volumes/path-holders.ts';
+import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
 import { type Project, type ProjectService, serviceName } from '../project/project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
@@ -274,9 +275,11 @@ function asWritableFile(survey: Survey, source: Source, files: readonly LocalFil
       choice: { kind: 'files', files },
       note: `is sent with the deploy as a read-only file, so writing fails: ${reason}`,
     };
+  const stock = allowedHosts(survey, servicesOf(writers)).filter(({ node }) => !runsShoald(node));
+  const except = stock.length > 0 ? `. It is read-only on ${hostNames(stock)}, without shoald` : '';
   return {
     choice: { kind: 'files', files, isWritable: true },
-    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${restartAdvice(survey, source)}`,
+    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${except}${restartAdvice(survey, source)}`,
   };
 }
 

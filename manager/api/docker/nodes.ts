@@ -3,11 +3,10 @@
 import type { Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
-import { hasVote, nodeName } from '../../../proto/objects/node.ts';
-import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { hasVote, nodeName, runsShoald } from '../../../proto/objects/node.ts';
+import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { dismissal } from '../../model/access/dismissed-managers.ts';
@@ -136,14 +135,13 @@ function readWord<T extends string>(field: string, value: string, words: readonl
 
 /** Throws when the node's shoald is too old. A Docker Engine may be promoted, but remains a worker. */
 function checkPromotion(view: View, node: ClusterNode): void {
-  const { Labels } = node.Description.Engine;
-  if (Labels[engineIdLabel] === undefined) return;
-  requireManagerRelease(view, `node ${nodeName(node)}`, Labels[daemonVersionLabel]);
+  if (runsShoald(node))
+    requireManagerRelease(view, `node ${nodeName(node)}`, node.Description.Engine.Labels[daemonVersionLabel]);
 }
 
 /** Throws when the leader could not reach the node as a manager. Such a node would never get a vote. */
 async function requireReachable(cluster: ManagedCluster, node: ClusterNode): Promise<void> {
-  if (!hasCapability(node.Description.Engine.Labels, 'promotion-check')) return;
+  if (!runsShoald(node)) return;
   const obstacle = await cluster.maintenance.promotionObstacle(node.ID);
   if (obstacle)
     throw swarmError('failed-precondition', `node ${nodeName(node)} can't become a manager: ${obstacle}`);
@@ -182,7 +180,7 @@ export function replacement(view: View, node: ClusterNode, replaced: ClusterNode
   if (node.Status.State !== 'ready') {
     refuse(`${name} is ${node.Status.State} and would not catch up with the Raft log; it must be ready`);
   }
-  if (node.Description.Engine.Labels[engineIdLabel] === undefined) {
+  if (!runsShoald(node)) {
     refuse(`${name} is a Docker Engine, which can only be a worker`);
   }
   checkPromotion(view, node);

@@ -16,7 +16,6 @@ import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
-import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { chosenRouteServers } from '../../model/routes/route-servers.ts';
 import { clusterUpdate } from '../../model/volumes/backup-target.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
@@ -193,12 +192,10 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
     isForced: strictFlag(request, 'force'),
   });
   if (encryptsTraffic({ Spec }) && !encryptsTraffic(cluster)) {
-    requireFeatureVersion(managed.store, 3, 'encrypting all traffic');
     requireEncryptingNodes(managed.store.list('node'));
   }
   for (const address of entryAddressesOf({ Spec })) {
     if (entryAddressesOf(cluster).includes(address)) continue;
-    requireFeatureVersion(managed.store, 3, 'an entry address');
     requireUsableEntryAddress(address, managed.store.list('node'), chosenRouteServers(managed.store));
   }
   const changed = withLockKey({ ...cluster, Spec, Version: { Index: version } }, rotation, host.random);

@@ -16,8 +16,7 @@ const defaultAwaitMs = 10 * 60_000;
 export function addBackupHandlers(router: Router, host: ApiHost): void {
   router.post('/swarm/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    // Clients of 0.5.0 open the backup before they save it, and name no format.
-    const chunks = await cluster.backup(keyOf(request), Number(request.query.format ?? 1));
+    const chunks = await cluster.backup(keyOf(request), Number(request.query.format) >= 2 ? 2 : 1);
     await streamResponse(response, async ({ begin, send }) => {
       begin('application/octet-stream');
       for await (const chunk of chunks) await send(chunk);

@@ -13,11 +13,9 @@ import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-co
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { nodeIdLabel, serviceIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
-import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -158,12 +156,10 @@ export function createStream(
   purpose: string,
 ): Promise<string> {
   const target = execTaskOf(cluster, task);
-  if (
-    !hasCapability(cluster.store.get('node', target.nodeId)!.Description.Engine.Labels, 'container-streams')
-  ) {
+  if (!runsShoald(cluster.store.get('node', target.nodeId)!)) {
     throw new ShoalError(
       'not-supported',
-      `${purpose} needs Shoal 0.4.0 on node ${target.nodeName}: upgrade that node, or use docker there`,
+      `${purpose} needs shoald, and node ${target.nodeName} is a stock Docker Engine: use docker there`,
     );
   }
   const tty =
@@ -173,13 +169,11 @@ export function createStream(
 }
 
 function requireForwarding({ store }: ManagedCluster, target: ExecTask): void {
-  const { Labels } = store.get('node', target.nodeId)!.Description.Engine;
-  if (hasCapability(Labels, 'port-forwarding')) return;
-  const reason =
-    Labels[engineIdLabel] === undefined
-      ? 'it is a stock Docker Engine; move the task to a node with shoald'
-      : 'that needs Shoal 0.5.0 there; upgrade the node';
-  throw new ShoalError('not-supported', `can't forward a port on node ${target.nodeName}: ${reason}`);
+  if (runsShoald(store.get('node', target.nodeId)!)) return;
+  throw new ShoalError(
+    'not-supported',
+    `can't forward a port on node ${target.nodeName}: it is a stock Docker Engine; move the task to a node with shoald`,
+  );
 }
 
 const isText = (value: unknown): value is string => typeof value === 'string';

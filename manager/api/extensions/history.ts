@@ -25,7 +25,6 @@ import {
   versionParameter,
 } from '../http/request.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
-import { requireNewManagers } from '../validation/safeguards.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { buildStackPlan, commitStackChanges, stackSummaryAnswer } from './stacks.ts';
 
@@ -124,7 +123,6 @@ function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: Manage
   const to = query(request, 'to') === '' ? undefined : readNumber(query(request, 'to'));
   const skipsJobs = strictFlag(request, 'skipJobs');
   return (cluster) => {
-    if (skipsJobs) requireNewManagers(cluster.store, '--skip-jobs');
     const options = {
       skipsJobs,
       by: authorOf(request, cluster),

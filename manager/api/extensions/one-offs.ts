@@ -12,7 +12,6 @@ import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.
 import { isOneOff } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { hasStack, stackOf } from '../../model/access/ownership.ts';
-import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { oneOffSpec } from '../../model/services/one-off.ts';
 import { createServiceChanges } from '../../model/services/service-changes.ts';
 import type { View } from '../../model/view.ts';
@@ -87,7 +86,6 @@ async function createJob(host: ApiHost, request: Request): Promise<Service> {
   if (!body) throw new ShoalError('invalid-argument', z.prettifyError(error));
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
-  requireFeatureVersion(store, 3, 'a one-off container');
   const source =
     body.Spec === undefined
       ? lookup(store, 'service', body.Service ?? '').Spec

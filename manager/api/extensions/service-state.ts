@@ -4,7 +4,6 @@ import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
-import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { startChanges, stopChanges } from '../../model/services/stop-start.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
@@ -12,26 +11,21 @@ import { lookup } from '../http/lookup.ts';
 import { commit, managedCluster, pathParameter, query } from '../http/request.ts';
 
 export function addServiceStateHandlers(router: Router, host: ApiHost): void {
-  const add = (
-    verb: string,
-    what: string,
-    changesOf: (view: View, service: Service, request: Request) => Change[],
-  ) =>
+  const add = (verb: string, changesOf: (view: View, service: Service, request: Request) => Change[]) =>
     router.post(`/services/:id/${verb}`, async (request, response) => {
       await retryOnConflict(async () => {
         const cluster = await managedCluster(host, request);
         const { store } = cluster;
-        requireFeatureVersion(store, 3, what);
         const changes = changesOf(store, lookup(store, 'service', pathParameter(request, 'id')), request);
         if (changes.length > 0) await commit(cluster, changes);
       });
       response.json({});
     });
-  add('stop', 'stopping a service', stopChanges);
-  add('start', 'starting a service', startChanges);
+  add('stop', stopChanges);
+  add('start', startChanges);
   add(
     'next-image',
-    'preparing an image for the next deploy',
+
     (_view, { NextImage: _, ...service }, request) => {
       const step = query(request, 'step');
       if (step !== '' && step !== 'build' && step !== 'pull')

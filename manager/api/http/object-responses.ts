@@ -1,6 +1,5 @@
 /** Converts stored objects to the API's format. Manager-only fields are removed, and data of related objects is added as in Docker. */
 
-import { isIP } from 'node:net';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
 import { boundByEngine, hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import type {
@@ -30,7 +29,6 @@ type ResponseObject = Record<string, unknown>;
 export function clusterResponse(cluster: Cluster, options: { tokens: boolean }): ResponseObject {
   const {
     Private: _private,
-    Users: _users,
     Backup: _backup,
     BackupTarget: _target,
     BackupRequested: _requested,
@@ -117,11 +115,7 @@ function specResponse(spec: ServiceSpec): ServiceSpec {
 
 function templateResponse(template: TaskSpec): TaskSpec {
   const { PullOptions: _credentials, ...ContainerSpec } = template.ContainerSpec;
-  const { DNSConfig } = ContainerSpec;
-  if (DNSConfig?.Nameservers === undefined) return { ...template, ContainerSpec };
-  // Releases up to 0.2.0 accepted any text as a nameserver. The docker CLI 29 can't parse a list that contains such a service.
-  const Nameservers = DNSConfig.Nameservers.filter((server) => isIP(server) !== 0);
-  return { ...template, ContainerSpec: { ...ContainerSpec, DNSConfig: { ...DNSConfig, Nameservers } } };
+  return { ...template, ContainerSpec };
 }
 
 /** A service's spec with Docker's defaults written out: GET /services/{id}?insertDefaults=true. */

@@ -1,9 +1,9 @@
 /** Asks a node what it has at host paths. */
 import type { Caller } from '../../../proto/objects/access.ts';
+import { runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { HostPathsRequest, HostReport } from '../../../proto/volumes/host-paths.ts';
-import { reportsVolumes } from '../../model/volumes/copies.ts';
 import type { ManagedCluster } from '../api-host.ts';
 
 const timeoutMs = 10_000;
@@ -21,7 +21,7 @@ export async function reportOf(
 ): Promise<HostReport> {
   const without = (Problem: string) => ({ Paths: {}, VolumePaths: {}, Containers: [], Problem });
   if (node.Status.State === 'down') return without('is down');
-  if (!reportsVolumes(node)) return without('is a stock engine or runs an older shoald');
+  if (!runsShoald(node)) return without('is a stock engine');
   if (!mayQueryPaths(caller))
     return without(
       `can be queried only by users with a grant (shoal user update ${caller.Name} --grant-add bind-mounts)`,

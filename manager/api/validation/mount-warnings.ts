@@ -49,7 +49,7 @@ export function mountWarningsAfter(
     .concat(left);
 }
 
-/** A disagreement that 0.6.0 has stored doesn't block other changes. It is listed as a problem. */
+/** A disagreement that is already stored doesn't block other changes. It is listed as a problem. */
 function requireAgreement(before: View, after: View, service: Service): void {
   const keysOf = ({ volume, obeyed, ignored, labels }: Disagreement) =>
     labels.map((label) =>
@@ -66,8 +66,8 @@ function requireAgreement(before: View, after: View, service: Service): void {
 }
 
 /**
- * Warns when a service is about to adopt a copy that may be left over from a removed volume. This can't be an error, because 0.3.0 records no removals,
- * and valid data in a restored or new cluster also has unknown markers.
+ * Warns when a service is about to adopt a copy that may be left over from a removed volume. This can't be an error, because
+ * valid data in a restored or new cluster also has unknown markers.
  */
 function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
   const slots = Array.from(

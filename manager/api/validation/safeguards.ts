@@ -1,31 +1,19 @@
 /** Checks the parts of a deploy that ask for an automatic rollback, or name the backups that were made for it. */
 import type { Caller } from '../../../proto/objects/access.ts';
-import { firstReleaseWithOutcomes, type StackDeployment } from '../../../proto/objects/stack.ts';
+import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { refusalOfSpec } from '../../model/access/change-rights.ts';
 import type { Change } from '../../model/change.ts';
-import { haveAllManagers } from '../../model/manager-releases.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { lastGoodDeployment, type NewDeployment } from '../../stack/deployments.ts';
 import type { StackRequest } from './cluster-schema.ts';
 import { checkAllowed } from './spec-validation.ts';
 
-/** An older leader would neither roll back, nor keep the snapshots, nor skip a job. `options` names what needs that. */
-export function requireNewManagers(view: View, options: string): void {
-  if (haveAllManagers(view, firstReleaseWithOutcomes)) return;
-  throw new ShoalError(
-    'failed-precondition',
-    `${options} needs Shoal ${firstReleaseWithOutcomes} on all managers: upgrade them first`,
-  );
-}
-
 export function readSafeguards(
   view: View,
   { RollbackOnFailure, BackedUp }: StackRequest,
 ): Pick<NewDeployment, 'backups'> & { rollsBack: boolean } {
-  if (RollbackOnFailure) requireNewManagers(view, '--rollback-on-failure');
-  if (BackedUp) requireNewManagers(view, '--backup-first');
   const backups = (BackedUp ?? []).map((Volume) => {
     const { Snapshot, At } = volumeNamed(view, Volume)?.Backup?.LastSuccess ?? {};
     if (Snapshot && At) return { Volume, Snapshot, At };

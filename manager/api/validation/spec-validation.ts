@@ -26,7 +26,6 @@ import { storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
-import { hasDeviceRequests } from '../../../proto/options/privileges.ts';
 import {
   checkBackupOptions,
   checkOptionsForMode,
@@ -35,12 +34,11 @@ import {
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
-import { requireFeatureVersion } from '../../model/feature-version.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { requirePortAddresses } from '../../model/networks/port-addresses.ts';
-import { checkRouteOptions, requireRouteSupport } from '../../model/routes/route-checks.ts';
+import { checkRouteOptions } from '../../model/routes/route-checks.ts';
 import { checkAutoscale } from '../../model/services/autoscaling.ts';
 import { type DataKind, withoutNumber } from '../../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
@@ -103,7 +101,6 @@ export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
   checkPrivileges(view, spec);
   requirePortAddresses(view, spec);
-  requireRouteSupport(view, spec);
 }
 
 /** A service may have as many replicas as the cluster allows, or keep its current number if that is higher. */
@@ -117,8 +114,6 @@ function checkScale(view: View, spec: ServiceSpec): void {
 function checkPrivileges(view: View, spec: ServiceSpec): void {
   requireGrants(view.cluster()?.Spec, spec.Labels);
   const asked = privilegesOf(spec.Labels);
-  // An older leader would run the tasks without their devices.
-  if (hasDeviceRequests(asked)) requireFeatureVersion(view, 4, 'this request for GPUs or CDI devices');
   const { gpu: kind, gpus } = asked ?? {};
   if (gpus && Boolean(gpus.Count ?? gpus.DeviceIDs) === (kind !== undefined))
     throw invalid(

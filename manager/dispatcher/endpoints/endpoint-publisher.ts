@@ -19,7 +19,7 @@ import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { changesImpairments } from '../../model/impairments.ts';
-import { changesRouteServers, servicesAffectedByOptions } from '../../model/routes/route-events.ts';
+import { changesRouteServers } from '../../model/routes/route-events.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import type { NodeStream } from '../../node-streams/node-streams.ts';
@@ -223,7 +223,6 @@ export class EndpointPublisher {
       case 'service':
         this.#lost.invalidate();
         services.add(event.object.ID);
-        for (const { ID } of servicesAffectedByOptions(event, store)) services.add(ID);
         return;
       case 'cluster':
         if (encryptsTraffic(event.object) === encryptsTraffic(event.previous)) return;

@@ -23,15 +23,13 @@ import {
   type Task,
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
-import { formatRoutes, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
-import { hostsWithheldFrom } from '../../model/routes/route-servers.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import { mayStillWork } from '../../model/services/kept-tasks.ts';
@@ -201,23 +199,6 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       ...(hasRoutes(Spec) && isIdle && { [optionLabel('route.wait')]: '0' }),
     },
   };
-}
-
-/**
- * Returns a service's state for `node`. If the node's agent lacks PROXY protocol support, ports that use the protocol are
- * omitted, so the agent refuses connections to them. It would otherwise forward connections without the header that the tasks
- * expect. Likewise, the routes of hosts whose options the agent lacks are omitted.
- */
-export function stateForNode(view: View, node: ClusterNode, all: OverlayService): OverlayService {
-  const routes = routesOf(all.options ?? {});
-  const withheld = new Set(hostsWithheldFrom(view, node, routes));
-  // The label stays even if it is empty, so that the node keeps answering the challenges for certificates.
-  const label = () => formatRoutes(routes.filter(({ host }) => !withheld.has(host)));
-  const state = withheld.size === 0 ? all : { ...all, options: { ...all.options, [routeLabel]: label() } };
-  const isSupported =
-    serviceOption(state.options ?? {}, 'ingress') !== 'proxy-protocol' ||
-    hasCapability(node.Description.Engine.Labels, 'proxy-protocol');
-  return isSupported ? state : { ...state, ports: [] };
 }
 
 /** Whether other nodes can reach a task, which must be running with an address on a node that has a data plane. */

@@ -13,13 +13,7 @@ import { type Impairments, impairmentsOf } from '../../model/impairments.ts';
 import { entrySettings } from '../../model/routes/entry-candidates.ts';
 import type { View } from '../../model/view.ts';
 import type { AttachmentRecords } from './container-attachments.ts';
-import {
-  buildNetworkState,
-  buildServiceState,
-  relevantNetworks,
-  serviceIdsOn,
-  stateForNode,
-} from './endpoint-state.ts';
+import { buildNetworkState, buildServiceState, relevantNetworks, serviceIdsOn } from './endpoint-state.ts';
 import type { LostAddresses } from './lost-addresses.ts';
 
 /** An item as it was sent, and the revision of its update. */
@@ -110,7 +104,7 @@ export class EndpointUpdates {
         network: revisionOf(watcher.networks.get(networkId), network),
         services: Object.fromEntries(
           services.flatMap(({ id }) => {
-            const revision = revisionOf(watcher.services.get(id), this.#serviceState(id, node).text);
+            const revision = revisionOf(watcher.services.get(id), this.#serviceState(id).text);
             return revision === '' ? [] : [[id, revision]];
           }),
         ),
@@ -145,7 +139,7 @@ export class EndpointUpdates {
     if (networksChanged)
       for (const id of [...serviceIdsOn(store, relevant), ...watcher.services.keys()]) serviceIds.add(id);
     const [services, removed_services] = recordChanges(watcher.services, serviceIds, store.index, (id) => {
-      const item = this.#serviceState(id, node);
+      const item = this.#serviceState(id);
       return item.state && concerns(item.state, relevant) ? item : undefined;
     });
     const complete = watcher.isFirst;
@@ -175,13 +169,10 @@ export class EndpointUpdates {
     return itemOf(isProxy(node) ? undefined : buildNetworkState(this.#store, node, id, publicKey));
   }
 
-  /** Returns a service's full state or, if `node` is given, the state to send to that node. */
-  #serviceState(id: ServiceId, node?: ClusterNode): Item<OverlayService> {
-    const cached = this.#serviceStates.get(id) ?? itemOf(buildServiceState(this.#store, id));
-    if (cached.state === undefined) return cached;
-    this.#serviceStates.set(id, cached);
-    const state = node ? stateForNode(this.#store, node, cached.state) : cached.state;
-    return state === cached.state ? cached : itemOf(state);
+  #serviceState(id: ServiceId): Item<OverlayService> {
+    const item = this.#serviceStates.get(id) ?? itemOf(buildServiceState(this.#store, id));
+    if (item.state !== undefined) this.#serviceStates.set(id, item);
+    return item;
   }
 }
 

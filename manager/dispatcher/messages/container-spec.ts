@@ -132,7 +132,7 @@ function wireMount(mount: Mount): WireMount {
     volume_options: volume && {
       nocopy: volume.NoCopy,
       labels: { ...volume.Labels },
-      // Agents of 0.6.0 drop the options of a driver that has no name.
+      // Agents of the previous release drop the options of a driver that has no name.
       driver_config: wireDriver(
         volume.DriverConfig && { ...volume.DriverConfig, Name: volume.DriverConfig.Name || 'local' },
       ),
@@ -148,7 +148,7 @@ function wireMount(mount: Mount): WireMount {
 
 /**
  * Converts tmpfs options to JSON, because stock Docker Engines silently drop any other form. Our agents get a comma-separated
- * list, which is the only form that agents of 0.2.0 understand.
+ * list.
  */
 export function forStockEngine(task: WireTask): WireTask {
   const container = task.spec?.container;

@@ -3,9 +3,12 @@ import type { Node__Output as WireNode } from '../../../proto/generated/docker/s
 import type { NodeDescription__Output as WireNodeDescription } from '../../../proto/generated/docker/swarmkit/v1/NodeDescription.ts';
 import type { SessionMessage__Output as WireSession } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { WeightedPeer__Output as WirePeer } from '../../../proto/generated/docker/swarmkit/v1/WeightedPeer.ts';
-import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { runsShoald } from '../../../proto/objects/node.ts';
+import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster, ClusterNode, NodeDescription, NodeRole } from '../../../proto/objects/objects.ts';
+import { refusalOfRelease } from '../../../proto/rpc/upgraded.ts';
 import { dockerGenericResource, wireGenericResource, wireTlsInfo } from '../../../proto/rpc/wire-values.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
 import { type NetworkOf, wireAttachment, wireMeta } from './object-messages.ts';
 
@@ -20,8 +23,10 @@ export function isShoalAgent(description: WireNodeDescription | undefined): bool
   return description?.engine?.labels?.[engineIdLabel] !== undefined;
 }
 
-export function isStockEngine(node: ClusterNode): boolean {
-  return node.Description.Engine.Labels[engineIdLabel] === undefined;
+export function requireSupportedAgent(description: WireNodeDescription | undefined): void {
+  const refusal =
+    isShoalAgent(description) && refusalOfRelease(description?.engine?.labels?.[daemonVersionLabel]);
+  if (refusal) throw new ShoalError('failed-precondition', `this node ${refusal}`);
 }
 
 export function sessionMessage(view: View, node: ClusterNode, sessionId: string): WireSession {
@@ -43,7 +48,7 @@ export function sessionMessage(view: View, node: ClusterNode, sessionId: string)
  * join Shoal's Raft group.
  */
 export function wireNode(node: ClusterNode, network: NetworkOf): WireNode {
-  const stock = isStockEngine(node);
+  const stock = !runsShoald(node);
   const role = (wanted: NodeRole) => (wanted === 'manager' && !stock ? 'MANAGER' : 'WORKER');
   const certificate = node.Private.Certificate;
   return {

@@ -10,7 +10,6 @@ import type { PortConfig__Output as WirePort } from '../../../proto/generated/do
 import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { TaskSpec__Output as WireTaskSpec } from '../../../proto/generated/docker/swarmkit/v1/TaskSpec.ts';
 import type { TaskStatus__Output as WireTaskStatus } from '../../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
-import { withAddresses } from '../../../proto/networks/port-addresses.ts';
 import type {
   Cluster,
   Labels,
@@ -40,8 +39,6 @@ export interface TaskParts {
   readonly cluster: Cluster | undefined;
   readonly network: NetworkOf;
   readonly volumes?: readonly TaskVolume[];
-  /** Whether the task's node can publish a port on a specific address. */
-  readonly obeysAddresses?: boolean;
 }
 
 /** Converts a task to the message for its node, including the last stored status. */
@@ -142,20 +139,15 @@ function wireTaskSpec(spec: TaskSpec): WireTaskSpec {
 }
 
 /** Builds the endpoint with the ports of the task's own revision. Ports that the allocator assigned come from the service. */
-function wireEndpoint({ task, revision, service, obeysAddresses }: TaskParts): WireEndpoint {
+function wireEndpoint({ task, revision, service }: TaskParts): WireEndpoint {
   const spec = revision.Spec.EndpointSpec ?? {};
   const current = service?.Private.RevisionID === task.RevisionID ? service : undefined;
-  // Omit address-bound ports if the node would open them on all addresses. The scheduler avoids such nodes, but a node can be downgraded later.
-  const sent = (ports: readonly PortConfig[] = []) =>
-    (obeysAddresses ? ports : withAddresses(revision.Spec, ports).filter(({ HostIP }) => !HostIP)).map(
-      wirePort,
-    );
   return {
     spec: {
       mode: spec.Mode === 'dnsrr' ? 'DNSRR' : 'VIP',
-      ports: sent(spec.Ports),
+      ports: (spec.Ports ?? []).map(wirePort),
     },
-    ports: sent(current?.Endpoint.Ports ?? spec.Ports),
+    ports: (current?.Endpoint.Ports ?? spec.Ports ?? []).map(wirePort),
     // A stock engine uses only the last address of each network, so only IPv4 addresses are sent.
     virtual_ips: (service?.Endpoint.VirtualIPs ?? [])
       .filter((address) => !address.Addr.includes(':'))

@@ -1,12 +1,10 @@
 /** Describes changes for the audit log: which objects changed, and how. Everything that may be secret is omitted. */
 import type { AuditedChange } from '../../../proto/objects/access.ts';
-import type { Cluster } from '../../../proto/objects/objects.ts';
 import { firstItems } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../change.ts';
 import { type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { beforeAndAfter } from './change-rights.ts';
-import { changedUsers } from './users.ts';
 
 const maxDifferences = 20;
 const maxDifferenceLength = 400;
@@ -15,8 +13,6 @@ const maxDifferenceLength = 400;
 export function auditedChanges(view: View, changes: readonly Change[]): AuditedChange[] {
   return changes.flatMap((change) => {
     const { before, after } = beforeAndAfter(view, change);
-    const users = change.kind === 'cluster' ? changedUsers(before as Cluster, after as Cluster) : [];
-    if (users.length > 0) return users.flatMap((user) => audited('user', user.before, user.after));
     return audited(change.kind, before, after);
   });
 }

@@ -46,7 +46,7 @@ export function clusterUseOfSecret(view: View, version: string): ClusterUse | un
   return uses.find((use) => use.secretIn(labels) === name || use.stillNeeds?.(view, name));
 }
 
-/** Releases before 0.6.0 let services mount the backup secret, so stored services may have it. */
+/** New mounts of such a secret are refused, but a stored service may have one. */
 export function mountedClusterSecret(view: View, spec: ServiceSpec): string | undefined {
   return secretIdsOf(spec)
     .flatMap((id) => view.get('secret', id)?.Spec.Name ?? [])

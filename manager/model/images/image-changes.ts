@@ -9,7 +9,6 @@ import { dnsHookOf } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApplyResult, Change } from '../change.ts';
 import { isUsedByDnsHook } from '../dns-hook.ts';
-import { featureVersionOf } from '../feature-version.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import { nothing, type Reconciler, reconciliation } from '../reconciler-interface.ts';
 import type { StoreEvent } from '../store-event.ts';
@@ -112,8 +111,6 @@ export function imageRefusal(
   view: View,
   events: readonly StoreEvent[],
 ): (ApplyResult & { ok: false }) | undefined {
-  // Managers of Shoal 0.3.0 don't make this check, and all managers must accept or refuse the same entries.
-  if (featureVersionOf(view) < 3) return undefined;
   for (const { kind, op, object } of events) {
     if (kind === 'image' && op === 'remove' && revisionsWith(view, object).length > 0)
       return { ok: false, code: 'out-of-sequence', message: 'update out of sequence' };
@@ -121,7 +118,7 @@ export function imageRefusal(
     const image = object.Spec.TaskTemplate.ContainerSpec?.Image ?? '';
     const reference = storedReferenceOf(image);
     if (reference === undefined || imagesFor(view, image).length > 0) continue;
-    // Allow changes to a service whose image was already removed under an earlier release.
+    // Allow changes to a service whose image was already removed.
     if (view.find('revision', 'image', reference).length > 0) continue;
     const name = clusterNameOf(image) ?? image;
     return {

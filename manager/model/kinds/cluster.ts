@@ -14,7 +14,7 @@ export const cluster: StoredKind<Cluster> = {
   access: {
     seenBy: 'view',
     stackOf: false,
-    redacted: ({ Users: _users, ...shown }) => ({
+    redacted: (shown) => ({
       ...withoutLogOptions(shown),
       JoinTokens: { Worker: hiddenToken, Manager: hiddenToken },
       Private: { CaKeyPem: '', NetworkKeys: [] },

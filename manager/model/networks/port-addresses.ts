@@ -1,6 +1,6 @@
 /** Explains why a cluster can't publish ports on the addresses that a service requests. Pure. */
-import { dataPlaneOf, hasRoutingMesh, isProxy } from '../../../proto/networks/data-plane.ts';
-import { hasAddress, obeysAddresses } from '../../../proto/networks/node-addresses.ts';
+import { dataPlaneOf, isProxy } from '../../../proto/networks/data-plane.ts';
+import { hasAddress } from '../../../proto/networks/node-addresses.ts';
 import {
   addressedPortText,
   hasPortAddresses,
@@ -14,12 +14,8 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { andMore } from '../../../proto/syntax/wording.ts';
-import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { ingressNetwork } from './network-attachment.ts';
-
-/** Managers with earlier feature versions ignore the port address label, and any manager may become the leader. */
-const firstFeatureVersion = 2;
 
 function boundPorts(spec: ServiceSpec): (AddressedPort & { HostIP: string })[] {
   return withAddresses(spec).flatMap(({ HostIP, ...port }) => (HostIP ? [{ ...port, HostIP }] : []));
@@ -27,14 +23,7 @@ function boundPorts(spec: ServiceSpec): (AddressedPort & { HostIP: string })[] {
 
 /** Throws ShoalError if the cluster would open a port on other addresses than requested, or not at all. */
 export function requirePortAddresses(view: View, spec: ServiceSpec): void {
-  const ports = boundPorts(spec);
-  if (ports[0] && featureVersionOf(view) < firstFeatureVersion) {
-    throw new ShoalError(
-      'failed-precondition',
-      `port ${addressedPortText(ports[0])} can't be published until all managers run Shoal 0.3.0 or newer, because an older manager would open it on all addresses: upgrade the managers (docs/upgrade.md)`,
-    );
-  }
-  for (const port of ports.filter(isIngressPort)) {
+  for (const port of boundPorts(spec).filter(isIngressPort)) {
     const fault = ingressFault(view, spec, port);
     if (fault === undefined) continue;
     throw new ShoalError(
@@ -90,15 +79,11 @@ function closedPorts(view: View, spec: ServiceSpec): string[] {
       ? [`on node ${nodeName(first)}${andMore(others.length)}, ports with an address ${what}`]
       : [];
   };
-  const publishes = (node: ClusterNode) => hasRoutingMesh(dataPlaneOf(node)) || isProxy(node);
   return [
     ...unknown,
+    ...about((node) => dataPlaneOf(node).kind === 'docker', 'stay closed, because they need shoald'),
     ...about(
-      (node) => publishes(node) && !obeysAddresses(node),
-      'stay closed, because they need shoald 0.3.0 or newer',
-    ),
-    ...about(
-      (node) => nodes.length > 1 && isProxy(node) && obeysAddresses(node),
+      (node) => nodes.length > 1 && isProxy(node),
       'reach only the tasks of the same node, because it has no overlay networks',
     ),
   ];

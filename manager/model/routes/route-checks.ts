@@ -2,26 +2,12 @@
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import {
-  hasOptions,
-  hasRoutes,
-  isWildcardOrSticky,
-  routeLabel,
-  routeName,
-  routesOf,
-} from '../../../proto/routes/route.ts';
+import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { shortList } from '../../../proto/syntax/wording.ts';
-import { canStore, requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { routeMistakes } from './route-mistakes.ts';
-import {
-  chosenRouteServers,
-  hostsWithheldFrom,
-  lacksOptions,
-  whyCannotServeRoutes,
-} from './route-servers.ts';
+import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
 
 /** Throws 'invalid-argument' when the rest of the spec conflicts with its routes. */
 export function checkRouteOptions(spec: ServiceSpec): void {
@@ -41,19 +27,6 @@ export function checkRouteOptions(spec: ServiceSpec): void {
       routeLabel,
       `needs the ingress network, which a task on the network ${network.Target} can't join: remove the route or that network`,
     );
-}
-
-/** Managers of earlier feature versions ignore routes, and any manager may become the leader. */
-export function requireRouteSupport(view: View, spec: ServiceSpec): void {
-  if (routesOf(spec.Labels).some(hasOptions) || optionLabel('route.wait') in spec.Labels)
-    requireFeatureVersion(view, 3, 'a route with options or a redirect');
-  if (routesOf(spec.Labels).some(isWildcardOrSticky))
-    requireFeatureVersion(view, 4, 'a wildcard or sticky route');
-  if (!hasRoutes(spec) || canStore(view, 'certificate')) return;
-  throw new ShoalError(
-    'failed-precondition',
-    `service ${spec.Name} can't have routes until all managers run Shoal 0.3.0 or newer: upgrade the managers (docs/upgrade.md)`,
-  );
 }
 
 /** Returns the exclusive claims that a spec's routes need; see store/exclusive-claims.ts. */
@@ -89,21 +62,12 @@ export function routeWarnings(view: View, spec: ServiceSpec): string[] {
       `service ${spec.Name}: ${routeLabel} has no effect as a container label; in a compose file, put it under deploy.labels`,
     ];
   }
-  return [...routeMistakes(spec), ...serverWarnings(view, spec)].map(
-    (text) => `service ${spec.Name}: ${text}`,
-  );
+  return [...routeMistakes(spec), ...serverWarnings(view)].map((text) => `service ${spec.Name}: ${text}`);
 }
 
-function serverWarnings(view: View, spec: ServiceSpec): string[] {
+function serverWarnings(view: View): string[] {
   const chosen = chosenRouteServers(view);
-  const able = chosen.filter((node) => whyCannotServeRoutes(view, node) === undefined);
-  if (able.length > 0)
-    return able.flatMap((node) => {
-      const hosts = hostsWithheldFrom(view, node, routesOf(spec.Labels));
-      return hosts.length === 0
-        ? []
-        : `node ${nodeName(node)} doesn't serve ${shortList(hosts)} until it is upgraded, because ${lacksOptions}`;
-    });
+  if (chosen.some((node) => whyCannotServeRoutes(view, node) === undefined)) return [];
   const [first] = chosen;
   const why = first
     ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(view, first)}`

@@ -2,9 +2,8 @@
 
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { hasOptions, hasRoutes, routesOf } from '../../../proto/routes/route.ts';
+import { hasRoutes } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { StoreEvent } from '../store-event.ts';
 import type { View } from '../view.ts';
@@ -20,14 +19,6 @@ export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, {
   return labelsOf(event.object).some((value, at) => value !== before[at]);
 }
 
-/** Returns the services on the hosts whose routes may have gained or lost options; see hostsWithheldFrom. */
-export function servicesAffectedByOptions(event: StoreEvent, view: View): Service[] {
-  if (!changesRoutes(event)) return [];
-  const routes = [event.object, event.previous].flatMap((one) => routesOf(one?.Spec.Labels ?? {}));
-  const hosts = new Set(routes.filter(hasOptions).map(({ host }) => host));
-  return [...new Set([...hosts].flatMap((host) => view.find('service', 'routeHost', host)))];
-}
-
 /** Whether the event may have changed which nodes serve routes. */
 export function changesRouteServers(event: StoreEvent, view: View): boolean {
   if (event.kind === 'task')
@@ -38,13 +29,6 @@ export function changesRouteServers(event: StoreEvent, view: View): boolean {
   const { object, previous } = event;
   if (event.op !== 'update' || !previous) return object.Spec.Labels[servesRoutesLabel] === 'true';
   if (object.Spec === previous.Spec && object.Description === previous.Description) return false;
-  const factsOf = (node: ClusterNode) =>
-    [
-      node.Spec.Labels[servesRoutesLabel],
-      dataPlaneOf(node).kind,
-      hasCapability(node.Description.Engine.Labels, 'routes'),
-      hasCapability(node.Description.Engine.Labels, 'route-options'),
-      hasCapability(node.Description.Engine.Labels, 'route-wildcards'),
-    ].join();
+  const factsOf = (node: ClusterNode) => [node.Spec.Labels[servesRoutesLabel], dataPlaneOf(node).kind].join();
   return factsOf(object) !== factsOf(previous);
 }

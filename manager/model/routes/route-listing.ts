@@ -14,16 +14,10 @@ import {
   wildcardOf,
 } from '../../../proto/routes/route.ts';
 import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
-import { canStore } from '../feature-version.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
 import { ingressNetwork } from '../networks/network-attachment.ts';
 import type { View } from '../view.ts';
-import {
-  chosenRouteServers,
-  hostsWithheldFrom,
-  lacksOptions,
-  whyCannotServeRoutes,
-} from './route-servers.ts';
+import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
 import { withWildcard } from './wildcard-certificates.ts';
 
 export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
@@ -139,11 +133,6 @@ function servedAs(Source: 'own' | 'acme', { Issuer, NotBefore, NotAfter }: Certi
 }
 
 function whyNothingIsOrdered(view: View, service: Service, host: string) {
-  if (!canStore(view, 'certificate'))
-    return {
-      Reason: 'certificates need Shoal 0.3.0 or newer on all managers',
-      Remedy: 'finish the upgrade (docs/upgrade.md)',
-    };
   const settings = agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {});
   if (!settings)
     return {
@@ -176,11 +165,5 @@ function routeNodeOf(view: View, node: ClusterNode): RouteNode {
     .filter(({ Service }) => Service === undefined || view.find('service', 'name', Service).length > 0)
     .map(({ Since: _since, Service: _service, Cause: _cause, UpdateFlags: _flags, ...problem }) => problem);
   const State = node.RouteServer?.IsServing ? 'serving' : Problems.length > 0 ? 'failing' : 'starting';
-  const routes = view.find('service', 'routes', 'true').flatMap(({ Spec }) => routesOf(Spec.Labels));
-  const withheld = hostsWithheldFrom(view, node, routes).map((Host) => ({
-    Message: `it doesn't serve ${Host}, because ${lacksOptions}`,
-    Remedy: 'upgrade the node (docs/upgrade.md)',
-    Host,
-  }));
-  return { ...named, State, Problems: [...Problems, ...withheld] };
+  return { ...named, State, Problems };
 }

@@ -3,8 +3,6 @@
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, PortConfig, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { hasOptions, isWildcardOrSticky, type Route, routesOf } from '../../../proto/routes/route.ts';
 import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
@@ -20,7 +18,6 @@ export function whyCannotServeRoutes(view: View, node: ClusterNode): string | un
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'it runs Docker Engine without shoald';
   if (kind !== 'vxlan') return 'it has no overlay networks';
-  if (!hasCapability(node.Description.Engine.Labels, 'routes')) return 'its shoald is older than 0.3.0';
   // Also count tasks that are not running yet. Otherwise HAProxy would take the ports while a task restarts.
   const holder = servicesOnRoutePorts(view).find(({ ID }) =>
     view
@@ -49,21 +46,4 @@ export function isRouteServer(view: View, node: ClusterNode): boolean {
   const isChosen =
     label === 'true' || (label !== 'false' && view.find('node', 'servesRoutes', 'true').length === 0);
   return isChosen && whyCannotServeRoutes(view, node) === undefined;
-}
-
-export const lacksOptions = "its shoald doesn't know the options or wildcards of these routes";
-
-/**
- * Returns the hosts of `routes` that an older node must not serve. It would skip a route that it can't read, and pass that route's requests to another
- * route of the host.
- */
-export function hostsWithheldFrom(view: View, node: ClusterNode, routes: readonly Route[]): string[] {
-  const { Labels } = node.Description.Engine;
-  if (hasCapability(Labels, 'route-wildcards')) return [];
-  const knowsOptions = hasCapability(Labels, 'route-options');
-  const isUnknown = (route: Route) => isWildcardOrSticky(route) || (!knowsOptions && hasOptions(route));
-  const hosts = new Set(routes.map(({ host }) => host));
-  const sharing = new Set([...hosts].flatMap((host) => view.find('service', 'routeHost', host)));
-  const all = [routes, ...[...sharing].map(({ Spec }) => routesOf(Spec.Labels))].flat();
-  return [...new Set(all.flatMap((route) => (isUnknown(route) && hosts.has(route.host) ? route.host : [])))];
 }

@@ -21,7 +21,7 @@ export function slotHostname(
   if (!(projectServiceLabel in Spec.Labels)) return {};
   const tasks = view.find('task', 'slot', slotKey({ ServiceID, ...place }));
   const stored = tasks.findLast(({ Private }) => Private.Hostname)?.Private.Hostname;
-  // Tasks of 0.3.0 stored no name, and ran with the name that the engine chose.
+  // A task without a stored name ran with the name that the engine chose.
   const former = () => lastStartedTask(tasks.filter(({ Status }) => Status.ContainerStatus?.ContainerID));
   const replica = `${Spec.Name}.${place.Slot ?? place.NodeID}`;
   // The first name depends only on the replica, so it also outlasts `compose down` and scaling to zero.

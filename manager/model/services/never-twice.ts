@@ -5,7 +5,6 @@
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Mount, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { defaultIsolationMs, isolationLabel } from '../../../proto/options/isolation.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { cronOptions, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
@@ -16,6 +15,7 @@ import {
   isLocalVolume,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { slotKey } from '../tables.ts';
 import { nodeNameById, type View } from '../view.ts';
@@ -112,7 +112,7 @@ export function managersOf(view: View): ClusterNode[] {
 
 /** Whether the task's agent certainly knows the task's default isolation limit. */
 export function stopsOnIsolation({ Private: { Isolation }, Status }: Task, node: ClusterNode): boolean {
-  if (!Isolation || !hasCapability(node.Description.Engine.Labels, 'default-isolation')) return false;
+  if (!Isolation || !isAgentUpgraded(node)) return false;
   return !Isolation.IsLate || Status.IsolationLimitMs === Isolation.LimitMs;
 }
 

@@ -1,7 +1,6 @@
 /** Redacts the service fields that often contain passwords, for the role `view` and the audit log. */
 
 import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
 import type { FieldChange, ServiceChangeRecord } from '../../../proto/objects/service.ts';
 import { changeLine, fieldChanges, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { optionDescriptions } from '../../../proto/options/service-options.ts';
@@ -73,7 +72,6 @@ export function redactedService(service: Service): Service {
 }
 
 function redactedRecord(record: ServiceChangeRecord): ServiceChangeRecord {
-  if (!record.Update) return { ...record, What: olderRecordWithoutValues(record.What, 'view') };
   const Changes = record.Update.Changes.map((change): FieldChange => {
     const { Field, MayBeSecret } = change;
     return MayBeSecret && /\b(Env|LogDriver|Mounts|Networks)\b/.test(Field) ? { Field, MayBeSecret } : change;

@@ -9,7 +9,6 @@ import {
   type VolumeOperation,
 } from '../../../proto/objects/objects.ts';
 import type { RequestedCheck } from '../../../proto/objects/volume.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import {
@@ -24,7 +23,6 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isWithin } from '../../../proto/syntax/host-directory.ts';
 import { mountsOf, unmountedPaths } from '../../../proto/volumes/kept-volumes.ts';
 import type { Change } from '../change.ts';
-import { requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { isSingleFile } from './copies.ts';
@@ -226,19 +224,11 @@ export interface BackupOperation extends VolumeOperation {
 }
 
 /** Reads the parameter `check` of a request for a backup. */
-export function requestedCheck(view: View, text: string): RequestedCheck | undefined {
+export function requestedCheck(text: string): RequestedCheck | undefined {
   if (text === '') return undefined;
   if (text !== 'all' && text !== 'repair')
     throw new ShoalError('invalid-argument', `check must be all or repair, not ${JSON.stringify(text)}`);
-  requireFeatureVersion(view, 3, 'checking a repository');
   return text;
-}
-
-/** Why the volume's node can't check or repair a repository; undefined when it can. */
-export function refusalOfCheck(view: View, { NodeID, Hostname }: Volume): string | undefined {
-  const labels = view.get('node', NodeID)?.Description.Engine.Labels ?? {};
-  if (hasCapability(labels, 'repository-checks')) return undefined;
-  return `node ${Hostname} can't check repositories: upgrade it to Shoal 0.4.0 or newer`;
 }
 
 /** Returns the changes that start a backup of the volumes. None of the volumes may have an operation in progress. */

@@ -5,7 +5,6 @@ import type { BackupState } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
-import { refusalOfCheck } from './backup-policy.ts';
 import { isOverdue } from './backup-schedule.ts';
 import { volumeNamed } from './claims.ts';
 import { refusalOfHost } from './operations.ts';
@@ -39,7 +38,7 @@ export function checkableState(view: View, name: string, now: number): BackupSta
   }
   const volume = volumeNamed(view, name);
   const node = volume && view.get('node', volume.NodeID);
-  if (!node || volume.Operation || refusalOfHost(node) || refusalOfCheck(view, volume)) return undefined;
+  if (!node || volume.Operation || refusalOfHost(node)) return undefined;
   return volume.Backup;
 }
 

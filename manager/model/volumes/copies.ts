@@ -1,26 +1,10 @@
 /** Compares the volumes that nodes report with the volume records in the store. Pure. */
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeCopy, VolumeEvidence } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { View } from '../view.ts';
 
 export function copyOn(node: ClusterNode | undefined, name: string): VolumeCopy | undefined {
   return node?.Volumes?.find(({ Name }) => Name === name);
-}
-
-/** Whether the node reports its volumes. Docker Engine workers and older Shoal agents don't. */
-export function reportsVolumes(node: ClusterNode): boolean {
-  return hasCapability(node.Description.Engine.Labels, 'volumes');
-}
-
-/** Whether the node reports copies of this kind of volume. Agents of 0.3.0 don't report directories of the host. */
-export function reportsCopiesOf(node: ClusterNode, { Path }: Pick<Volume, 'Path'>): boolean {
-  return hasCapability(node.Description.Engine.Labels, Path ? 'host-directories' : 'volumes');
-}
-
-/** Whether the node can tell that a host path is on a network file system. */
-export function examinesPaths(node: ClusterNode): boolean {
-  return hasCapability(node.Description.Engine.Labels, 'network-paths');
 }
 
 /** Checks the nodes' reports, because a spec doesn't show that a volume was created by hand with a driver or an NFS server. */
@@ -68,7 +52,7 @@ export function nodesWithData(view: View, name: string): ClusterNode[] {
 
 /**
  * Whether the volume's data is in an engine's directory, whichever options a spec names. An engine ignores the options for a volume that exists, and
- * 0.6.0 created volumes without their options. Once any node has the volume with options, tasks may have written newer data there.
+ * the previous release created volumes without their options. Once any node has the volume with options, tasks may have written newer data there.
  */
 export function isStoredOnNodes(view: View, name: string): boolean {
   if (isExternal(view, name)) return false;
@@ -85,7 +69,7 @@ export function evidenceOn(node: ClusterNode | undefined, volume: Volume): Volum
 /** Returns `missing` if the owner no longer has the volume, or `replaced` if the owner has a different volume of that name. */
 export function damageOf(view: View, volume: Volume): 'missing' | 'replaced' | undefined {
   const node = view.get('node', volume.NodeID);
-  if (!volume.Seen || !node || !reportsCopiesOf(node, volume)) return undefined;
+  if (!volume.Seen || !node || !runsShoald(node)) return undefined;
   const evidence = evidenceOn(node, volume);
   if (evidence === undefined) return 'missing';
   return volume.Seen === 'marker' && evidence !== 'marker' ? 'replaced' : undefined;

@@ -22,7 +22,6 @@ import {
 import { isDirectoryName, isOfProject, isWithin } from '../../../proto/syntax/host-directory.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
-import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, hasOwnPaths, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
 import { damageOf, isExternal, isSingleFile, ownerName } from './copies.ts';
@@ -57,7 +56,7 @@ export function pathsToExamine(view: View, task: Task): VolumeMount[] {
 
 function pathsWithoutRecord(view: View, { RevisionID, ServiceID, Slot = 1 }: Task): VolumeMount[] {
   const spec = view.get('revision', RevisionID)?.Spec;
-  if (!spec?.TaskTemplate.ContainerSpec?.Mounts || featureVersionOf(view) < 3) return [];
+  if (!spec?.TaskTemplate.ContainerSpec?.Mounts) return [];
   const service = view.get('service', ServiceID);
   if (!service || serviceOption(service.Spec.Labels, 'volume.sticky') === false) return [];
   if (hasOwnPaths(view, service, Slot)) return [];

@@ -1,7 +1,6 @@
 /** Uses the task history to find where a volume was last used. That node is the location of a volume that has no record. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
-import { isOlderStartFailure } from '../../../proto/objects/older-sentences.ts';
 import { compareTaskStates, currentTask, isTerminal } from '../../../proto/objects/task-state.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -16,7 +15,9 @@ import { boundUsersOf, tasksUsing } from './users.ts';
 export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
   if (Private.RunningSince !== undefined || Status.State === 'complete') return true;
   if (NodeID === undefined || Status.State === 'pending' || Status.State === 'rejected') return false;
-  if (Status.State === 'failed') return !(Status.IsStartFailure ?? isOlderStartFailure(Status.Err));
+  // Docker's own agent reports a failed start only in the error's text.
+  if (Status.State === 'failed')
+    return !(Status.IsStartFailure ?? Status.Err?.startsWith('starting container failed'));
   if (Status.State === 'shutdown' && !Status.ContainerStatus) return false;
   return Private.History?.some(({ Desired }) => Desired === 'running' || Desired === 'complete') ?? true;
 }

@@ -2,10 +2,11 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { allowsOverlap, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfTask, volumeNamed } from './claims.ts';
-import { copyOn, damageOf, examinesPaths, nodesWithData } from './copies.ts';
+import { copyOn, damageOf, nodesWithData } from './copies.ts';
 import { lastUseInSlot, lastUses, reservationState } from './last-use.ts';
 import { isSingle } from './rules.ts';
 import { liveTasksOf } from './users.ts';
@@ -83,7 +84,7 @@ function openQuestion(view: View, task: Task, name: string, reservations: Reserv
   const record = volumeNamed(view, name);
   const node = view.get('node', record?.IsReserved ? record.NodeID : reservations.get(name));
   const spec = view.get('revision', task.RevisionID)?.Spec;
-  if (!node || !spec || isSingle(spec) || !examinesPaths(node)) return undefined;
+  if (!node || !spec || isSingle(spec) || !isAgentUpgraded(node)) return undefined;
   const paths = volumeMountsOf(spec, task.ServiceID).filter(({ pin }) => pin === name);
   if (!paths[0]?.path || paths.some(({ nameIn }) => copyOn(node, nameIn(1))?.Path)) return undefined;
   const isFirst = record && liveTasksOf(view, record).some((other) => slotKey(other) === slotKey(task));

@@ -22,7 +22,7 @@ export function wantedTasks(view: View, { ID }: Service): Task[] {
     .filter((task) => isActive(task) && task.Status.State !== 'complete');
 }
 
-/** Returns undefined while the leader has not asked the node, as a leader of 0.4.0 never does. */
+/** Returns undefined while the leader has not asked the node. */
 export function imageOn(view: View, nodeId: NodeId | undefined, { Spec }: Service): MemberImage | undefined {
   return view
     .get('node', nodeId)

@@ -1,13 +1,13 @@
 /** Returns the changes that start, continue and end an operation on volumes, and checks the operation's preconditions. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeOperation } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
-import { copyOn, damageOf, mayHoldData, ownerName, reportsCopiesOf, reportsVolumes } from './copies.ts';
+import { copyOn, damageOf, mayHoldData, ownerName } from './copies.ts';
 import { volumesPlacedWith } from './users.ts';
 import { damaged, ownerRemoved } from './wait-reasons.ts';
 
@@ -60,15 +60,9 @@ export function sourceOf({ ID, Spec, Generation, Seen }: Volume): SourceVolume {
 
 /** Why a node can't send or receive data at present; undefined when it can. */
 export function refusalOfHost(node: ClusterNode): string | undefined {
-  if (!reportsVolumes(node))
-    return `node ${nodeName(node)} runs a stock engine or an older shoald, which can't copy volumes: install the current shoald there`;
+  if (!runsShoald(node))
+    return `node ${nodeName(node)} is a stock engine, which can't copy volumes: install shoald there`;
   return node.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
-}
-
-/** If the volume is a host directory, returns why the node can't handle it. Returns undefined when the node can. */
-export function refusalOfDirectories(node: ClusterNode, volume: Pick<Volume, 'Path'>): string | undefined {
-  if (!volume.Path || reportsCopiesOf(node, volume)) return undefined;
-  return `node ${nodeName(node)} can't handle the directory ${volume.Path}: upgrade it to Shoal 0.4.0 or newer`;
 }
 
 /** Says where replaced data is kept, as text that completes "is kept …". */
@@ -81,7 +75,7 @@ export function refusalOfSource(view: View, volume: Volume): string | undefined 
   const { Name } = volume.Spec;
   const owner = view.get('node', volume.NodeID);
   if (!owner) return ownerRemoved(view, volume);
-  const refusal = refusalOfHost(owner) ?? refusalOfDirectories(owner, volume);
+  const refusal = refusalOfHost(owner);
   if (refusal) return `volume ${Name} can't be read, because ${refusal}`;
   const damage = damageOf(view, volume);
   if (damage) return damaged(view, volume, damage);
@@ -97,8 +91,6 @@ export function refusalOfOverwrite(
 ): string | undefined {
   const [name, node] = [volume.Spec.Name, nodeName(target)];
   const copy = copyOn(target, name);
-  const refusal = refusalOfDirectories(target, volume);
-  if (refusal) return refusal;
   // The node checks the host directory itself. The engine's volume is only a pointer to that directory.
   if (copy?.IsExternal && volume.Path) return undefined;
   if (copy?.IsExternal)

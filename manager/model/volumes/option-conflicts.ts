@@ -2,6 +2,8 @@
  * Finds the volumes that a node has with other options than a spec names. An engine never changes an existing volume, so a task there would silently
  * ignore the spec's options. Pure.
  */
+
+import { runsShoald } from '../../../proto/objects/node.ts';
 import {
   type ClusterNode,
   type Mount,
@@ -14,7 +16,7 @@ import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { copyOn, nodesWithData, reportsVolumes } from './copies.ts';
+import { copyOn, nodesWithData } from './copies.ts';
 import { usersOf } from './users.ts';
 
 /** Only this many slots are checked, because a service may have any number of replicas and the check must not block the manager. */
@@ -82,7 +84,7 @@ export function deployedMountsOf(view: View, name: string): NamedMount[] {
   return usersOf(view, name).flatMap(({ service }) => mountsByName(service).get(name) ?? []);
 }
 
-/** Returns the conflicts of a deployed service. They come from 0.6.0, or from a node that has joined with such a volume. */
+/** Returns the conflicts of a deployed service. They come from the previous release, or from a node that has joined with such a volume. */
 export function presentConflicts(view: View, service: Service): OptionConflict[] {
   return firstMounts(service).flatMap((named) => conflictOf(view, named, false));
 }
@@ -102,7 +104,7 @@ export function newConflicts(before: View, service: Service): OptionConflict[] {
 }
 
 /**
- * Whether 0.6.0 has made the volume from this mount, for a stack that was down during the upgrade. It dropped options without a driver's name, and
+ * Whether the previous release has made the volume from this mount, for a stack that was down during the upgrade. It dropped options without a driver's name, and
  * neither recorded nor marked such a volume.
  */
 function wereDropped(view: View, { name, service, mount, isLocal }: NamedMount): boolean {
@@ -115,7 +117,7 @@ function wereDropped(view: View, { name, service, mount, isLocal }: NamedMount):
 function holdersOf(view: View, name: string): Holder[] {
   const volume = volumeNamed(view, name);
   const owner = view.get('node', volume?.NodeID);
-  if (owner && !reportsVolumes(owner) && !volume?.IsReserved) return [{ node: owner, copy: { Name: name } }];
+  if (owner && !runsShoald(owner) && !volume?.IsReserved) return [{ node: owner, copy: { Name: name } }];
   return nodesWithData(view, name).map((node) => ({ node, copy: copyOn(node, name)! }));
 }
 

@@ -1,21 +1,19 @@
 /** Reads what the store says about replicated volumes: how many copies users want, which nodes have mirrors, and what stops tasks. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume } from '../../../proto/objects/objects.ts';
 import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
-import { drbdCapability, hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { hasDrbd } from '../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { remedyLine } from '../../../proto/problems/remedies.ts';
 import { kernelFaultText, kernelRemedy, reportedKernelFault } from '../../../proto/volumes/drbd-kernel.ts';
 import { maxHeadroom } from '../../../proto/volumes/mirror-requests.ts';
-import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { copyOn } from './copies.ts';
 import { placedWith, volumesPlacedWith } from './users.ts';
 
-export const replicationVersion = 3;
 const defaultHeadroom = 2 ** 30;
 const defaultReplaceAfterMs = 600_000;
 
@@ -51,8 +49,8 @@ export function isSwap(volumes: readonly Volume[], nodeId: NodeId): boolean {
 /** Returns why the node can't have a mirror, or undefined if it can try. */
 export function refusalOfMirrors(node: ClusterNode): string | undefined {
   const { Labels } = node.Description.Engine;
-  if (!hasCapability(Labels, 'mirrors')) return `node ${nodeName(node)} needs shoald 0.4.0 or newer`;
-  if (hasCapability(Labels, drbdCapability)) return undefined;
+  if (!runsShoald(node)) return `node ${nodeName(node)} is a stock engine, and needs shoald`;
+  if (hasDrbd(Labels)) return undefined;
   const kernel = reportedKernelFault(Labels);
   if (kernel)
     return `on node ${nodeName(node)}, ${kernelFaultText(kernel)} (${remedyLine(kernelRemedy(kernel))})`;
@@ -78,7 +76,7 @@ export function labelledCopies(view: View, name: string): { copies: number; serv
 /** Whether the volume is to have two copies. Removing a label changes nothing, so that a deploy without the flag doesn't end the replication. */
 export function wantsTwoCopies(view: View, volume: Volume): boolean {
   const { Name } = volume.Spec;
-  if (volume.Path || isSlotPin(Name) || featureVersionOf(view) < replicationVersion) return false;
+  if (volume.Path || isSlotPin(Name)) return false;
   const { copies = volumesPlacedWith(view, volume).some(({ Copies }) => Copies) ? 2 : 1 } =
     labelledCopies(view, Name) ?? {};
   return copies === 2;

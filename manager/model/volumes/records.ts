@@ -12,7 +12,6 @@ import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { operationOfStaging, timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { newMeta } from '../change.ts';
-import { canStore } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { copyOn, damageOf, isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
@@ -103,7 +102,6 @@ export function seriesOf({ ID, AssignedGeneration = 0 }: Volume): string {
  * that a service uses on any node are omitted, because a record would block that service's tasks.
  */
 export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
-  if (!canStore(view, 'volume')) return [];
   return (node.Volumes ?? [])
     .filter((copy) => mayHoldData(copy) && !copy.IsExternal && !copy.Path)
     .map(({ Name }) => Name)

@@ -1,7 +1,7 @@
 /** Finds the data that a service's backups don't save. Pure. */
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import { type Mount, type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
@@ -12,11 +12,10 @@ import {
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
-import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { type Disagreement, dataMountsOf, mountsAround, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
-import { isExternal, isOnOwnDisk, isStoredOnNodes, reportsCopiesOf } from './copies.ts';
+import { isExternal, isOnOwnDisk, isStoredOnNodes } from './copies.ts';
 import { describeOwnCopy, unrecordedPaths, writtenPaths } from './directories.ts';
 import { isSingle } from './rules.ts';
 
@@ -150,11 +149,8 @@ function faultOf(view: View, service: Service, mount: Mount, moment: Moment): Wa
   if (stack && stack !== Spec.Labels[stackLabel])
     return [`volume ${name} belongs to another stack`, 'set the schedule on a service of that stack'];
   const owner = view.get('node', volume?.NodeID);
-  if (!volume || !owner || reportsCopiesOf(owner, volume)) return undefined;
-  return [
-    `volume ${name} is on node ${nodeName(owner)}, which runs a stock engine or an older shoald`,
-    'install the current shoald there',
-  ];
+  if (!volume || !owner || runsShoald(owner)) return undefined;
+  return [`volume ${name} is on node ${nodeName(owner)}, which is a stock engine`, 'install shoald there'];
 }
 
 /** Returns why a host path will not be recorded as a volume. */
@@ -168,17 +164,12 @@ function faultOfPath(
   if (!mount.isWritable)
     return [`${path} is mounted read-only`, 'set the schedule on the service that writes to it'];
   if (!writtenPaths(view, Spec, ID).includes(mount)) return [`${path} is not tied to one node`, useVolume];
-  if (featureVersionOf(view) < 3)
-    return [`${path} is a host directory, and a manager runs a release before 0.4.0`, 'upgrade all managers'];
   const constraints = parseConstraints(Spec.TaskTemplate.Placement?.Constraints);
   const node = mount.pin
     ? view.get('node', volumeNamed(view, mount.pin)?.NodeID)
     : view.list('node').find((candidate) => matchesConstraints(constraints, candidate));
-  if (node && !reportsCopiesOf(node, { Path: path }))
-    return [
-      `${path} is on node ${nodeName(node)}, which runs a stock engine or a shoald before 0.4.0`,
-      'install the current shoald there',
-    ];
+  if (node && !runsShoald(node))
+    return [`${path} is on node ${nodeName(node)}, which is a stock engine`, 'install shoald there'];
   const isRefused = view
     .find('task', 'service', ID)
     .filter(({ Private: { RunningSince } }) => now && RunningSince && RunningSince + recordingMs < now)

@@ -1,6 +1,6 @@
 /** Finds the data that a backup must save before a stack is deployed. In: the new specs. Out: what is written to, and what can't be saved. Pure. */
 import { asId, type ServiceId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import {
   type ClusterNode,
   type Service,
@@ -17,7 +17,7 @@ import { newKeptMount, slotTemplate } from '../../../proto/volumes/kept-volumes.
 import type { View } from '../view.ts';
 import { dataMountsOf } from './backup-policy.ts';
 import { claimsOfSlot, pathMounts, volumeNamed } from './claims.ts';
-import { copyOn, mayHoldData, reportsCopiesOf } from './copies.ts';
+import { copyOn, mayHoldData } from './copies.ts';
 import { describeOwnCopy, placedSpec, writtenPaths } from './directories.ts';
 import { isSingle, keepsData, pathTieOf, plannedService, tieOf } from './rules.ts';
 
@@ -121,7 +121,7 @@ function describeOwnVolumes(view: View, spec: ServiceSpec, mount: VolumeMount): 
 /** Whether no task has used the volume yet. */
 export function isUnused(view: View, volume: Volume): boolean {
   const owner = view.get('node', volume.NodeID);
-  if (volume.Seen || volume.Path || !owner || !reportsCopiesOf(owner, volume)) return false;
+  if (volume.Seen || volume.Path || !owner || !runsShoald(owner)) return false;
   return !mayHoldData(copyOn(owner, volume.Spec.Name));
 }
 

@@ -199,7 +199,7 @@ export class Peer {
           this.#failures = Infinity;
           connection.isEstablished = false;
         }
-        this.#checkCompatibility(end === 'no-common-version', closeReason && releaseOf(closeReason));
+        this.#checkCompatibility(closeReason && releaseOf(closeReason));
         this.#linkClosed(link, closeReason?.message ?? problem);
       },
     });
@@ -216,10 +216,10 @@ export class Peer {
   }
 
   /** Records, and logs once, that the connection ended because the two releases have no common protocol version. */
-  #checkCompatibility(isRefused: boolean, other: Release | undefined): void {
+  #checkCompatibility(other: Release | undefined): void {
     const { log, member, release } = this.#options;
     const before = this.#incompatibility;
-    this.#incompatibility = isRefused || other !== undefined ? incompatible(release, other) : undefined;
+    this.#incompatibility = other && incompatible(release, other);
     if (this.#incompatibility === undefined || this.#incompatibility === before) return;
     log.error(
       { manager: member.address, problem: this.#incompatibility },

@@ -5,10 +5,10 @@
 import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf, checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type {
   BackupMethod,
@@ -159,11 +159,9 @@ async function saveDumpApart(
 ): Promise<SavedVolume | FailedVolume> {
   const { slot } = usersOf(run.view, volume.Spec.Name).find((user) => user.service.ID === service.ID) ?? {};
   const name = [service.Spec.Name, slot ?? [], 'dump'].flat().join('.');
-  // An older agent stores the dump in the volume's repository.
-  const isApart = hasCapability(
-    run.view.get('node', volume.NodeID)?.Description.Engine.Labels ?? {},
-    'dump-repositories',
-  );
+  // An agent of the previous release stores the dump in the volume's repository.
+  const node = run.view.get('node', volume.NodeID);
+  const isApart = node !== undefined && isAgentUpgraded(node);
   const {
     saved: [dump],
     failed: [failure] = [],

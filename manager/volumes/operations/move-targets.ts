@@ -3,7 +3,6 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
@@ -47,7 +46,7 @@ export function moveTargets(
     volumes
       .filter(hasData)
       .map((volume) => refusalOfHost(node) ?? refusalOfCopy(volume, node))
-      .find(Boolean) ?? refusalOfVerification(view, volumes, node.ID);
+      .find(Boolean);
   return [...table.nodes.values()]
     .filter(({ id }) => id !== volumes[0]?.NodeID)
     .sort((a, b) => load(a) - load(b))
@@ -94,22 +93,6 @@ export function placementRefusals(
     node: entry.node,
     refusal: refusalOfEntry(entry, filters),
   }));
-}
-
-/** Shoal 0.3.0 agents can't verify a copy against its source, and they write wrong data if rsync is older than 3.3.0. */
-export function refusalOfVerification(
-  view: View,
-  volumes: readonly Volume[],
-  target: NodeId,
-): string | undefined {
-  const source = volumes.find(hasData)?.NodeID;
-  const older = (source ? [source, target] : [])
-    .map((id) => view.get('node', id))
-    .find((node) => node && !hasCapability(node.Description.Engine.Labels, 'verified-copies'));
-  return (
-    older &&
-    `shoald on node ${nodeName(older)} can't verify the copy: upgrade it to Shoal 0.4.0 or newer (docs/upgrade.md)`
-  );
 }
 
 /**

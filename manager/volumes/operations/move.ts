@@ -5,7 +5,6 @@
 
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { within } from '../../../proto/runtime/runtime.ts';
 import { dataBytesOf } from '../../../proto/volumes/mirror-requests.ts';
@@ -13,7 +12,7 @@ import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import type { DirectoryDigest, TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
 import { sourceOf, volumesMovedWith } from '../../model/volumes/operations.ts';
 import { boundUsersOf } from '../../model/volumes/users.ts';
-import { refusalOfPlacement, refusalOfVerification } from './move-targets.ts';
+import { refusalOfPlacement } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
 import { replaceData, requireNoOtherContainer, type SourceNeeds } from './replace-data.ts';
 
@@ -61,8 +60,7 @@ function check(run: Run): void {
   const added = volumesMovedWith(view, volumes[0]!).find(({ Operation }) => Operation?.ID !== run.id);
   const refusal = added
     ? `a service now also mounts volume ${added.Spec.Name}, which is not part of this move: start the move again`
-    : (refusalOfVerification(view, volumes, operation.Target) ??
-      refusalOfPlacement(view, volumes, operation.Target));
+    : refusalOfPlacement(view, volumes, operation.Target);
   if (refusal) throw new ShoalError('failed-precondition', refusal);
 }
 
@@ -105,16 +103,10 @@ async function copyWhileRunning(
     const startedMs = clock.monotonicMs();
     const progress =
       passes === 1 ? { text: `copying ${Name}`, totalBytes } : { text: `copying the changes of ${Name}` };
-    await (canKeepHashes(run) ? copyAndHash : copy)(run, volume, staging, { isFinal: false, ...progress });
+    await copyAndHash(run, volume, staging, { isFinal: false, ...progress });
     if (clock.monotonicMs() - startedMs < longPassMs) break;
   }
   await requireNoOtherContainer(run, volume, run.operation.Source, 'writes to');
-}
-
-function canKeepHashes({ view, operation }: Run): boolean {
-  return [operation.Source, operation.Target].every((id) =>
-    hasCapability(view.get('node', id)?.Description.Engine.Labels ?? {}, 'kept-hashes'),
-  );
 }
 
 /** Both nodes hash during the pass, which mostly waits for the network, and then hash what is left. */
@@ -161,7 +153,7 @@ function hasher(run: Run, nodeId: NodeId, name: string) {
 async function copyRest(run: Run, volume: Volume, staging: string): Promise<void> {
   const { Name } = volume.Spec;
   await copy(run, volume, staging, { isFinal: true, text: `copying the rest of ${Name}` });
-  const repair = await differenceOf(run, volume, staging, canKeepHashes(run));
+  const repair = await differenceOf(run, volume, staging, true);
   if (!repair) return;
   // Run a repair pass. A normal pass skips files with unchanged size and time, and keeps hard links that the source no longer has.
   await copy(run, volume, staging, { isFinal: true, repair, text: `correcting the copy of ${Name}` });

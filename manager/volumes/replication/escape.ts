@@ -7,7 +7,7 @@ import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import type { Escape } from '../../../proto/objects/volume.ts';
-import { cantRecordPairs, hasFullDisk } from '../../model/full-disk.ts';
+import { hasFullDisk } from '../../model/full-disk.ts';
 import { endedByItself, failuresWith } from '../../model/services/failures.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { isRecent } from '../../model/stored-time.ts';
@@ -100,8 +100,7 @@ function isBlocked(view: View, volume: Volume, service: Service, tasks: readonly
 /** Unlike a failover, this needs the images of all services, because some of the services may still work. */
 function canHandOver(view: View, volume: Volume): boolean {
   const { Pair: pair, Operation: operation } = volume;
-  const primary = view.get('node', volume.NodeID);
-  if (pair?.State !== 'current' || operation || !primary || cantRecordPairs(primary)) return false;
+  if (pair?.State !== 'current' || operation) return false;
   const hasImage = (service: Service) => imageOn(view, pair.Secondary, service)?.IsPresent;
   return startedServices(view, volume).every(hasImage) && refusalOfFailover(view, volume) === undefined;
 }

@@ -292,7 +292,7 @@ function leaveRestoredCopy(scene: Scene): Update {
 
 /** Ticks miss a snapshot from the last seconds before the mirrors parted, so every boot is followed by a comparison of all blocks. */
 function verificationFor(pair: Pair, primary: MirrorStatus, secondary: MirrorStatus): Pair['Verification'] {
-  // The secondary runs the verification, which an agent of 0.6.0 can't.
+  // The secondary runs the verification, which an agent of the previous release can't.
   if (secondary.Tick === undefined) return undefined;
   if (pair.Verification === 'first' || !(hasBooted(pair, primary) || hasBooted(pair, secondary)))
     return pair.Verification;

@@ -17,7 +17,7 @@ import { growthLimitMs, growthWaitMs, handshakeMs, type PairFacts, reconnectMs }
 import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
 import { lacksEngine, mayDaemonReturn, mustLeaveEngine, silenceDeadlines } from './silent-hosts.ts';
 
-/** An agent of 0.5.0, or one that has never reached its engine, reports no mirrors while the engine is silent. It counts as down after this time. */
+/** An agent that has never reached its engine reports no mirrors while the engine is silent. It counts as down after this time. */
 const reportLimitMs = 10_000;
 /** A secondary that has not created its mirror after this time counts as unfit. */
 const creationMs = 30_000;

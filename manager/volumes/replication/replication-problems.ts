@@ -8,7 +8,6 @@ import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { formatSize } from '../../../proto/syntax/quantity.ts';
-import { featureVersionOf } from '../../model/feature-version.ts';
 import { startRemedy } from '../../model/named-nodes.ts';
 import { problemOf } from '../../model/problem.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
@@ -20,7 +19,6 @@ import {
   labelledCopies,
   refusalOfMirrors,
   replaceAfterMsOf,
-  replicationVersion,
   wantsTwoCopies,
 } from '../../model/volumes/pairs.ts';
 import { refusalOfConversion } from './conversion.ts';
@@ -94,11 +92,6 @@ function ofHeadroom(view: View, volume: Volume): Finding | undefined {
 function ofPlain(view: View, volume: Volume): Finding | undefined {
   const isLabelled = !isSlotPin(volume.Spec.Name) && labelledCopies(view, volume.Spec.Name)?.copies === 2;
   if (volume.Operation || !(isLabelled || wantsTwoCopies(view, volume))) return undefined;
-  if (featureVersionOf(view) < replicationVersion)
-    return {
-      cause: 'it is to have two copies, but has one',
-      advice: [{ Text: 'upgrade all managers to 0.4.0 or newer' }],
-    };
   const { Kind, Error: error } = volume.Outcome ?? {};
   const reason = refusalOfConversion(view, volume, 2) ?? (Kind === 'conversion' ? error : undefined);
   const again = {

@@ -7,7 +7,6 @@ import { entrySettings } from '../../../manager/model/routes/entry-candidates.ts
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
 import type { HostEntry } from '../../../proto/objects/host-checks.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { entryAddressLabel, parseEntryAddresses } from '../../../proto/routes/settings.ts';
 import { TestBed } from '../../manager/dispatcher/cluster.ts';
 import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.ts';
@@ -15,8 +14,8 @@ import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.
 const address = '192.0.2.10';
 const check = { heartbeatFile: '/run/heartbeat', rmProgram: '/usr/bin/rm' };
 
-function node(name: string, Addr: string, capabilities = 'entry-address'): ClusterNode {
-  const Labels = { 'shoal.engine.id': name, 'shoal.dataplane': 'vxlan', [capabilitiesLabel]: capabilities };
+function node(name: string, Addr: string): ClusterNode {
+  const Labels = { 'shoal.engine.id': name, 'shoal.dataplane': 'vxlan' };
   return {
     ...makeNode(name, { Description: { Hostname: name, Engine: { Labels } } }),
     Status: { State: 'ready', Addr },
@@ -28,7 +27,6 @@ function node(name: string, Addr: string, capabilities = 'entry-address'): Clust
 }
 
 const [a, b] = [node('a', '192.0.2.1'), node('b', '192.0.2.2')];
-const older = node('older', '192.0.2.3', 'routes');
 const remote = node('remote', '198.51.100.1');
 
 function settingsOf(nodes: readonly ClusterNode[], label = address) {
@@ -58,10 +56,10 @@ describe('entry addresses', () => {
     ['192.0.2.255', [a], /the broadcast address/],
     ['127.0.0.2', [a], /a, b, remote: no own address in a subnet/],
     ['2001:db8::1', [a], /a, b, remote: no own address in a subnet/],
-    [address, [older, remote], /a, b: not chosen .* shoal.routes=true NODE.*older: a release before/s],
+    [address, [remote], /a, b: not chosen .* shoal.routes=true NODE/s],
   ] as const) {
     it(`refuses ${wanted} with ${reason}`, () => {
-      assert.throws(() => requireUsableEntryAddress(wanted, [a, b, older, remote], servers), reason);
+      assert.throws(() => requireUsableEntryAddress(wanted, [a, b, remote], servers), reason);
     });
   }
 
@@ -72,7 +70,7 @@ describe('entry addresses', () => {
       Status: { ...b.Status, State: 'down' },
     };
     const excluded = { ...node('c', '192.0.2.4'), Spec: { ...a.Spec, Labels: { 'shoal.routes': 'false' } } };
-    const settings = settingsOf([a, lost, older, remote, excluded]);
+    const settings = settingsOf([a, lost, remote, excluded]);
     assert.deepEqual([...settings.keys()], [a.ID, b.ID]);
     assert.deepEqual(settings.get(b.ID), {
       addresses: [{ address, device: 'eth0', source: '192.0.2.2', peers: ['192.0.2.1'] }],

@@ -18,7 +18,6 @@ import type { ExecOrder } from '../../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Labels, Task } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { serviceSpec, succeeds, TwoStacks } from '../../manager/api/access/two-stacks.ts';
@@ -76,7 +75,7 @@ describe('service forward', function () {
     cluster = await TwoStacks.start();
     home = mkdtempSync(join(tmpdir(), 'shoal-forward-'));
     [sessions, cleanUps] = [[], []];
-    setEngineLabels({ [engineIdLabel]: 'engine', [capabilitiesLabel]: 'port-forwarding' });
+    setEngineLabels({ [engineIdLabel]: 'engine' });
     const { dispatched, commands } = cluster.host;
     dispatched.push = ({ nodeId, execId }: { nodeId: NodeId; execId: string }) => {
       const session = new PlayedSession();
@@ -290,7 +289,7 @@ describe('service forward', function () {
       assert.equal((await cluster.local.post('/tasks/shop_web.1/exec', body)).status, 400);
     const taken = portOf(await startServer(echo));
     assert.match(await refusal(`${taken}:80`), /another program uses.*"shoal service forward shop_web 0:80"/);
-    setEngineLabels({ [engineIdLabel]: 'engine', [capabilitiesLabel]: 'container-streams' });
+    setEngineLabels({ [engineIdLabel]: 'engine' });
     assert.match(await refusal('0:80'), /on node m1: that needs Shoal 0.5.0/);
     setEngineLabels({});
     assert.match(await refusal('0:80'), /on node m1: it is a stock Docker Engine/);

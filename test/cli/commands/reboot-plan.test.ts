@@ -23,7 +23,7 @@ import {
 type Over = Parameters<typeof makeNode>[1];
 
 const withLabels = (Labels: Record<string, string>) => ({ Description: { Engine: { Labels } } });
-const shoald = { 'shoal.engine.id': 'e', 'shoal.agent.abilities': 'reboot' };
+const shoald = { 'shoal.engine.id': 'e' };
 const worker = (id: string, over?: Over) =>
   overlay(makeNode(id, withLabels({ ...shoald, 'shoal.boot.id': id })), over);
 const manager = (
@@ -79,21 +79,9 @@ describe('the plan of a reboot', () => {
     ['a node that is down', [worker('w', { Status: { State: 'down' } }), a], /it is down/, true],
     ['a stock engine', [makeNode('w'), a], /Docker Engine/, true],
     [
-      'an older agent',
-      [makeNode('w', withLabels({ 'shoal.engine.id': 'e' })), a],
-      /it runs an older shoald/,
-      true,
-    ],
-    [
       'a daemon that systemd does not run',
       [makeNode('w', withLabels(shoald)), a],
       /not a systemd service/,
-      true,
-    ],
-    [
-      'a worker of an older manager',
-      [worker('w'), overlay(a, withLabels({ 'shoal.agent.abilities': '' }))],
-      /manager a runs an older/,
       true,
     ],
   ];

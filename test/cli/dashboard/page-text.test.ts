@@ -77,19 +77,10 @@ describe('dashboard: texts of the page', () => {
         { Summary: 'web', Changes: fieldChanges(before, after) },
       ];
       assert.deepEqual(
-        [false, true].map((shows) => changeLines({ What: '', Updates }, shows).join('\n')),
+        [false, true].map((shows) => changeLines({ Updates }, shows).join('\n')),
         [hidden, shown].map((text) => `db: created\nweb: ${text}`),
       );
     }
-  });
-
-  it('hides the rest of a Shoal 0.3.0 change record once a field may hold a password, unless values are requested', () => {
-    const What =
-      'Labels.shoal.cron: @daily → @hourly; ContainerSpec.Args: ["a"] → ["b"]; Mode.Replicas: 1 → 2';
-    assert.deepEqual(changeLines({ What }, false), [
-      'Labels.shoal.cron: @daily → @hourly; ContainerSpec.Args: (hidden)',
-    ]);
-    assert.deepEqual(changeLines({ What }, true), [What]);
   });
 
   it('formats the times in a reason in local time, with the date unless it is today', () => {

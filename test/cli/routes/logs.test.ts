@@ -1,7 +1,7 @@
 /** Tests `shoal route logs` and its handler, with nodes whose answers the test sets. */
 import assert from 'node:assert/strict';
 import type { NodeRouteLogQuery, RouteRequest } from '../../../proto/api/routes.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { runProgram } from '../clusters/daemon.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
 
@@ -20,7 +20,7 @@ describe('cli: route logs', function () {
   function connect(name: string, answer: (query: NodeRouteLogQuery) => object): NodeRouteLogQuery[] {
     cluster.node(name);
     const { ID, Description } = nodeNamed(name);
-    const Labels = { ...Description.Engine.Labels, [capabilitiesLabel]: 'routes,route-options' };
+    const Labels = { ...Description.Engine.Labels, ...shoaldLabels };
     const Engine = { ...Description.Engine, Labels };
     cluster.node(name, { RouteServer: serving, Description: { ...Description, Engine } });
     const queries: NodeRouteLogQuery[] = [];

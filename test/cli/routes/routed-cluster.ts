@@ -5,7 +5,6 @@ import { asId, type CertificateId, type NodeId } from '../../../proto/objects/id
 import type { RouteServerStatus } from '../../../proto/objects/node.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Labels } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { acmeAgreedLabel, acmeDirectoryLabel } from '../../../proto/routes/settings.ts';
 import { serviceSpec, succeeds, TwoStacks } from '../../manager/api/access/two-stacks.ts';
 import { testNode } from '../../manager/api/host.ts';
@@ -57,7 +56,7 @@ export class RoutedCluster {
   /** Creates a node that can serve routes, or changes it. */
   node(name: string, fields: Partial<ClusterNode> = {}): void {
     const node = testNode(asId<NodeId>(name.padEnd(25, '0')), name, 'worker');
-    const Labels = { [engineIdLabel]: name, [dataPlaneLabel]: 'vxlan', [capabilitiesLabel]: 'routes' };
+    const Labels = { [engineIdLabel]: name, [dataPlaneLabel]: 'vxlan' };
     const Description = { ...node.Description, Engine: { ...node.Description.Engine, Labels } };
     const stored = this.host.store.get('node', node.ID);
     const object = { ...(stored ?? { ...node, Description }), ...fields };

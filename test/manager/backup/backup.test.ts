@@ -7,8 +7,8 @@ import { planRestore } from '../../../manager/backup/restore.ts';
 import { verifyBackup } from '../../../manager/backup-verification.ts';
 import { bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
 import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
+import { upgradeStep } from '../../../manager/migrations/upgrade-step.ts';
 import type { Change } from '../../../manager/model/change.ts';
-import { raiseFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { kinds } from '../../../manager/model/tables.ts';
 import { newVolume } from '../../../manager/model/volumes/records.ts';
@@ -227,7 +227,7 @@ describe('backup: restore', function () {
     const empty = await makeBackup();
     const store = new Store();
     store.restore(38, empty.state);
-    for (const index of [39, 40]) store.applyEntry(index, { now, changes: raiseFeatureVersion(store, []) });
+    for (const index of [39, 40]) store.applyEntry(index, { now, changes: upgradeStep(store, []) });
     const changes = [plain, paired].map((object): Change => ({ op: 'create', kind: 'volume', object }));
     store.applyEntry(41, { now, changes });
     const backup = { ...empty, state: store.snapshot() };
@@ -282,7 +282,7 @@ describe('backup: restore', function () {
     const plain = await makeBackup();
     const store = new Store();
     store.restore(39, plain.state);
-    store.applyEntry(40, { now, changes: raiseFeatureVersion(store, []) });
+    store.applyEntry(40, { now, changes: upgradeStep(store, []) });
     store.applyEntry(41, { now, changes: [{ op: 'create', kind: 'webhook', object }] });
     const backup = await openBackup(await seal({ ...plain, state: store.snapshot() }), key);
     const found = await verifyBackup(backup, context);
@@ -297,7 +297,7 @@ describe('backup: restore', function () {
     const plain = await makeBackup();
     const store = new Store();
     store.restore(39, plain.state);
-    store.applyEntry(40, { now, changes: raiseFeatureVersion(store, []) });
+    store.applyEntry(40, { now, changes: upgradeStep(store, []) });
     const changes: Change[] = [
       { op: 'create', kind: 'certificate', object: testCertificate },
       { op: 'create', kind: 'acmeAccount', object: testAccount },

@@ -108,9 +108,6 @@ function settingTests(): void {
       [{ ...hook, wait: '2h' }, /at most 1h/],
     ];
     for (const [settings, message] of rows) assert.match((await update(settings)).text, message);
-    const id = cluster.host.store.cluster()!.ID;
-    cluster.host.apply([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 3 } }]);
-    assert.match((await update(hook)).text, /a DNS hook needs Shoal 0.5.0/);
   });
 
   it('keep the secret and the image until the hook is removed and has removed its records', async () => {

@@ -8,7 +8,6 @@ import {
 } from '../../../manager/certificates/certificates.ts';
 import { nameResolver } from '../../../manager/certificates/name-resolver.ts';
 import { type Change, decodeEntry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
-import { raiseFeatureVersion } from '../../../manager/model/feature-version.ts';
 import type { HostCertificate } from '../../../manager/model/kinds/certificates.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
@@ -58,7 +57,7 @@ export class OrderingCluster {
   constructor(pebble: Pebble) {
     this.#pebble = pebble;
     this.apply({ op: 'create', kind: 'cluster', object: makeCluster() });
-    this.apply({ op: 'create', kind: 'node', object: node }, ...raiseFeatureVersion(this.store, []));
+    this.apply({ op: 'create', kind: 'node', object: node });
     pebble.answer = (token) => this.answer(token);
   }
 

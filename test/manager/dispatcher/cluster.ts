@@ -1,5 +1,6 @@
 /** Provides a store with a few objects, and a dispatcher's dependencies, for the dispatcher and log tests. */
 import { type Change, newMeta, type Propose } from '../../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type {
@@ -25,6 +26,7 @@ export const emptyDescription: ClusterNode['Description'] = {
 
 export function makeCluster(): Cluster {
   return {
+    FeatureVersion: latestFeatureVersion,
     ...newMeta(asId('cluster')),
     Spec: {
       Name: 'default',

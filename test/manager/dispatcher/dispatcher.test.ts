@@ -6,9 +6,10 @@ import type { AssignmentsMessage__Output } from '../../../proto/generated/docker
 import type { SessionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output } from '../../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
-import { engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
+import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { previousShoaldLabels, shoaldLabels } from '../../shoald-labels.ts';
 import { settle } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeCluster, makeNode, makeRevision, makeTask, TestBed, TestSink } from './cluster.ts';
@@ -142,6 +143,19 @@ describe('dispatcher', () => {
       await assert.rejects(bed.register({ ...agent, role: 'manager' }), /worker token/);
     });
 
+    it('is refused for a daemon that is older than the previous release', async () => {
+      const register = (labels: Record<string, string>) =>
+        bed.register(agent, {
+          description: { hostname: 'alpha', engine: { engine_version: '', labels, plugins: [] } },
+        });
+      await assert.rejects(register({ ...shoaldLabels, 'shoal.version': '0.5.0' }), {
+        code: 'failed-precondition',
+        message: /this node runs Shoal 0\.5\.0, which is too old for managers with .*: upgrade it/,
+      });
+      await register(previousShoaldLabels);
+      assert.equal(bed.node('node1').Status.State, 'ready');
+    });
+
     it('has no effect when its log entry is not committed', async () => {
       bed.refusal = new ShoalError('no-quorum', 'no quorum');
       await assert.rejects(bed.register(), (error) => isShoalError(error, 'no-quorum'));
@@ -262,7 +276,7 @@ describe('dispatcher', () => {
     });
 
     it('a new leader gives known nodes time to connect', async () => {
-      const engine = { engine_version: '', labels: { [engineIdLabel]: 'E1' }, plugins: [] };
+      const engine = { engine_version: '', labels: shoaldLabels, plugins: [] };
       await bed.register(agent, { description: { hostname: 'alpha', engine } });
       bed.dispatcher.stop();
       bed.dispatcher.start();

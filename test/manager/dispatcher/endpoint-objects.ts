@@ -4,11 +4,12 @@ import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Network, Service, Task } from '../../../proto/objects/objects.ts';
 import { vxlanIdListOption } from '../../../proto/objects/objects.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { emptyDescription, makeNode, makeRevision, makeService, makeTask, type TestBed } from './cluster.ts';
 
 export const networkId = 'net1';
 /** Labels of a node with a data plane. */
-export const overlayLabels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: 'vxlan' };
+export const overlayLabels = { ...shoaldLabels, [engineIdLabel]: 'engine', [dataPlaneLabel]: 'vxlan' };
 /** Returns a node with a data plane. On the overlay network, n1 has the address 10.1.0.251 and n2 has 10.1.0.252. */
 export function overlayNode(number: number, fields: Partial<ClusterNode> = {}): ClusterNode {
   const id = `n${number}`;

@@ -77,14 +77,6 @@ describe('maintenance on the leader', () => {
     assert.equal(await bed.clock.runFor(pruning, 20_000), 3);
   });
 
-  it('refuses a dry run for a 0.2.0 agent, because that agent would remove more than a current agent', async () => {
-    const { nodes, maintenance } = await clusterOf(1);
-    await assert.rejects(
-      maintenance.planCleanup(nodes[0]!.ID, { after_ms: 1 }),
-      /older shoald.*with volumes.*upgrade it/,
-    );
-  });
-
   it('reports nodes that don’t answer, without counting their ports as blocked', async () => {
     const { bed, nodes, maintenance } = await clusterOf(3);
     const answering = maintenance.watch(nodes[0]!.ID, {

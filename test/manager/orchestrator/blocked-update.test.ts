@@ -51,7 +51,7 @@ describe('update: a new task is blocked because the old task in its slot holds t
     );
   });
 
-  it('the task no longer counts as blocked when a 0.2.0 leader copies the blocked mark into a later status', () => {
+  it('the task no longer counts as blocked when a later status still has the blocked mark', () => {
     const world = blocked({ Order: 'start-first' }).pass(1);
     const { ID: id, Status } = world.active('s').find((task) => world.image(task) === 'web:2')!;
     const later = { ...Status, Timestamp: new Date(world.now).toISOString(), Err: 'no suitable node' };

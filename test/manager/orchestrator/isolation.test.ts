@@ -4,7 +4,7 @@ import { explainTask } from '../../../manager/model/task-reason.ts';
 import { whatIf } from '../../../manager/what-if/what-if.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Mount } from '../../../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { previousShoaldLabels, shoaldLabels } from '../../shoald-labels.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeNode, makeSpec, overlay } from './world/objects.ts';
@@ -31,8 +31,8 @@ const dayMs = 86_400_000;
 
 /** Has the worker `w`, which gets the first task, and the managers m1 to mN. */
 class SharedWorld extends World {
-  constructor(managers = 3, capabilities: readonly string[] = agentCapabilities) {
-    const Description = { Engine: { Labels: { [capabilitiesLabel]: capabilities.join() } } };
+  constructor(managers = 3, Labels: Record<string, string> = shoaldLabels) {
+    const Description = { Engine: { Labels } };
     const ManagerStatus = { Reachability: 'reachable', Addr: '10.0.0.1:2377' } as const;
     const others = Array.from({ length: managers }, (_, at) =>
       makeNode(`m${at + 1}`, { Description, ManagerStatus }),
@@ -144,7 +144,11 @@ describe('tasks that must never run twice by default', () => {
 
   for (const [what, create, reason] of [
     ['with only one manager', () => new SharedWorld(1).deploy(), /only one manager/],
-    ['on a node that can’t stop it', () => new SharedWorld(3, []).deploy(), /could not be told/],
+    [
+      'on a node that can’t stop it',
+      () => new SharedWorld(3, previousShoaldLabels).deploy(),
+      /could not be told/,
+    ],
     [
       'that has not confirmed a later limit',
       () => new SharedWorld().add().run().mark().run(),

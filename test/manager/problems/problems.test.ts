@@ -343,8 +343,6 @@ describe('the list of problems', () => {
       Config: {},
       Layers: [],
     };
-    const { ID: id } = scene.world.store.list('cluster')[0]!;
-    scene.world.apply([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 2 } }]);
     scene.world.apply([{ op: 'create', kind: 'image', object: copy as never }]);
     scene.world.run().updateService('web', withImage('web:2')).settle().schedule();
     for (const _try of [1, 2]) {

@@ -15,10 +15,11 @@ import { formatTunnelConfig, planTunnels } from '../../../agent/network/overlay/
 import type { Change } from '../../../manager/model/change.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { encryptionLabel } from '../../../proto/objects/node-labels.ts';
+import { daemonVersionLabel, encryptionLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import type { RpcChannel } from '../../../proto/rpc/grpc.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { overlayLabels } from '../dispatcher/endpoint-objects.ts';
@@ -36,6 +37,7 @@ const labels = {
   ...overlayLabels,
   [encryptionLabel]: 'wireguard',
   [capabilitiesLabel]: agentCapabilities.join(','),
+  [daemonVersionLabel]: packageVersion(),
 };
 
 /** The parts of an agent that keep its node ready. */

@@ -1,15 +1,11 @@
 /** Tests the limits on routes, the warnings about routes, and who may have a wildcard or replace a route's secret. */
 import assert from 'node:assert/strict';
 import { routeMistakes } from '../../../manager/model/routes/route-mistakes.ts';
-import { hostsWithheldFrom } from '../../../manager/model/routes/route-servers.ts';
-import { asId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
-import { routesOf } from '../../../proto/routes/route.ts';
 import { routeLimits } from '../../../proto/routes/route-limits.ts';
 import { speedLimit } from '../../speed.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
-import { type Answer, type TestApi, testNode } from '../api/host.ts';
+import type { Answer, TestApi } from '../api/host.ts';
 import { allowed, largestRoutes, usersOf } from './largest-routes.ts';
 import { certificateFor } from './test-certificates.ts';
 
@@ -168,20 +164,6 @@ describe('api: limits and rights of routes', function () {
     await succeeds(create(routed('blog_site', '*.eu.shop.example.com=80')));
     for (const route of ['*.eu.shop.example.com=80', '*.eu.shop.example.com/login=80'])
       await refused(update(routed('shop_api', route), user), /outside of the user’s stacks/);
-  });
-
-  it('keeps wildcard and sticky routes from managers and nodes of 0.4.0', async () => {
-    const { store } = cluster.host;
-    await succeeds(create(routed('blog_chat', 'a.test/chat=80 sticky allow=::1')));
-    const node = testNode(asId('edge'), 'edge', 'worker');
-    const routes = routesOf({ 'shoal.route': 'a.test=80,b.test=80 allow=::1,*.c.test=80' });
-    node.Description.Engine.Labels = { [capabilitiesLabel]: 'routes,route-options' };
-    assert.deepEqual(hostsWithheldFrom(store, node, routes).sort(), ['*.c.test', 'a.test']);
-    cluster.host.apply([
-      { op: 'update', kind: 'cluster', object: { ...store.cluster()!, FeatureVersion: 3 } },
-    ]);
-    for (const route of ['*.b.test=80', 'b.test=80 sticky'])
-      await refused(create(routed('blog_site', route)), /needs Shoal 0\.5\.0 or newer on all managers/);
   });
 
   it('the plan of a deploy shows a new service’s routes and the warnings about them', async () => {

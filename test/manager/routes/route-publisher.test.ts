@@ -13,7 +13,6 @@ import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdat
 import { asId, type CertificateId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { TestHost, testNode } from '../api/host.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
@@ -52,7 +51,6 @@ class Bed {
       node.Description.Engine.Labels = {
         [engineIdLabel]: name,
         [dataPlaneLabel]: 'vxlan',
-        [capabilitiesLabel]: 'routes',
       };
       this.host.apply([{ op: 'create', kind: 'node', object: node }]);
     }

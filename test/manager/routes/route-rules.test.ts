@@ -8,7 +8,6 @@ import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { type Answer, type TestApi, testNode, testTask } from '../api/host.ts';
 import { certificateFor, type PemFiles } from './test-certificates.ts';
@@ -64,7 +63,6 @@ describe('api: routes of services', () => {
     node.Description.Engine.Labels = {
       [engineIdLabel]: 'e',
       [dataPlaneLabel]: 'vxlan',
-      [capabilitiesLabel]: 'routes',
     };
     cluster.host.apply([{ op: 'create', kind: 'node', object: node }]);
     return node;
@@ -105,14 +103,6 @@ describe('api: routes of services', () => {
   ] as const) {
     it(`refuses ${what}`, () => refused(create(spec), message));
   }
-
-  it('refuses routes while a manager that runs Shoal 0.2.0 may become the leader', async () => {
-    const { store } = cluster.host;
-    cluster.host.apply([
-      { op: 'update', kind: 'cluster', object: { ...store.cluster()!, FeatureVersion: 1 } },
-    ]);
-    await refused(create(web), /until all managers run Shoal 0\.3\.0/);
-  });
 
   it('warns when no node can serve routes, and when the route label is set on the containers instead of the service', async () => {
     assert.deepEqual((await create(web)).json.Warnings, [
@@ -269,18 +259,6 @@ describe('api: routes of services', () => {
     await succeeds(api.delete('/stacks/blog'));
   });
 
-  it('refuses options and redirects while a manager that runs Shoal 0.3.0 may become the leader', async () => {
-    cluster.host.apply([
-      { op: 'update', kind: 'cluster', object: { ...cluster.host.store.cluster()!, FeatureVersion: 2 } },
-    ]);
-    for (const target of ['80 allow=::1', 'https://b.example.com'])
-      await refused(
-        create(routed('web', `a.example.com=${target}`)),
-        /needs Shoal 0\.4\.0 or newer on all managers/,
-      );
-    await succeeds(create(web));
-  });
-
   it('lists the routes that an update changes, however they are separated', () => {
     const [before, after] = ['a.test=80,b.test=80 allow=::1', 'a.test=80\nb.test=80\n'].map((route) => ({
       Labels: { 'shoal.route': route },
@@ -292,15 +270,6 @@ describe('api: routes of services', () => {
 
   it('accepts a redirect to a longer path that has its own route', () =>
     succeeds(create(routed('web', 'a.test=https://a.test/app,a.test/app=80'))));
-
-  it('names the nodes of 0.3.0 that don’t serve a host with options', async () => {
-    addServer();
-    const { Warnings } = (await create(routed('web', 'a.example.com/admin=80 allow=::1'))).json;
-    assert.match(Warnings[0], /node edge doesn't serve a\.example\.com until it is upgraded/);
-    const { Routes, Nodes } = (await succeeds(api.get('/swarm/routes'))).json;
-    assert.equal(Routes[0].Target, '80 allow=::1/128');
-    assert.match(JSON.stringify(Nodes), /it doesn't serve a\.example\.com/);
-  });
 
   it('accepts only usable passwords, protects their secret, and needs a grant for that of another stack', async () => {
     const locked = routed('shop_api', 'a.example.com=80 passwords=users', { stack: 'shop' });

@@ -5,11 +5,10 @@ import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
 import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { type NodeOver, newId, now, World } from './world.ts';
 
-function agent(EngineVersion: string, plane: string, capabilities = 'port-addresses'): NodeOver {
-  const Labels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: plane, [capabilitiesLabel]: capabilities };
+function agent(EngineVersion: string, plane: string): NodeOver {
+  const Labels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: plane };
   return { Description: { Engine: { EngineVersion, Labels } } };
 }
 
@@ -25,7 +24,6 @@ const withRules: NodeOver = {
 describe('scheduler: a task whose host-mode port is bound to one address', () => {
   const rows: [what: string, node: NodeOver, address: string, obstacle?: RegExp][] = [
     ['a stock engine', {}, '127.0.0.1', /only on 127\.0\.0\.1, and 1 node has Docker's own agent/],
-    ['an agent of 0.2.0', agent('28.5.2', 'vxlan', 'privileges'), '127.0.0.1', /an older shoald/],
     ['an old engine without our rules', agent('26.1.5', 'proxy'), '127.0.0.1', /older than 28/],
     ['an old engine with our rules', withRules, '127.0.0.1'],
     ['a new engine without our rules', agent('28.5.2', 'proxy'), '127.0.0.1'],

@@ -3,7 +3,6 @@ import fc from 'fast-check';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { isolationLabel } from '../../../proto/options/isolation.ts';
 import { newId, now, World } from './world.ts';
 
@@ -43,24 +42,20 @@ describe('scheduler: few tasks on many nodes', () => {
   });
 
   it('places stop-on-isolation tasks only on nodes whose agents support that option', () => {
-    const older = { Description: { Engine: { Labels: { [engineIdLabel]: 'e0' } } } };
-    const Labels = { [engineIdLabel]: 'e1', [capabilitiesLabel]: 'stop-on-isolation' };
-    const world = new World().node('stock').node('older', older);
+    const Labels = { [engineIdLabel]: 'e1' };
+    const world = new World().node('stock');
     world.node('ours', { Description: { Engine: { Labels } } });
     world.service('web', { Labels: { [isolationLabel]: 'true' } }).waiting('web', 2);
 
     run(world);
     assert.deepEqual([world.task('web.1').NodeID, world.task('web.2').NodeID], ['ours', 'ours']);
-    const none = new World()
-      .node('stock')
-      .node('older', older)
-      .service('web', { Labels: { [isolationLabel]: 'true' } });
+    const none = new World().node('stock').service('web', { Labels: { [isolationLabel]: 'true' } });
     none.waiting('web');
     run(none);
     const rule = 'only nodes that run shoald stop a task when they are isolated';
     assert.equal(
       none.task('web.1').Status.Err,
-      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 1 node has an older shoald without this feature: upgrade shoald there)`,
+      `no suitable node (${rule}, and 1 node has Docker's own agent)`,
     );
   });
 });

@@ -9,7 +9,6 @@ import {
   engineIdLabel,
 } from '../../../proto/objects/node-labels.ts';
 import type { NodeProblem } from '../../../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { makeCluster } from '../orchestrator/world/objects.ts';
 import { type NodeOver, newId, now, type SpecOver, World } from './world.ts';
 
@@ -28,7 +27,7 @@ function ours(id: string, labels: Record<string, string> = {}): NodeOver {
 }
 
 function vxlan(id: string, labels: Record<string, string> = {}): NodeOver {
-  return ours(id, { [dataPlaneLabel]: 'vxlan', [capabilitiesLabel]: agentCapabilities.join(','), ...labels });
+  return ours(id, { [dataPlaneLabel]: 'vxlan', ...labels });
 }
 
 function on(...networks: string[]): SpecOver {
@@ -181,8 +180,7 @@ describe('scheduler: data planes', () => {
   });
 
   it('tasks with the PROXY protocol need an agent that supports it', () => {
-    const older = { [dataPlaneLabel]: 'vxlan' };
-    const world = new World().node('d1', stock).node('o1', ours('o1', older)).node('o2', ours('o2', older));
+    const world = new World().node('d1', stock);
     world.network('ingress', 'overlay', { Ingress: true });
     const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 8080 }] };
     world.service('web', { EndpointSpec, Labels: { 'shoal.ingress': 'proxy-protocol' } });
@@ -192,7 +190,7 @@ describe('scheduler: data planes', () => {
       'port 8080 is published in ingress mode with a PROXY protocol header (label shoal.ingress=proxy-protocol)';
     assert.equal(
       world.task('web.1').Status.Err,
-      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 2 nodes have an older shoald without this feature: upgrade shoald there)`,
+      `no suitable node (${rule}, and 1 node has Docker's own agent)`,
     );
     world.node('v1', vxlan('v1'));
     run(world);
@@ -257,7 +255,6 @@ describe('scheduler: data planes', () => {
     const world = new World()
       .node('d1', stock)
       .node('v1', vxlan('v1'))
-      .node('v2', vxlan('v2', { [encryptionLabel]: 'wireguard', [capabilitiesLabel]: '' }))
       .network('app', 'overlay')
       .service('web', on('app'));
     const object = makeCluster({ Spec: { Labels: { 'shoal.encrypt': 'true' } } });

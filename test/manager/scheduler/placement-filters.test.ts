@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
@@ -47,7 +47,7 @@ describe('scheduler: requirements for engines', () => {
       reason(world, { TaskTemplate: { ContainerSpec: { Image } } }) ?? '',
       /an image that the cluster keeps requires a node that runs shoald/,
     );
-    world.node('b', { Description: { Engine: { Labels: { [capabilitiesLabel]: 'images' } } } });
+    world.node('b', { Description: { Engine: { Labels: { ...shoaldLabels } } } });
     run(world);
     assert.equal(world.task('web.1').NodeID, 'b');
   });
@@ -72,13 +72,12 @@ describe('scheduler: requirements for engines', () => {
 });
 
 describe('scheduler: shared GPUs, CDI devices and runtimes', () => {
-  const Labels = { 'shoal.engine.id': 'e', [capabilitiesLabel]: 'privileges,device-requests' };
+  const Labels = { 'shoal.engine.id': 'e' };
   const having = (Type: string, Name: string) => ({ Engine: { Labels, Plugins: [{ Type, Name }] } });
   const Resources = { GenericResources: [{ NamedResourceSpec: { Kind: 'NVIDIA-GPU', Value: 'u1' } }] };
   const descriptions = {
     cdi: having('Device', 'nvidia.com/gpu=0'),
     declared: { Engine: { Labels }, Resources },
-    older: { Engine: { Labels: { ...Labels, [capabilitiesLabel]: 'privileges' } }, Resources },
     other: having('Device', 'example.com/gpu=0'),
     plain: { Engine: { Labels } },
     runtime: having('Runtime', 'nvidia'),
@@ -113,7 +112,6 @@ describe('scheduler: shared GPUs, CDI devices and runtimes', () => {
       new World().node(name, { Description: descriptions[name] });
     for (const [Labels, , advice] of rows) {
       assert.match(reason(only('plain'), { Labels }) ?? '', advice);
-      assert.match(reason(only('older'), { Labels }) ?? '', /upgrade shoald there/);
     }
     const Reservations = { GenericResources: [{ DiscreteResourceSpec: { Kind: 'gpu', Value: 1 } }] };
     assert.match(

@@ -11,7 +11,6 @@ import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
 import { unsavedData } from '../../../manager/model/volumes/unsaved-data.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { directoryName, hostPathLabel, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { NodeReport } from '../../../proto/volumes/host-paths.ts';
 import { waitFor } from '../../agent/wait.ts';
@@ -36,13 +35,10 @@ function inPlace(Source: string, device: string, file?: string): Mount {
   return mount(Source, { VolumeOptions: { Labels, DriverConfig, ...(file && { Subpath: file }) } });
 }
 
-function worldWith(mounts: Mount[], labels: object = sticky, featureVersion = 3): VolumeWorld {
-  const world = new VolumeWorld(featureVersion);
-  for (const node of ['n1', 'n2'])
-    world.setNode(node, {
-      Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes,host-directories' } } },
-    });
-  return world.add('app', mounts, { Labels: { ...ofProject, ...labels }, TaskTemplate: on('n1') }).run();
+function worldWith(mounts: Mount[], labels: object = sticky): VolumeWorld {
+  return new VolumeWorld()
+    .add('app', mounts, { Labels: { ...ofProject, ...labels }, TaskTemplate: on('n1') })
+    .run();
 }
 
 const found = (world: VolumeWorld, Name = name) => world.has('n1', { Name, Path }).run();
@@ -51,26 +47,26 @@ const stays = (world: VolumeWorld, volume: string) =>
 
 describe('host directories that a Compose project mounts in place', () => {
   for (const [form, given] of Object.entries({ absolute: bind(Path), relative: inPlace(name, Path) }))
-    it(`a running service's ${form} path is recorded without a restart, once all managers support directories`, () => {
-      const world = found(worldWith([given], sticky, 2));
+    it(`a running service's ${form} path is recorded without a restart`, () => {
+      const world = worldWith([given], sticky).run();
       const [task] = world.running('app');
       assert.equal(world.volume(name), undefined);
-      world.setFeatureVersion(3).run();
+      found(world).run();
       assert.deepEqual([world.volume(name)?.Path, world.volume(name)?.NodeID], [Path, 'n1']);
       assert.deepEqual(world.running('app'), [task]);
     });
 
   it('recording a directory removes the service’s node pin, but a service whose path is not reported stays pinned', () => {
-    const world = worldWith([bind(Path)], sticky, 2);
+    const world = worldWith([bind(Path)], sticky);
     world.add('cron', [bind('/srv/app.db')], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') });
     const names = () =>
       world.store
         .list('volume')
         .map(({ Spec }) => Spec.Name)
         .sort();
-    found(world.run());
+    world.run();
     assert.deepEqual(names(), ['slot:app.1', 'slot:cron.1']);
-    world.setFeatureVersion(3).run().force('app').run();
+    found(world).run().force('app').run();
     assert.deepEqual([names(), world.nodes('app')], [[name, 'slot:cron.1'], ['n1']]);
   });
 
@@ -95,7 +91,7 @@ describe('host directories that a Compose project mounts in place', () => {
 
   it('no directory is recorded for bind mounts of services outside a project, or of services with sticky=false', () => {
     assert.equal(found(worldWith([bind(Path)], { 'shoal.volume.sticky': 'false' })).volume(name), undefined);
-    const world = new VolumeWorld(3).add('app', [bind(Path)], {
+    const world = new VolumeWorld().add('app', [bind(Path)], {
       Labels: labelsOf('shop'),
       TaskTemplate: on('n1'),
     });
@@ -176,14 +172,10 @@ describe('host directories that a Compose project mounts in place', () => {
       );
     });
 
-    it('a directory is reported when a manager or node is too old to back it up', () => {
-      assert.match(
-        unsaved(worldWith([bind(Path)], daily, 2)).join(),
-        /a manager runs a release before 0.4.0/,
-      );
+    it('a directory is reported when its node is a stock engine', () => {
       const world = worldWith([bind(Path)], daily);
-      world.setNode('n1', { Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } } });
-      assert.match(unsaved(world).join(), /on node n1, which runs a stock engine or a shoald before 0.4.0/);
+      world.setNode('n1', { Description: {} });
+      assert.match(unsaved(world).join(), /on node n1, which is a stock engine/);
     });
   });
 

@@ -163,12 +163,11 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
     });
 
-    it('keeps its task on the same node until all managers are upgraded, and is then recorded without a restart', () => {
-      world = new VolumeWorld(1);
-      database().force('db').runFor(10_000).has('n2', { Name: 'data' });
+    it('is recorded without a restart if its task already runs', () => {
+      database().runFor(10_000).has('n2', { Name: 'data' });
       const running = world.running('db');
-      assert.deepEqual([world.nodes('db'), world.volume('data')], [['n1'], undefined]);
-      world.setFeatureVersion(2).run();
+      world.apply([{ op: 'remove', kind: 'volume', id: world.volume('data')!.ID }]);
+      world.run();
       assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
     });
 
@@ -206,11 +205,6 @@ describe('manager/volumes/ownership', () => {
         .has('n2', { Name: 'twice' });
       world.has('n1', ...copies, { Name: 'nfs', IsExternal: true }, { Name: 'new', Marker: unused });
       assert.deepEqual(world.removeNode('n1').store.list('volume'), []);
-    });
-
-    it('does not block the removal of its node while some managers are not upgraded yet', () => {
-      world = new VolumeWorld(1).has('n1', { Name: 'data' }).removeNode('n1');
-      assert.equal(world.store.list('node').length, 2);
     });
 
     for (const [what, before] of [

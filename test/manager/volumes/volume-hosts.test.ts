@@ -16,12 +16,13 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { maxReportedVolumes } from '../../../proto/volumes/messages.ts';
 import { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { emptyDescription, makeCluster, makeNode, TestBed, TestSink } from '../dispatcher/cluster.ts';
 
 const nodeId = asId<NodeId>('n1');
 const ID = asId<VolumeId>('v1');
-const Engine = { ...emptyDescription.Engine, Labels: { 'shoal.agent.abilities': 'volumes' } };
+const Engine = { ...emptyDescription.Engine, Labels: shoaldLabels };
 const ready = {
   Description: { ...emptyDescription, Hostname: 'h1', Engine },
   Status: { State: 'ready', Addr: '' },
@@ -32,7 +33,7 @@ const noMirrors = { onChange() {}, has: () => false, list: () => [] } as unknown
 async function linked(handlers: Partial<VolumeHandlers> = {}, mirrors?: Mirrors) {
   const bed = new TestBed();
   const { clock, store } = bed;
-  bed.commit({ op: 'create', kind: 'cluster', object: { ...makeCluster(), FeatureVersion: 2 } });
+  bed.commit({ op: 'create', kind: 'cluster', object: makeCluster() });
   bed.commit({ op: 'create', kind: 'node', object: makeNode(nodeId, ready) });
   const hosts = new VolumeHosts({ store, propose: bed.propose, clock, log: silentLog });
   store.onCommit((commit) => hosts.onCommit(commit));
@@ -81,7 +82,7 @@ describe('volumes of nodes: storing inventories', () => {
       return bed.node(nodeId).FreeBytes;
     };
     assert.equal(await storedAfter(10e9, connect), undefined);
-    const Labels = { 'shoal.agent.abilities': 'volumes,mirrors,drbd' };
+    const Labels = { ...shoaldLabels, 'shoal.agent.abilities': 'drbd' };
     const Description = { ...ready.Description, Engine: { ...Engine, Labels } };
     bed.commit({ op: 'merge', kind: 'node', id: nodeId, fields: { Description } });
     assert.equal(await storedAfter(10e9, connect), 10e9);
@@ -106,7 +107,6 @@ describe('volumes of nodes: storing inventories', () => {
 
   it('after any volume was removed, stores even an empty first inventory of a node, because the scheduler waits for it', async () => {
     const { bed, clock, connect, reported } = await linked();
-    bed.commit({ op: 'merge', kind: 'cluster', id: bed.store.cluster()!.ID, fields: { FeatureVersion: 3 } });
     bed.commit({
       op: 'create',
       kind: 'removedVolume',
@@ -275,13 +275,13 @@ describe('volumes of nodes: requests', () => {
     });
   });
 
-  it('a request waits briefly for the node’s stream, and fails when the node is too old or not connected', async () => {
+  it('a request waits briefly for the node’s stream, and fails when the node is a stock engine or not connected', async () => {
     const { bed, clock, hosts, stream, connect, until } = await linked();
     const measure = (id = nodeId) => until(hosts.request(id, 'measure', { names: ['missing'] }));
     bed.commit({ op: 'create', kind: 'node', object: makeNode('old') });
     await assert.rejects(measure(asId('old')), {
       code: 'not-supported',
-      message: /stock engine or an older shoald/,
+      message: /is a stock engine/,
     });
     await assert.rejects(until(hosts.request(nodeId, 'later' as 'measure', { names: [] })), {
       code: 'not-supported',

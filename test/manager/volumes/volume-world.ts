@@ -2,7 +2,6 @@
 
 import { removal } from '../../../manager/api/docker/nodes.ts';
 import type { Change } from '../../../manager/model/change.ts';
-import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { newVolume, nextGeneration } from '../../../manager/model/volumes/records.ts';
 import { recoveryChanges } from '../../../manager/model/volumes/recovery.ts';
@@ -10,7 +9,7 @@ import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import type { NewId, NodeId, VolumeId } from '../../../proto/objects/ids.ts';
 import type { Mount, ServiceSpec, Task, Volume, VolumeCopy } from '../../../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -21,15 +20,9 @@ export function mount(Source: string, over: Partial<Mount> = {}): Mount {
 export class VolumeWorld extends World {
   #busy = 0;
 
-  constructor(featureVersion = latestFeatureVersion) {
-    const Description = { Engine: { Labels: { [capabilitiesLabel]: agentCapabilities.join(',') } } };
+  constructor() {
+    const Description = { Engine: { Labels: { ...shoaldLabels } } };
     super(['n1', 'n2', 'n3'].map((id) => makeNode(id, { Description })));
-    this.setFeatureVersion(featureVersion);
-  }
-
-  setFeatureVersion(FeatureVersion: number): this {
-    this.apply([{ op: 'update', kind: 'cluster', object: { ...this.store.cluster()!, FeatureVersion } }]);
-    return this;
   }
 
   /** Returns the changes that the scheduler would propose at this point. */

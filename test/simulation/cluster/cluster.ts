@@ -5,7 +5,6 @@
 
 import { type Manager, newRaftId } from '../../../manager/manager.ts';
 import { type Change, newMeta } from '../../../manager/model/change.ts';
-import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import type { Member, RaftStart } from '../../../manager/raft/raft-node.ts';
 import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Config } from '../../../proto/objects/objects.ts';
@@ -111,7 +110,6 @@ export class SimulatedCluster implements ClusterView {
       hostAnswers: scope.sharedStorage && ((from, host) => this.#hostAnswers(from, host)),
       isMeasured: scope.isVaried,
       hasVolumes: scope.hasVolumes || hasMirrors,
-      linkVersion: () => (hasMirrors ? latestFeatureVersion : this.volumes?.linkVersion),
       acceptMs: scope.overload?.acceptMs ?? 0,
       machineAt: (address) => this.#byAddress.get(address) ?? '',
       managerOn: (name) => this.machine(name).manager,

@@ -15,6 +15,7 @@ import type {
 import type { WireAssignments, WireSessionMessage } from '../../../agent/message-conversion.ts';
 import type { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { nodeNotFound, noQuorum, notLeader } from '../../../manager/dispatcher/session-errors.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import type { Message } from '../../../manager/raft/core/types.ts';
 import type { Member, RaftTransport } from '../../../manager/raft/raft-node.ts';
 import {
@@ -73,7 +74,7 @@ export function raftTransport(
   };
   return {
     setMembers() {},
-    linkVersion: () => directory.linkVersion(),
+    linkVersion: () => latestFeatureVersion,
     isConnected: (member) => {
       const to = machineOf(member);
       return to !== undefined && !network.isCut(self.machine, to) && directory.managerOn(to) !== undefined;

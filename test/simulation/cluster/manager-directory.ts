@@ -19,8 +19,6 @@ export interface ManagerDirectory {
   readonly hasVolumes: boolean;
   /** Whether a probe from a machine reaches the kernel of the host with this IP address; undefined in runs without probes. */
   readonly hostAnswers?: ((from: string, host: string) => boolean) | undefined;
-  /** The protocol version of all links between managers; undefined in runs that don't need it. */
-  linkVersion(): number | undefined;
   /** How long a manager takes to accept a stream of an agent. */
   readonly acceptMs: number;
   /** The name of the machine with this address (host:port). */

@@ -34,7 +34,7 @@ export function factsOf(view: View, task: Task): TaskFacts | undefined {
   if (!service || all.length === 0) return undefined;
   const { Name, Labels } = service.Spec;
   const sticky = Labels[stickyLabel];
-  const isFree = sticky === 'false' || (view.cluster()?.FeatureVersion ?? 1) < 2;
+  const isFree = sticky === 'false';
   const isSingle = hasOneReplica(service);
   const mounts = all.map(({ Source = '', ReadOnly }): MountFacts => {
     const volume = Source.replace('{{.Task.Slot}}', String(task.Slot));

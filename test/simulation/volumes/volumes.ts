@@ -1,13 +1,7 @@
-/**
- * Drives simulation runs with volumes: starts the simulated users and the invariants, and finds the waits that only a user's
- * command can end. Any other task that is not running at the end means that the cluster has not converged.
- */
-import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { explainTask } from '../../../manager/model/task-reason.ts';
 import type { View } from '../../../manager/model/view.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import { short } from '../invariants/invariants.ts';
 import { hasVolumes, stickyLabel } from './applications.ts';
@@ -27,8 +21,6 @@ export class Volumes {
   readonly invariants: VolumeInvariants;
   /** How often each case occurred, to see how much was checked. */
   readonly counts: Record<string, number> = { runs: 1 };
-  /** The protocol version of the links between managers. */
-  linkVersion = latestFeatureVersion;
   readonly #cluster: ClusterView;
   readonly #users: VolumeUsers;
   /** For each volume, the time at which a task was first seen waiting for it. */
@@ -44,37 +36,8 @@ export class Volumes {
     this.counts[what] = (this.counts[what] ?? 0) + 1;
   };
 
-  async start(): Promise<void> {
-    const { upgradeAfterMs } = this.#cluster.scope;
-    if (upgradeAfterMs !== undefined) await this.#beginWithEarlierRelease(upgradeAfterMs);
+  start(): void {
     this.#users.start();
-  }
-
-  /**
-   * Lowers the feature version, to imitate a cluster that an earlier release created. The first manager had raised the version while it was alone. The
-   * leader raises the version again when all links use the latest version.
-   */
-  async #beginWithEarlierRelease(upgradeAfterMs: number): Promise<void> {
-    const { clock, trace } = this.#cluster;
-    const leader = this.#cluster.leader();
-    if (leader === undefined) return;
-    this.linkVersion = 1;
-    let isDone = false;
-    void this.#cluster
-      .ask(this.#cluster.machine(leader.machine), (manager) => {
-        const { ID: id } = manager.store.cluster()!;
-        return manager.propose([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 1 } }]);
-      })
-      .then(() => this.#count('upgrades from a release without records'))
-      .catch((error: unknown) => trace.note(`the feature version stays: ${messageOf(error)}`))
-      .finally(() => {
-        isDone = true;
-      });
-    await this.#cluster.passUntil(() => isDone, 20_000);
-    clock.after(upgradeAfterMs, () => {
-      trace.note('all managers are upgraded');
-      this.linkVersion = latestFeatureVersion;
-    });
   }
 
   /** Called when the faults end. */

@@ -1,6 +1,5 @@
 /** Formats the differences between specs for people, with units and without JSON. Pure. */
 import type { HistoryEntry } from '../../../../proto/api/services.ts';
-import { olderRecordWithoutValues } from '../../../../proto/objects/older-sentences.ts';
 import type { FieldChange } from '../../../../proto/objects/service.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { formatBytes, formatCpus } from './text.ts';
@@ -39,11 +38,7 @@ function hiddenText({ Field, From, To, Removed, Added }: FieldChange): string {
 }
 
 /** Formats a history entry, with a line for each difference. */
-export function changeLines(
-  { What, Updates }: Pick<HistoryEntry, 'What' | 'Updates'>,
-  showsValues: boolean,
-): string[] {
-  if (!Updates) return [showsValues ? What : olderRecordWithoutValues(What, 'all')];
+export function changeLines({ Updates = [] }: Pick<HistoryEntry, 'Updates'>, showsValues: boolean): string[] {
   return Updates.flatMap(({ Summary, Changes }) => {
     const [first, ...rest] = Changes.map((one) =>
       (one.MayBeSecret && !showsValues ? hiddenText : changeText)(one),

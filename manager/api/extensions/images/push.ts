@@ -20,7 +20,6 @@ import { countDeadBytes } from '../../../../proto/runtime/dead-buffers.ts';
 import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { hasStack } from '../../../model/access/ownership.ts';
 import { newMeta } from '../../../model/change.ts';
-import { canStore } from '../../../model/feature-version.ts';
 import { pushChanges, readImageConfig } from '../../../model/images/image-changes.ts';
 import { stackByLabel } from '../../../model/kinds/kind.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
@@ -42,7 +41,7 @@ const unpackedPieceBytes = 256 * 1024;
 export function addBlobUploadHandlers(router: Router, host: ApiHost): void {
   router.put('/swarm/images/blobs/:digest', async (request, response) => {
     try {
-      const { images } = await clusterForPush(host, request);
+      const { images } = await managedCluster(host, request);
       const size = query(request, 'size');
       if (!/^\d{1,15}$/.test(size))
         throw new ShoalError('invalid-argument', 'size: expected the uncompressed size of the blob in bytes');
@@ -65,7 +64,7 @@ export function addBlobUploadHandlers(router: Router, host: ApiHost): void {
 }
 
 export async function missingBlobs(host: ApiHost, request: Request, digests: readonly string[]) {
-  const sizeOf = sizesFor(await clusterForPush(host, request), scopeOf(request).caller);
+  const sizeOf = sizesFor(await managedCluster(host, request), scopeOf(request).caller);
   const sizes = await Promise.all(digests.map(sizeOf));
   return digests.filter((_, at) => sizes[at] === undefined);
 }
@@ -77,7 +76,7 @@ export async function storeImage(
   response: ServerResponse,
   push: ImagePush,
 ): Promise<{ cluster: ManagedCluster; image: Image }> {
-  const cluster = await clusterForPush(host, request);
+  const cluster = await managedCluster(host, request);
   const { caller } = scopeOf(request);
   const Spec = { Name: push.Name, Labels: labelsOf(push, caller) };
   requireOwnStack(request, 'image', Spec);
@@ -100,16 +99,6 @@ export async function storeImage(
     await commit(cluster, changes);
     return { cluster, image };
   });
-}
-
-/** Returns the cluster for a push. A push that is not allowed is refused here, before the client uploads anything. */
-async function clusterForPush(host: ApiHost, request: Request): Promise<ManagedCluster> {
-  const cluster = await managedCluster(host, request);
-  if (canStore(cluster.store, 'image')) return cluster;
-  throw new ShoalError(
-    'failed-precondition',
-    'the cluster can store images only when all its managers run Shoal 0.3.0 or newer: upgrade them (docs/upgrade.md), or use a registry',
-  );
 }
 
 function unpacked(request: Request): Readable {

@@ -8,9 +8,8 @@ import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkP
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { dataPlaneOf } from '../../../../proto/networks/data-plane.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { isShoalError, messageOf } from '../../../../proto/runtime/errors.ts';
 import { hostOf } from '../../../../proto/syntax/ip-address.ts';
 import { needsRole, refusalOfExec } from '../../../model/access/change-rights.ts';
@@ -114,8 +113,8 @@ function isClientFor(node: ClusterNode, address: string): boolean {
 }
 
 function whyNoProbes(node: ClusterNode): string | undefined {
-  if (!hasCapability(node.Description.Engine.Labels, 'network-probes')) {
-    return `node ${nodeName(node)} needs shoald 0.3.0 or newer for probes`;
+  if (!runsShoald(node)) {
+    return `node ${nodeName(node)} is a stock Docker Engine, which sends no probes`;
   }
   return dataPlaneOf(node).kind === 'vxlan' ? undefined : `node ${nodeName(node)} has no overlay networks`;
 }

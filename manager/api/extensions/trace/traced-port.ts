@@ -1,7 +1,8 @@
 /** Finds the service that receives connections to a node's published port. Pure. */
-import { hasAddress, obeysAddresses } from '../../../../proto/networks/node-addresses.ts';
+import { hasAddress } from '../../../../proto/networks/node-addresses.ts';
 import { addressedPorts, isLoopback } from '../../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
+import { runsShoald } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../../../proto/objects/objects.ts';
 import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../../proto/syntax/port-syntax.ts';
@@ -36,9 +37,9 @@ export function tracedPort(
     };
   }
   if (addresses.length === 0) return first;
-  if (!obeysAddresses(node))
+  if (!runsShoald(node))
     return {
-      fault: `${what}, but the node keeps the port closed: ports on specific addresses need shoald 0.3.0 or newer`,
+      fault: `${what}, but the node keeps the port closed: ports on specific addresses need shoald`,
     };
   const ofFamily = addresses.filter((address) => isIpv6(address) === to.isIpv6);
   const own = ofFamily.filter((address) => hasAddress(node, address));

@@ -2,7 +2,7 @@
 
 import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
-import { nodeName, nodeReference } from '../../../../proto/objects/node.ts';
+import { nodeName, nodeReference, runsShoald } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, VolumeCopy } from '../../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../../proto/options/service-options.ts';
@@ -14,14 +14,7 @@ import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { copiesOf, oldCopyAdvice } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
-import {
-  copyOn,
-  damageOf,
-  mayHoldData,
-  nodesWithData,
-  ownerName,
-  reportsVolumes,
-} from '../../../model/volumes/copies.ts';
+import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { pairObstacle } from '../../../model/volumes/pair-descriptions.ts';
@@ -59,7 +52,7 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   // An operation whose node was removed can never finish, so it doesn't block the assignment.
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
   // A host directory is not checked here, because its node is queried for it afterwards.
-  if (!isSlotPin(name) && !volume?.Path && reportsVolumes(node)) checkCopy(view, assignment);
+  if (!isSlotPin(name) && !volume?.Path && runsShoald(node)) checkCopy(view, assignment);
   const { Mirror } = copyOn(node, name) ?? {};
   if (!volume) {
     const object = {
@@ -72,7 +65,7 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   }
   // If no report has ever shown the marker, the managers can't tell whether the volume was lost or recreated. Only its node knows.
   const mayBeLost =
-    damageOf(view, volume) || (volume.Seen !== 'marker' && !isSlotPin(name) && reportsVolumes(node));
+    damageOf(view, volume) || (volume.Seen !== 'marker' && !isSlotPin(name) && runsShoald(node));
   const isWaiting = Mirror?.Pair !== undefined && Mirror.Role !== 'serving';
   const isAhead = generationOn(node, volume) > volume.Generation;
   if (volume.NodeID === node.ID && !isAhead && !mayBeLost && !isWaiting) return [];
@@ -187,10 +180,10 @@ function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
     node.Status.State === 'down'
       ? 'is down'
       : Availability !== 'active' && `has the availability ${Availability}`;
-  const unchecked = `node ${host} does not report its volumes, because it is a stock engine or runs an older shoald. If the node has a volume ${name}, tasks use it${isEmpty ? ', even with --empty' : ''}; otherwise they start without data`;
+  const unchecked = `node ${host} does not report its volumes, because it is a stock engine. If the node has a volume ${name}, tasks use it${isEmpty ? ', even with --empty' : ''}; otherwise they start without data`;
   return [
     ...(obstacle ? [`node ${host} ${obstacle}, so tasks that use ${name} can't start`] : []),
-    ...(isSlotPin(name) || reportsVolumes(node) ? [] : [unchecked]),
+    ...(isSlotPin(name) || runsShoald(node) ? [] : [unchecked]),
   ];
 }
 
@@ -222,7 +215,7 @@ function constraintWarnings(view: View, { name, node }: Assignment): string[] {
 function companionWarnings(view: View, { name, node }: Assignment, other: string): string[] {
   const volume = volumeNamed(view, other);
   if (!volume || (volume.NodeID === node.ID && !damageOf(view, volume))) return [];
-  const needsEmpty = reportsVolumes(node) && !mayHoldData(copyOn(node, other));
+  const needsEmpty = runsShoald(node) && !mayHoldData(copyOn(node, other));
   const command = `shoal volume assign ${other} ${nodeReference(node)}${needsEmpty ? ' --empty' : ''}`;
   const where = volume.NodeID === node.ID ? 'is lost too' : `is still on node ${ownerName(view, volume)}`;
   return [

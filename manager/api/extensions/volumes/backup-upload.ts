@@ -3,7 +3,6 @@ import type { Router } from 'express';
 import type { BackupState, RequestedCheck, UploadedBackup } from '../../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { within } from '../../../../proto/runtime/runtime.ts';
-import { canStore } from '../../../model/feature-version.ts';
 import {
   backupCredentials,
   backupSettings,
@@ -23,7 +22,7 @@ export function addBackupUploadHandlers(router: Router, host: ApiHost): void {
     const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
     requireClusterKey(backupCredentials(cluster.store), backupSettings(cluster.store).secret);
-    response.json(await upload(host, cluster, requestedCheck(cluster.store, query(request, 'check'))));
+    response.json(await upload(host, cluster, requestedCheck(query(request, 'check'))));
   });
 }
 
@@ -34,11 +33,6 @@ async function upload(
   Kind: RequestedCheck | undefined,
 ): Promise<UploadedBackup> {
   const { store } = cluster;
-  if (!canStore(store, 'volume'))
-    throw new ShoalError(
-      'not-supported',
-      'a manager runs an older release: upgrade all managers, or use "shoal backup create"',
-    );
   const { ID, BackupRequested: before = 0 } = clusterObject(store);
   const BackupRequested = Math.max(clock.now(), before + 1);
   let stopWatching = (): void => {};

@@ -18,7 +18,6 @@ import { hasStack, outsideOfStacks, stackOfName, stackOfVolume } from '../../../
 import { backupCredentials, backupSettings } from '../../../model/volumes/backup-credentials.ts';
 import {
   idleVolumesWith,
-  refusalOfCheck,
   requestedCheck,
   startBackup,
   volumesSavedWith,
@@ -98,9 +97,7 @@ async function backUp(host: ApiHost, cluster: ManagedCluster, request: Request):
   );
   for (const one of volumes) requireNoOperation(one);
   if (volumes.every((other) => refusalOfSource(store, other))) requireSources(store, volumes);
-  const check = requestedCheck(store, query(request, 'check'));
-  const refusal = check && refusalOfCheck(store, volume);
-  if (refusal) refuse(refusal);
+  const check = requestedCheck(query(request, 'check'));
   const ID = idMaker(host)();
   const purpose = {
     ...(check && { Check: check }),
@@ -162,7 +159,7 @@ async function prepareRestore(host: ApiHost, request: Request) {
   for (const name of wanted.Alone || to !== from ? [] : others) {
     saved.set(name, await snapshotsOf(host, request, name, target));
     const own = snapshotOfRun(name, saved.get(name)!, snapshot);
-    // 0.6.0 saved a dump for each volume of its service, even for a volume with uploads.
+    // A volume with uploads may have a dump in its repository, from a time when each volume of a service got one.
     if (own.mode !== 'dump' || dumped.includes(name)) restored.push({ from: name, to: name, snapshot: own });
   }
   if (snapshot.mode === 'dump' && to !== from && !wanted.Alone)

@@ -4,10 +4,9 @@ import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
-import { requireFeatureVersion } from '../../../model/feature-version.ts';
 import { ownerName } from '../../../model/volumes/copies.ts';
 import { withOperation } from '../../../model/volumes/operations.ts';
-import { labelledCopies, replicationVersion } from '../../../model/volumes/pairs.ts';
+import { labelledCopies } from '../../../model/volumes/pairs.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
@@ -19,7 +18,6 @@ export function addConversionHandlers(router: Router, host: ApiHost): void {
       throw new ShoalError('invalid-argument', 'the body must be {"Copies": 1 or 2}');
     const cluster = await managedCluster(host, request);
     const { store, volumeTransfers } = cluster;
-    requireFeatureVersion(store, replicationVersion, 'a volume with two copies');
     const start = async (): Promise<StartedOperation> => {
       const volume = lookupVolume(store, pathParameter(request, 'name'));
       const { Name } = volume.Spec;

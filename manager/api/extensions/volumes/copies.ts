@@ -1,6 +1,5 @@
 /**
- * Lists and removes volume copies other than a recorded volume's current data. The removal has its own URL path, because an older manager would ignore a
- * query parameter and remove the volume itself.
+ * Lists and removes volume copies other than a recorded volume's current data.
  */
 import type { Router } from 'express';
 import type { RemoveResponse } from '../../../../proto/api/volumes.ts';

@@ -1,13 +1,13 @@
 /** Chooses the nodes to query about an image before its service is deployed, and the credentials for a pull. Pure. */
 
 import { registryOf } from '../../../../proto/images/references.ts';
+import { runsShoald } from '../../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { isPlatform } from '../../../../proto/options/platforms.ts';
 import { hashOf } from '../../../../proto/syntax/host-directory.ts';
 import type { ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
 import type { View } from '../../../model/view.ts';
-import { reportsVolumes } from '../../../model/volumes/copies.ts';
 
 const maxNodes = 16;
 
@@ -27,7 +27,7 @@ export function nodesToAsk(
     matchesConstraints(constraints, node) &&
     (Platforms.length === 0 || Platforms.some((one) => isPlatform(one, node.Description.Platform)));
   const rankOf = (node: ClusterNode) => Number(!fits(node)) * 2 + Number(!running.has(node.ID));
-  const able = view.list('node').filter((node) => node.Status.State !== 'down' && reportsVolumes(node));
+  const able = view.list('node').filter((node) => node.Status.State !== 'down' && runsShoald(node));
   const first = Number.parseInt(hashOf(Image), 16) % Math.max(1, able.length);
   return [...able.slice(first), ...able.slice(0, first)]
     .map((node) => ({ node, rank: rankOf(node) }))

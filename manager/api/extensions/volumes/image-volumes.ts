@@ -56,7 +56,7 @@ async function answerOf(
         ({ paths }): ImageAnswer => (paths ? { Volumes: paths } : {}),
         (error: unknown): ImageAnswer => ({ Problem: `node ${nodeName(node)}: ${messageOf(error)}` }),
       );
-  let last: ImageAnswer = { Problem: 'no available node runs shoald 0.3.0 or newer' };
+  let last: ImageAnswer = { Problem: 'no available node runs shoald' };
   const lacking: typeof nodes = [];
   // Responses are used in the order of the nodes, because nodes may have different images for the same tag.
   for (const [at, asked] of nodes.map((node) => ask(node)).entries()) {

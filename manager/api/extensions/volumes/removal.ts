@@ -6,7 +6,7 @@
 import type { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { type RemoveResponse, userName, type VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
+import { nodeName, runsShoald } from '../../../../proto/objects/node.ts';
 import {
   type ClusterNode,
   stackLabel,
@@ -17,16 +17,9 @@ import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
 import type { Change } from '../../../model/change.ts';
-import { canStore } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
-import {
-  copyOn,
-  isRemovedCopy,
-  nodesWithData,
-  ownerName,
-  reportsVolumes,
-} from '../../../model/volumes/copies.ts';
+import { copyOn, isRemovedCopy, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData, withOperation } from '../../../model/volumes/operations.ts';
 import { newRemovedVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, presentUsersOf } from '../../../model/volumes/users.ts';
@@ -126,7 +119,7 @@ function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
   const node = view.get('node', NodeID);
   if (!node) return 'is not in the cluster';
   if (node.Status.State === 'down') return 'is down';
-  return reportsVolumes(node) ? undefined : 'is a stock engine or runs an older shoald';
+  return runsShoald(node) ? undefined : 'is a stock engine';
 }
 
 /** Throws if the owner can't remove the data. For a forced removal, returns the reason instead of throwing. */
@@ -200,7 +193,7 @@ function removalMemo(
   const keepers = holders.filter(({ ID }) => keepsData || ID !== NodeID);
   const isNodeDown = view.list('node').some(({ Status }) => Status.State === 'down');
   const mayStay = keepsData || keepers.length > 0 || Generation > 1 || isNodeDown;
-  if (!mayStay || !hasData(volume) || volume.Path || !canStore(view, 'removedVolume')) return [];
+  if (!mayStay || !hasData(volume) || volume.Path) return [];
   const removed = newRemovedVolume(idMaker(host)(), Spec.Name, Spec.Labels[stackLabel], keepers);
   return [{ op: 'create', kind: 'removedVolume', object: { ...removed, VolumeID } }];
 }

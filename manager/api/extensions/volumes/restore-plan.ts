@@ -4,14 +4,12 @@ import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/bac
 import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { ago } from '../../../../proto/syntax/duration.ts';
 import { dumpFile, type RestoreOperation } from '../../../../proto/volumes/backup-requests.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
-import { requireFeatureVersion } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
 import { isDumped } from '../../../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
@@ -140,7 +138,6 @@ function loaderOf(
   view: View,
   restored: readonly Restored[],
   replaced: readonly string[],
-  target: ClusterNode,
 ): RestoreOperation['Load'] {
   const dumps = restored.filter(({ snapshot }) => snapshot.mode === 'dump');
   if (!dumps[0]) return undefined;
@@ -163,17 +160,12 @@ function loaderOf(
     refuse(
       `${dump}, which stands for ${dumpOf.join(', ')} of service ${Name}, and not for volume ${to}. ${asFile}`,
     );
-  requireFeatureVersion(view, 3, 'loading a dump');
-  if (!hasCapability(target.Description.Engine.Labels, 'dump-loading'))
-    refuse(
-      `the shoald of node ${nodeName(target)} can't load dumps: upgrade it to 0.4.0, or choose another node with --node`,
-    );
   return { ServiceID: service.ID, Slot, Volumes: dumps.map((volume) => volume.to) };
 }
 
 /**
  * Returns the volumes that were saved with the snapshot and that tasks still mount together with `name`. If an engine volume's files are restored on the
- * volume's own node, host directories are included only when `named` lists them, as in 0.3.0.
+ * volume's own node, host directories are included only when `named` lists them.
  */
 export function namesRestoredWith(
   view: View,
@@ -219,7 +211,7 @@ export function restoreChanges(
   const replaced = volumes
     .filter(({ volume }) => hasData(view, volume))
     .map(({ volume }) => volume.Spec.Name);
-  const Load = loaderOf(view, restored, replaced, target);
+  const Load = loaderOf(view, restored, replaced);
   if (replaced.length > 0 && !isForced) {
     const subject =
       replaced.length === 1

@@ -2,10 +2,10 @@
 
 import type { VolumeSize } from '../../../../proto/api/volumes.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
+import { runsShoald } from '../../../../proto/objects/node.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../../proto/runtime/grouping.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
-import { reportsVolumes } from '../../../model/volumes/copies.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 
 export const listLimitMs = 2_000;
@@ -24,7 +24,7 @@ export async function withSizes<T extends VolumeSize & { readonly NodeID: string
 ): Promise<T[]> {
   const measurable = rows.filter((row) => {
     const node = store.get('node', asId<NodeId>(row.NodeID));
-    return node?.Status.State === 'ready' && reportsVolumes(node) && !isSlotPin(nameOf(row));
+    return node?.Status.State === 'ready' && runsShoald(node) && !isSlotPin(nameOf(row));
   });
   const batches = [...groupBy(measurable, ({ NodeID }) => NodeID).values()].flatMap((own) =>
     own.slice(0, requestsPerNode).map((_, first) => own.filter((_row, at) => at % requestsPerNode === first)),

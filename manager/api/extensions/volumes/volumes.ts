@@ -11,7 +11,7 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { inspectedVolume, listedVolumes } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { evictionsFromMissing } from '../../../model/volumes/directories.ts';
-import { refusalOfDirectories, refusalOfHost } from '../../../model/volumes/operations.ts';
+import { refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
@@ -138,7 +138,7 @@ function addAssignHandlers(router: Router, host: ApiHost): void {
 async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, node, isEmpty }: Assignment) {
   const volume = volumeNamed(store, name);
   if (!volume?.Path) return;
-  const refusal = refusalOfHost(node) ?? refusalOfDirectories(node, volume);
+  const refusal = refusalOfHost(node);
   if (refusal) refuse(refusal);
   const directory = { name, path: volume.Path, labels: volume.Spec.Labels };
   await volumeHosts

@@ -139,14 +139,11 @@ describe('access: grants', () => {
     });
   }
 
-  it('shared GPUs are refused beside reserved ones, and while a manager would ignore them', async () => {
+  it('shared GPUs are refused beside reserved ones', async () => {
     const refusal = async (labels: object) =>
       (await cluster.local.post('/services/create', labelled(labels))).json.message;
     assert.match(await refusal({ 'shoal.gpus': 'all', 'shoal.gpu': 'gpu' }), /choose GPUs either/);
     assert.match(await refusal({ 'shoal.gpus': 'capabilities=video' }), /choose GPUs either/);
-    const { ID } = cluster.host.store.cluster()!;
-    cluster.host.apply([{ op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: 3 } }]);
-    assert.match(await refusal({ 'shoal.gpus': 'all' }), /0\.5\.0 or newer on all managers: upgrade \w/);
     await succeeds(cluster.local.post('/services/create', labelled({ 'shoal.devices': '/dev/fuse' })));
   });
 
@@ -357,7 +354,7 @@ describe('access: grants', () => {
     assert.doesNotMatch(JSON.stringify(written), /canary/);
     // Releases up to 0.3.0 stored each record only as a sentence.
     const { Private } = cluster.service('shop_new');
-    const History = Private.History!.map(({ Update: _, ...record }) => record);
+    const History = Private.History!.map(({ Update: _, ...record }) => record as never);
     host.apply([{ op: 'merge', kind: 'service', id: ID, fields: { Private: { ...Private, History } } }]);
     assert.match((await local.get('/services/shop_new/history')).text, /canary/);
     assert.doesNotMatch((await succeeds(viewer.get('/services/shop_new/history'))).text, /canary/);

@@ -6,13 +6,11 @@ import {
   dataPlaneMissingLabel,
   encryptionLabel,
   encryptionMissingLabel,
-  engineIdLabel,
 } from '../../../../proto/objects/node-labels.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { TestApi, testNode } from '../host.ts';
 
-const older = { [engineIdLabel]: 'engine', [dataPlaneLabel]: 'vxlan' };
-const current = { ...older, [capabilitiesLabel]: 'cluster-encryption' };
+const current = { ...shoaldLabels, [dataPlaneLabel]: 'vxlan' };
 
 describe('api: encrypting all traffic', () => {
   let api: TestApi;
@@ -42,12 +40,10 @@ describe('api: encrypting all traffic', () => {
   it('is refused with the reason of each node that can’t encrypt', async () => {
     addNode('able', { ...current, [encryptionLabel]: 'wireguard' });
     addNode('bare', { ...current, [encryptionMissingLabel]: 'the program wg is not installed' });
-    addNode('older', { ...older, [encryptionLabel]: 'wireguard' });
     addNode('proxy', { ...current, [dataPlaneLabel]: 'proxy', [dataPlaneMissingLabel]: 'no vxlan' });
     addNode('stock', {});
     assert.deepEqual((await set('true')).json.message.split('\n').slice(1), [
       '  bare: the program wg is not installed; install what is missing, and restart shoald',
-      '  older: it runs a release before 0.4.0; upgrade it',
       '  proxy: it has no overlay networks (no vxlan); see shoal doctor',
       '  stock: it is a stock Docker Engine; install Shoal on it',
     ]);

@@ -6,9 +6,9 @@ import { lookupTask } from '../../../../manager/api/http/lookup.ts';
 import type { ExecOrder } from '../../../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../../../proto/generated/shoal/v1/ExecReport.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { waitFor } from '../../../agent/wait.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
 
 const patienceMs = 5_000;
@@ -113,7 +113,7 @@ describe('api: exec commands in tasks', () => {
     const { ID, Description } = api.host.store.get('node', task().NodeID)!;
     const Engine = {
       ...Description.Engine,
-      Labels: { ...Description.Engine.Labels, [capabilitiesLabel]: 'container-streams' },
+      Labels: { ...Description.Engine.Labels, ...shoaldLabels },
     };
     api.host.apply([
       { op: 'merge', kind: 'node', id: ID, fields: { Description: { ...Description, Engine } } },

@@ -10,7 +10,7 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
 
 describe('api: tracing a connection', () => {
-  const tooOld = 'node h1 needs shoald 0.3.0 or newer for probes';
+  const tooOld = 'node h1 is a stock Docker Engine, which sends no probes';
   let api: TestApi;
   let asked: [string, EndpointsQuestion][];
   let client: Task;

@@ -33,16 +33,8 @@ describe('api: sending probes in a trace', () => {
   beforeEach(async () => {
     api = await TestApi.start();
     sent = [];
-    for (const [id, abilities] of [
-      ['n1', 'network-probes'],
-      ['n2', 'network-probes'],
-      ['old', 'maintenance'],
-    ] as const) {
-      const Labels = {
-        'shoal.engine.id': id,
-        'shoal.dataplane': 'vxlan',
-        'shoal.agent.abilities': abilities,
-      };
+    for (const id of ['n1', 'n2', 'old']) {
+      const Labels = id === 'old' ? {} : { 'shoal.engine.id': id, 'shoal.dataplane': 'vxlan' };
       const object = makeNode(id, {
         Description: { Hostname: id, Engine: { Labels } },
         Status: { Addr: '192.0.2.1' },
@@ -101,10 +93,10 @@ describe('api: sending probes in a trace', () => {
     assert.match(lastNote(trace), /^no datagram was sent/);
   });
 
-  it('sends no probe from a node that runs Shoal 0.2.0, or to a name outside the cluster', async () => {
+  it('sends no probe from a stock engine, or to a name outside the cluster', async () => {
     const trace = await probeFromTask(contextOf(resolved), byState, { ...task, NodeID: asId('old') }, web);
     assert.equal(verdictOf(trace), 'reached ??');
-    assert.match(lastNote(trace), /^nothing was sent: node old needs shoald 0\.3\.0/);
+    assert.match(lastNote(trace), /^nothing was sent: node old is a stock Docker Engine/);
     await probeFromTask(contextOf(resolved), { ...byState, Ways: [], Outcome: 'broken' }, task, web);
     assert.deepEqual(sent, []);
   });

@@ -38,16 +38,6 @@ describe('api: host addresses of published ports', () => {
     });
   }
 
-  it('refuses a host address while a manager that runs Shoal 0.2.0 may become the leader', async () => {
-    api.host.apply([
-      { op: 'update', kind: 'cluster', object: { ...api.host.store.cluster()!, FeatureVersion: 1 } },
-    ]);
-    assert.match(
-      (await create(service('127.0.0.1:81:80'))).json.message,
-      /until all managers run Shoal 0\.3\.0/,
-    );
-  });
-
   it('refuses to let a second service publish the same port, even on another address', async () => {
     await create(service('127.0.0.1:81:80'));
     const { json } = await create(service('127.0.0.2:81:80', {}, 'other'));
@@ -60,7 +50,7 @@ describe('api: host addresses of published ports', () => {
     api.host.apply([{ op: 'create', kind: 'node', object: node }]);
     assert.deepEqual((await create(service('127.0.0.1:81:80,192.0.2.9:81:80'))).json.Warnings, [
       'service db: no node has reported the address 192.0.2.9; its ports answer only on a node that has it',
-      'service db: on node old, ports with an address stay closed, because they need shoald 0.3.0 or newer',
+      'service db: on node old, ports with an address stay closed, because they need shoald',
     ]);
   });
 

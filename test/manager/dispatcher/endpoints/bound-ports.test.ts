@@ -3,17 +3,10 @@ import assert from 'node:assert/strict';
 import { AssignmentSet } from '../../../../manager/dispatcher/assignments.ts';
 import { buildServiceState } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import { portAddressesLabel } from '../../../../proto/networks/port-addresses.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { makeRevision, TestBed } from '../cluster.ts';
-import {
-  overlayLabels,
-  overlayNetwork,
-  overlayNode,
-  overlayService,
-  overlayTask,
-} from '../endpoint-objects.ts';
+import { overlayNetwork, overlayNode, overlayService, overlayTask } from '../endpoint-objects.ts';
 
-function cluster(capabilities: string) {
+function cluster() {
   const Ports = [80, 90].map((TargetPort) => ({ TargetPort, PublishedPort: TargetPort + 1 }));
   const [service, network, node] = [overlayService(), overlayNetwork(), overlayNode(1)];
   const Spec = {
@@ -21,24 +14,20 @@ function cluster(capabilities: string) {
     Labels: { [portAddressesLabel]: '127.0.0.1:81:80' },
     EndpointSpec: { Ports },
   };
-  const Engine = {
-    ...node.Description.Engine,
-    Labels: { ...overlayLabels, [capabilitiesLabel]: capabilities },
-  };
   const bed = new TestBed();
   bed.commit(
     { op: 'create', kind: 'network', object: { ...network, Spec: { ...network.Spec, Ingress: true } } },
     { op: 'create', kind: 'revision', object: { ...makeRevision('revision1'), Spec } },
     { op: 'create', kind: 'service', object: { ...service, Spec, Endpoint: { ...service.Endpoint, Ports } } },
-    { op: 'create', kind: 'node', object: { ...node, Description: { ...node.Description, Engine } } },
+    { op: 'create', kind: 'node', object: node },
     { op: 'create', kind: 'task', object: overlayTask('t1', 'n1', '10.1.0.11') },
   );
   return { store: bed.store, service, node };
 }
 
 describe('dispatcher: a published port that is bound to one host address', () => {
-  it('is omitted from the port list that older agents read, and from the ports that a proxy uses to reach the task', () => {
-    const { store, service } = cluster('port-addresses');
+  it('is omitted from the list of ports for all addresses, and from the ports that a proxy uses to reach the task', () => {
+    const { store, service } = cluster();
     const state = buildServiceState(store, service.ID);
     assert.deepEqual(state?.ports, [{ name: '', protocol: 'tcp', target_port: 90, published_port: 91 }]);
     assert.deepEqual(state.bound_ports, [
@@ -47,19 +36,13 @@ describe('dispatcher: a published port that is bound to one host address', () =>
     assert.deepEqual(state.endpoints?.[0]?.host_ports, { 90: 91 });
   });
 
-  for (const [capabilities, expected] of [
-    ['port-addresses', [81, 91]],
-    ['privileges', [91]],
-  ] as const) {
-    it(`is ${expected.length === 1 ? 'not ' : ''}included in the task for an agent with the capabilities ${capabilities}`, () => {
-      const { store, node } = cluster(capabilities);
-      const { endpoint } = new AssignmentSet(node.ID).complete(store).changes?.[0]?.assignment?.task ?? {};
-      for (const ports of [endpoint?.ports, endpoint?.spec?.ports]) {
-        assert.deepEqual(
-          ports?.map((port) => port.published_port),
-          expected,
-        );
-      }
-    });
-  }
+  it('is included in the task', () => {
+    const { store, node } = cluster();
+    const { endpoint } = new AssignmentSet(node.ID).complete(store).changes?.[0]?.assignment?.task ?? {};
+    for (const ports of [endpoint?.ports, endpoint?.spec?.ports])
+      assert.deepEqual(
+        ports?.map((port) => port.published_port),
+        [81, 91],
+      );
+  });
 });

@@ -11,14 +11,12 @@ import {
 import { problemsGapMs } from '../../../../manager/dispatcher/endpoints/node-problems.ts';
 import type { EndpointsUpdate } from '../../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { asId, type NodeId, type ServiceId } from '../../../../proto/objects/ids.ts';
-import { engineIdLabel } from '../../../../proto/objects/node-labels.ts';
 import type { Task } from '../../../../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { settle } from '../../../simulation/effects/clock.ts';
 import { TestBed, type TestSink } from '../cluster.ts';
-import { networkId, overlayLabels, overlayTask } from '../endpoint-objects.ts';
-
+import { networkId, overlayTask } from '../endpoint-objects.ts';
 import { gatheredMs, Harness } from './harness.ts';
 
 const endpointsOf = (update: EndpointsUpdate | undefined) =>
@@ -61,28 +59,6 @@ describe('endpoints', () => {
     bed.commit({ op: 'merge', kind: 'task', id: asId('t2'), fields: { Labels: { a: 'b' } } });
     await bed.pass(gatheredMs);
     assert.equal(sink.messages.length, 3);
-  });
-
-  it('endpoints that use the PROXY protocol are sent only to agents that support that protocol', async () => {
-    const bed = new Harness();
-    const service = bed.store.get('service', asId<ServiceId>('service1'))!;
-    const port = {
-      TargetPort: 80,
-      PublishedPort: 8080,
-      Protocol: 'tcp' as const,
-      PublishMode: 'ingress' as const,
-    };
-    const Spec = { ...service.Spec, Labels: { 'shoal.ingress': 'proxy-protocol' } };
-    // SCTP ports are not sent, because agents would treat them as TCP.
-    const sctp = { ...port, PublishedPort: 8081, Protocol: 'sctp' as const };
-    const Endpoint = { ...service.Endpoint, Ports: [port, sctp] };
-    bed.commit({ op: 'merge', kind: 'service', id: service.ID, fields: { Spec, Endpoint } });
-    await bed.agent('n1', { ...overlayLabels, [capabilitiesLabel]: agentCapabilities.join(',') });
-    const portsOf = async (nodeId: string) => {
-      const [first] = (await bed.watcher(nodeId)).sink.messages;
-      return first?.services?.map(({ ports }) => ports?.map(({ published_port }) => published_port));
-    };
-    assert.deepEqual([await portsOf('n1'), await portsOf('n2')], [[[8080]], [[]]]);
   });
 
   it('are omitted for a node that is down', async () => {
@@ -279,7 +255,7 @@ describe('the problems of a data plane', () => {
     await bed.pass(problemsGapMs);
     await bed.agent('n1');
     assert.deepEqual(wordsOf(bed), [problem.message]);
-    await bed.agent('n1', { [engineIdLabel]: 'engine' });
+    await bed.agent('n1', shoaldLabels);
     assert.deepEqual(wordsOf(bed), []);
   });
 });

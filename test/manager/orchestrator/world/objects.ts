@@ -1,4 +1,6 @@
 /** Functions that create simple but complete objects for tests. Callers can override fields. */
+
+import { latestFeatureVersion } from '../../../../manager/model/feature-version.ts';
 import type {
   ClusterId,
   NetworkId,
@@ -42,6 +44,7 @@ export function makeCluster(over: Overlay<Cluster> = {}): Cluster {
     {
       ...meta,
       ID: 'cluster' as ClusterId,
+      FeatureVersion: latestFeatureVersion,
       Spec: {
         Name: 'default',
         Labels: {},

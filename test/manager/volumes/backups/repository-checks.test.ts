@@ -9,8 +9,8 @@ import { VolumeOperations } from '../../../../manager/volumes/operations/operati
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { Notification } from '../../../../proto/api/notifications.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
-import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { base64, succeeds } from '../../api/access/two-stacks.ts';
 import { TestVolumes } from '../../api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../../api/host.ts';
@@ -132,7 +132,7 @@ describe('damage in the repository of a volume', () => {
 
   it('a check runs once the node can run checks again, and a failed check is listed as a problem', async () => {
     const { Description, Status } = cluster.node('h1');
-    const Engine = { ...Description.Engine, Labels: { [capabilitiesLabel]: 'volumes' } };
+    const Engine = { ...Description.Engine, Labels: { ...shoaldLabels } };
     cluster.changeNode('h1', { Description: { ...Description, Engine } });
     await pass(dayMs);
     cluster.changeNode('h1', { Description, Status: { ...Status, State: 'down' } });

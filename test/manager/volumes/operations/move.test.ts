@@ -121,9 +121,9 @@ describe('moving a volume', () => {
       /node n1 is down. Start the node, or see "shoal volume inspect --pretty data"/,
     ],
     [
-      'the target has an older agent',
+      'the target is a stock engine',
       () => cluster.world.setNode('n2', { Description: {} }),
-      /install the current shoald/,
+      /install shoald/,
     ],
     ['the source was replaced', () => cluster.world.has('n1', { Name: 'data' }), /it was replaced/],
     ['the source is missing', () => cluster.world.has('n1'), /volume data is missing on node n1/],

@@ -4,7 +4,6 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, readFileSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { computeDigest } from '../../../../agent/volumes/transfer/kept-hashes.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { bytesHashed, digestPrograms } from '../../../agent/volumes/transfer/digest-programs.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { isOldestRsyncMissing, oldestRsyncFolder } from '../../../lab/volumes/rsync-versions.ts';
@@ -120,21 +119,6 @@ describe('verifying a moved volume', () => {
     assert.deepEqual(repairs, [undefined]);
   });
 
-  for (const node of ['n1', 'n2']) {
-    it(`compares the digests of 0.4.0 when ${node} runs that version`, async () => {
-      const capabilities = agentCapabilities.filter((name) => name !== 'kept-hashes').join();
-      cluster.world.setNode(node, {
-        Description: { Engine: { Labels: { [capabilitiesLabel]: capabilities } } },
-      });
-      const requests: string[] = [];
-      cluster.onRequest = (_node, kind, { isPerFile }) =>
-        /hash|digest/.test(kind) && requests.push(`${kind} ${isPerFile}`);
-      await cluster.move();
-      assert.equal(await cluster.ended(), undefined);
-      assert.deepEqual(requests, ['digest-source false', 'digest-staging false']);
-    });
-  }
-
   /** Changes a byte of the copy before each of the first `times` comparisons, as a faulty rsync or disk would. */
   function damageCopy(times: number): void {
     let done = 0;
@@ -162,18 +146,6 @@ describe('verifying a moved volume', () => {
     );
     await cluster.isCompleteOn(cluster.source);
   });
-
-  for (const node of ['n1', 'n2']) {
-    it(`refuses the move and asks for an upgrade when ${node} runs 0.3.0`, async () => {
-      cluster.world.setNode(node, {
-        Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } },
-      });
-      await assert.rejects(
-        cluster.move(true),
-        new RegExp(`node ${node} can't verify the copy: upgrade it to Shoal 0.4.0`),
-      );
-    });
-  }
 
   for (const isPerFile of [false, true]) {
     it(`gives equal directories the same digest${isPerFile ? ' per file' : ''}, and a different digest for each kind of difference`, async () => {

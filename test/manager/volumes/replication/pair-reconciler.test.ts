@@ -6,15 +6,16 @@ import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import { pairReconciler } from '../../../../manager/volumes/replication/pair-reconciler.ts';
 import { spareFor } from '../../../../manager/volumes/replication/placement.ts';
 import type { Pair } from '../../../../proto/objects/pair.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { settle, VirtualClock } from '../../../simulation/effects/clock.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
 
 function worldWith(pairs: Record<string, Pair>): VolumeWorld {
   const world = new VolumeWorld();
-  const Labels = { [capabilitiesLabel]: [...agentCapabilities, 'drbd'].join(',') };
+  const Labels = { ...shoaldLabels, [capabilitiesLabel]: 'drbd' };
   for (const id of [n1, n2, n3]) world.setNode(id, { Description: { Engine: { Labels } } });
   for (const [name, Pair] of Object.entries(pairs)) {
     const id = world.assign(name, Pair.Primary).volume(name)!.ID;

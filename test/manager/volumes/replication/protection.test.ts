@@ -21,10 +21,11 @@ import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { MemberImage } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../../../proto/objects/objects.ts';
 import { type MirrorStatus, membersOf, type Pair } from '../../../../proto/objects/pair.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { makeNode, makeSpec } from '../../orchestrator/world/objects.ts';
@@ -38,7 +39,7 @@ class PairWorld extends VolumeWorld {
   constructor(fields: Partial<Pair> = {}, Labels: Record<string, string> = {}) {
     super();
     this.apply([{ op: 'create', kind: 'node', object: makeNode(n4) }]);
-    const Engine = { Labels: { [capabilitiesLabel]: [...agentCapabilities, 'drbd'].join(',') } };
+    const Engine = { Labels: { ...shoaldLabels, [capabilitiesLabel]: 'drbd' } };
     for (const id of [n1, n2, n3, n4]) this.setNode(id, { Description: { Engine } });
     this.addPair('data', fields)
       .add('db', [mount('data')], { Labels })
@@ -361,7 +362,6 @@ describe('the headroom of a replicated volume', () => {
 describe('a replicated volume on a host that can’t start containers', () => {
   const full = { FreeBytes: 0 };
   const roomy = { FreeBytes: 9 * gibibyte };
-  const ofOlderRelease = { Description: { Engine: { Labels: { [capabilitiesLabel]: 'mirrors,drbd' } } } };
   const stocked = () => new PairWorld().stock(n1, { IsPresent: true }).stock(n2, { IsPresent: true });
   const withWorkingApp = () =>
     stocked()
@@ -405,7 +405,6 @@ describe('a replicated volume on a host that can’t start containers', () => {
     assert.equal(leaves(withWorkingApp()), false);
     assert.equal(leaves(onFullDisk().node(n2, full)), false);
     assert.equal(leaves(onFullDisk().stock(n2, { IsPresent: false })), false);
-    assert.equal(leaves(onFullDisk().setNode(n1, ofOlderRelease)), false);
     assert.ok(leaves(onFullDisk()));
   });
 
@@ -443,7 +442,6 @@ describe('a replicated volume on a host that can’t start containers', () => {
     assert.equal(await findings(stocked().run().node(n2, full), n1), 'down,disk');
     const world = stocked().run().node(n1, full);
     assert.equal(await findings(world, n2), '');
-    assert.equal(await findings(stocked().run().node(n1, full).setNode(n1, ofOlderRelease), n2), 'down,disk');
     for (const id of [n1, n2, n3]) world.node(id, { ManagerStatus: { Reachability: 'reachable', Addr: id } });
     assert.match(await findings(world, n2), /may have no quorum, because the disk is full on n1/);
   });

@@ -4,9 +4,10 @@ import { replicationProblems } from '../../../../manager/volumes/replication/rep
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import { stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
 import type { MirrorStatus, Pair } from '../../../../proto/objects/pair.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
+import { shoaldLabels } from '../../../shoald-labels.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
 
@@ -23,7 +24,7 @@ interface Scene {
 
 function problemsIn({ drbd = [n1, n2, n3], service = {}, ...scene }: Scene): string[] {
   const world = new VolumeWorld().assign('data', n1).add('db', [mount('data')], service);
-  const Labels = { [capabilitiesLabel]: [...agentCapabilities, 'drbd'].join(',') };
+  const Labels = { ...shoaldLabels, [capabilitiesLabel]: 'drbd' };
   for (const id of drbd) world.setNode(id, { Description: { Engine: { Labels } } });
   const Pair = scene.pair && testPair(scene.pair);
   const copy = world.marked('data');

@@ -353,10 +353,10 @@ describe('a mounted file without :ro', () => {
     return { label: app.deploy?.labels?.['shoal.files.writable'], note: notes.join() };
   }
 
-  it('is writable', () => {
-    const { label, note } = sent(0o644);
+  it('is writable, except on stock engines', () => {
+    const { label, note } = sent(0o644, { stock: 'h2' });
     assert.equal(label, '/a.ini');
-    assert.match(note, /loses the changes.*volume import/);
+    assert.match(note, /loses the changes.*read-only on node h2.*volume import/);
   });
 
   it('stays writable for the service’s user after the advised import', () => {

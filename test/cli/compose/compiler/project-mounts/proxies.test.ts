@@ -4,7 +4,7 @@ import { mapValues, type ProjectService } from '../../../../../cli/compose/proje
 import { decideMounts } from '../../../../../cli/compose/project-mounts/project-mounts.ts';
 import type { Host } from '../../../../../cli/compose/project-mounts/survey.ts';
 import type { ServiceSpec } from '../../../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import { shoaldLabels } from '../../../../shoald-labels.ts';
 
 type Services = Record<string, ProjectService>;
 
@@ -25,7 +25,7 @@ function decide(given: Services, { only, deployed = {}, volumes = {}, drained, s
   const whole = { name: 'shop', services, networks };
   const chosen = Object.entries(services).filter(([key, one]) => only?.includes(key) ?? !one.profiles);
   const hosts = ['h1', 'h2', 'h3'].map((name) => {
-    const Labels = stock?.includes(name) ? {} : { [capabilitiesLabel]: 'volumes' };
+    const Labels = stock?.includes(name) ? {} : { ...shoaldLabels };
     const node = {
       ID: name,
       Spec: { Role: 'worker', Availability: drained?.includes(name) ? 'drain' : 'active', Labels: {} },

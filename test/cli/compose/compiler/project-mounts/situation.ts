@@ -3,8 +3,8 @@ import { decideMounts } from '../../../../../cli/compose/project-mounts/project-
 import { isSystemPath, sourcesOf } from '../../../../../cli/compose/project-mounts/sources.ts';
 import type { Host, LocalPath, VolumeRecord } from '../../../../../cli/compose/project-mounts/survey.ts';
 import type { Mount, ServiceSpec } from '../../../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
 import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
+import { shoaldLabels } from '../../../../shoald-labels.ts';
 
 export interface Situation {
   readonly mayImport?: boolean;
@@ -68,7 +68,7 @@ export function decide(services: Parameters<typeof projectOf>[0], situation: Sit
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const asked = [...sources.map(({ path }) => path), deployed?.[0].Source ?? ''];
   const hosts = ['h1', 'h2', 'h3'].map((name): Host => {
-    const Labels = name === stock ? {} : { [capabilitiesLabel]: 'volumes' };
+    const Labels = name === stock ? {} : shoaldLabels;
     const node = {
       ID: name,
       Spec: { Role: name === 'h1' ? 'manager' : 'worker', Availability: 'active', Labels: {} },

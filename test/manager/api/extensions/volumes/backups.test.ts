@@ -2,13 +2,11 @@
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
-import type { BackupOperation } from '../../../../../manager/model/volumes/backup-policy.ts';
 import { backupScheduler } from '../../../../../manager/volumes/backups/backup-scheduler.ts';
 import type { ListedSnapshot } from '../../../../../proto/api/backups.ts';
 import type { Problem } from '../../../../../proto/api/problems.ts';
 import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
 import { type NewId, newId } from '../../../../../proto/objects/ids.ts';
-import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
 import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
 import { base64, labelsOf, succeeds, TwoStacks } from '../../access/two-stacks.ts';
 import type { Answer, TestApi } from '../../host.ts';
@@ -74,18 +72,6 @@ describe('API: backups of volumes', () => {
     assert.doesNotMatch(JSON.stringify([cluster.host.store.list('volume'), stacks.written]), /hunter2/);
     setTarget('');
     await refused(admin.post('/swarm/volumes/shop_data/backup'), 400, /no backup target/);
-  });
-
-  it('starts a repair only on a node that can check repositories', async () => {
-    const backUp = (check: string) => admin.post(`/swarm/volumes/shop_data/backup?check=${check}`);
-    await refused(backUp('some'), 400, /check must be all or repair/);
-    await succeeds(admin.post('/swarm/volumes/bank_data/backup?check=repair'));
-    assert.equal((cluster.volume('bank_data').Operation as BackupOperation).Check, 'repair');
-    const object = structuredClone(cluster.host.store.get('node', cluster.volume('shop_data').NodeID)!);
-    object.Description.Engine.Labels[capabilitiesLabel] = 'volumes';
-    cluster.host.apply([{ op: 'update', kind: 'node', object }]);
-    await refused(backUp('all'), 400, /node h1 can't check repositories: upgrade it/);
-    await succeeds(backUp(''));
   });
 
   it('a restore uses the latest snapshot, or the only snapshot with the given id prefix', async () => {

@@ -55,10 +55,6 @@ describe('API: converting a volume', () => {
     assert.equal((await update({ Copies: 2 }, 'none')).status, 404);
   });
 
-  const setVersion = (FeatureVersion: number) =>
-    cluster.host.apply([
-      { op: 'update', kind: 'cluster', object: { ...cluster.host.store.cluster()!, FeatureVersion } },
-    ]);
   const labelled = (Labels: object) => () => cluster.create('db', ['data'], { Labels });
   const rows: [string, drbd: string[], prepare: () => unknown, RegExp][] = [
     ['an owner without DRBD', ['h2'], () => {}, /node h1 needs "apt-get install drbd-utils/],
@@ -78,12 +74,6 @@ describe('API: converting a volume', () => {
       ['h1', 'h2'],
       () => cluster.changeNode('h2', { FreeBytes: 2 ** 30 }),
       /node h2 has 1024 MiB free, and 1280 MiB are needed/,
-    ],
-    [
-      'a too low feature version',
-      ['h1', 'h2'],
-      () => setVersion(2),
-      /needs Shoal 0\.4\.0 or newer on all managers/,
     ],
     ['an owner that is down', ['h1', 'h2'], () => cluster.markDown('h1'), /node h1 is down/],
     [

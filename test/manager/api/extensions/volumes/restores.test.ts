@@ -5,7 +5,6 @@ import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
 import { needsImage } from '../../../../../manager/model/images/image-use.ts';
 import { seriesOf } from '../../../../../manager/model/volumes/records.ts';
 import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
-import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
 import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
 import { base64, succeeds, TwoStacks } from '../../access/two-stacks.ts';
 import { TestVolumes } from './test-volumes.ts';
@@ -139,9 +138,6 @@ describe('API: restores of volumes', () => {
     const Labels = { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' };
 
     beforeEach(() => {
-      const Description = structuredClone(cluster.node('h2').Description);
-      Description.Engine.Labels[capabilitiesLabel] = 'volumes';
-      cluster.changeNode('h2', { Description });
       save('orders', 'aa', 1, { mode: 'dump' });
     });
 
@@ -226,17 +222,6 @@ describe('API: restores of volumes', () => {
       await cluster.create('db', ['lost'], { Labels, Mode: { Replicated: { Replicas: 0 } } });
       await succeeds(restore('lost', { Node: 'h1' }));
       assert.ok(operation('lost').Load);
-    });
-
-    it('asks for an upgrade while the node or a manager runs an older release', async () => {
-      await cluster.create('db', ['orders'], { Labels });
-      assert.match(
-        await refusal('orders', { Force: true, Node: 'h2' }),
-        /node h2 can't load dumps: upgrade it to 0.4.0/,
-      );
-      const { ID: id } = cluster.host.store.cluster()!;
-      cluster.host.apply([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 2 } }]);
-      assert.match(await refusal('orders', { Force: true }), /^loading a dump .*0\.4\.0/);
     });
   });
 });

@@ -4,12 +4,9 @@ import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
 import { newVolume } from '../../../../../manager/model/volumes/records.ts';
 import { type NodeId, newId } from '../../../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
-import {
-  agentCapabilities,
-  capabilitiesLabel,
-  drbdCapability,
-} from '../../../../../proto/options/agent-capabilities.ts';
+import { capabilitiesLabel, drbdCapability } from '../../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../../proto/runtime/errors.ts';
+import { shoaldLabels } from '../../../../shoald-labels.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { type Answer, type TestApi, type TestHost, testNode, testTask } from '../../host.ts';
 
@@ -36,10 +33,7 @@ export class TestVolumes {
     this.host = api.host;
     for (const name of ['h1', 'h2', 'h3']) {
       const object = testNode(newId(this.host.random), name, 'worker');
-      // The checks of `doctor` would wait forever, because no agent answers them and the test clock does not advance.
-      object.Description.Engine.Labels[capabilitiesLabel] = agentCapabilities
-        .filter((one) => one !== 'maintenance' && one !== 'network-probes')
-        .join(',');
+      Object.assign(object.Description.Engine.Labels, shoaldLabels);
       this.host.apply([{ op: 'create', kind: 'node', object }]);
     }
     this.answerMeasure(() => undefined);
@@ -64,7 +58,7 @@ export class TestVolumes {
   installDrbd(...names: string[]): void {
     for (const name of names) {
       const Description = structuredClone(this.node(name).Description);
-      Description.Engine.Labels[capabilitiesLabel] += `,${drbdCapability}`;
+      Description.Engine.Labels[capabilitiesLabel] = drbdCapability;
       this.changeNode(name, { Description });
     }
   }
