@@ -108,6 +108,7 @@ export class Agent {
       endpoints: network.dataPlane,
       routes: network.routes?.stream,
       entry: network.entry,
+      selfTests: network.selfTests,
       routeLog: network.routes?.readLog.bind(network.routes),
       volumes,
       clusterImages: this.#clusterImages,

@@ -163,6 +163,7 @@ export class ManagerServer {
         observeConvergence: (tookMs) => metrics.observeConvergence(tookMs),
         isBehind: () => admission.isBehind(),
         mayLeave: (nodeId) => (created ? created.#context.copies.mayLeave(nodeId) : false),
+        countImageCopies: () => created!.#context.copies.count(),
         post: httpPost(process.env),
         ordering: { acme: acmeAdapter(process.env, clock), resolver: nameResolver() },
         probeHost: tcpProbe(clock),

@@ -146,8 +146,8 @@ const pureFiles = [
   /^cli\/output\/recommended-commands\.ts$/,
   /^manager\/problems\/(?!problem-list)/,
   /^manager\/reports\/(?!refusal-recorder)/,
-  /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|migrations|orchestrator|scheduler|allocator|stack)\//,
+  /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|port-paths)\.ts$/,
   /^manager\/api\/access\/(request-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
@@ -162,7 +162,7 @@ const pureFiles = [
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|member-rules|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,
-  /^agent\/self-tests\/(avoided-tasks|probe-targets|verdict)\.ts$/,
+  /^agent\/self-tests\/(avoided-tasks|probe-targets|task-probes|verdict)\.ts$/,
   /^agent\/routes\/(route-table|served-state|haproxy-config|haproxy-commands|route-counters|request-log)\.ts$/,
   /\/(plan|bridge-plan|import-plan|plan-summary|message-conversion|container-spec|next-action|start-rules)\.ts$/,
 ];

@@ -9,7 +9,8 @@ import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts'
 import type { HostDisk } from '../../proto/generated/shoal/v1/HostDisk.ts';
 import type { HostRequest__Output as HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
-import type { HostEntry, HostFirewall } from '../../proto/objects/host-checks.ts';
+import type { TaskProbesRequest } from '../../proto/generated/shoal/v1/TaskProbesRequest.ts';
+import type { HostEntry, HostFirewall, TaskProbes } from '../../proto/objects/host-checks.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
@@ -40,6 +41,7 @@ export interface HostMaintenanceOptions extends ClockAndLog {
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly routeLog: ((query: NodeRouteLogQuery) => Promise<NodeRouteLog>) | undefined;
   readonly entry?: { check(): Promise<HostEntry> } | undefined;
+  readonly selfTests?: { probeFromTasks(request: TaskProbesRequest): Promise<TaskProbes> } | undefined;
   readonly promotionObstacle?: (() => Promise<string>) | undefined;
   readonly dataDir: string;
   readonly engineDirectories: () => EngineDirectories | undefined;
@@ -84,7 +86,7 @@ export class HostMaintenance {
   }
 
   async #execute(request: HostRequest): Promise<HostResponse> {
-    const { clock, dataPlane, identity, routeLog, entry, rebootableHost, log } = this.#options;
+    const { clock, dataPlane, identity, routeLog, entry, selfTests, rebootableHost, log } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
     if (request.read_state) {
       const kernelFault = await rebootableHost?.nextKernelFault();
@@ -111,6 +113,9 @@ export class HostMaintenance {
       return {};
     }
     if (request.collect_probes && this.#counter) return this.#counter.collect();
+    if (request.probe_from_tasks && selfTests)
+      return { task_probes_json: JSON.stringify(await selfTests.probeFromTasks(request.probe_from_tasks)) };
+    // Only a leader of the previous release plans probes itself. Delete this with the callers of isAgentUpgraded.
     if (request.probe_networks && dataPlane) {
       const { probes = [] } = request.probe_networks;
       return { network_probes: await Promise.all(probes.map((probe) => runProbe(dataPlane.kernel, probe))) };

@@ -1,6 +1,11 @@
-/** The tests of what a node's tasks need from their host: kernel settings, DNS, and NAT for outside addresses. */
+/** The tests of what a node's tasks need from their host: kernel settings, DNS, connections, and NAT for outside addresses. */
+
 import { readFileSync } from 'node:fs';
+import pLimit from 'p-limit';
+import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import type { TaskProbes } from '../../proto/objects/host-checks.ts';
 import { dnsServerPort } from '../../proto/options/ports.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -13,6 +18,7 @@ import { runProbe } from '../network/probe/probe.ts';
 import { neededSettings, settingText } from '../network/reconcile-plan.ts';
 import { answersQuery, probeTask } from './packet-probes.ts';
 import type { ProbeTarget } from './probe-targets.ts';
+import { failuresOf, planProbe, requestOf } from './task-probes.ts';
 import { roundMs, type SelfTest } from './test-runner.ts';
 import type { Failure } from './verdict.ts';
 
@@ -22,6 +28,10 @@ const afterFirewallChanges = { everyMs: 900_000, soonMs: 10_000 };
 const dnsEveryMs = 10_000;
 const queryTimeoutMs = 2_000;
 const dnsPort = 53;
+/** Each probe from a task is a process. */
+const probesAtATime = 4;
+/** No further probe begins when those of all networks have lasted this long. */
+const allProbesMs = 15_000;
 
 export interface NetworkTestsOptions {
   readonly clock: Clock;
@@ -33,14 +43,24 @@ export interface NetworkTestsOptions {
   readonly pidOf: (taskId: string) => number;
 }
 
+/** The serving tasks of this node, and those of other nodes. */
+export interface Targets {
+  readonly own: readonly ProbeTarget[];
+  readonly others: readonly ProbeTarget[];
+}
+
 export class NetworkTests {
   readonly #options: NetworkTestsOptions;
   readonly #resolver: HostResolver;
   /** A host may never have had a DNS server. */
   #hasResolverAnswered = false;
   #turn = 0;
+  readonly #targets: () => Targets;
+  /** Whether a probe from a task has failed since all networks last passed theirs. */
+  isSuspect = false;
 
-  constructor(options: NetworkTestsOptions) {
+  constructor(options: NetworkTestsOptions, targets: () => Targets) {
+    this.#targets = targets;
     this.#options = options;
     this.#resolver = new HostResolver(options.clock);
   }
@@ -62,6 +82,39 @@ export class NetworkTests {
     return tests;
   }
 
+  /** Probes each network from one of the node's tasks. */
+  async probeAll(timeoutMs: number): Promise<TaskProbes> {
+    const { clock, pidOf } = this.#options;
+    const running = this.#targets().own.filter(({ taskId }) => pidOf(taskId) !== 0);
+    const sources = [...groupBy(running, ({ network }) => network.id).values()].map(([source]) => source!);
+    const endMs = clock.monotonicMs() + allProbesMs;
+    const outcomes = await pLimit(probesAtATime).map(sources, async (source) =>
+      clock.monotonicMs() > endMs
+        ? { result: { error: `${sources.length} networks take too long` }, failed: [] }
+        : this.#probeFrom(source, timeoutMs),
+    );
+    const Failed = outcomes.flatMap(({ failed }) => failed);
+    const unsent = outcomes.map(({ result }): NetworkProbeResult => result).find(isUnsent);
+    this.isSuspect = Failed.length > 0 || unsent !== undefined;
+    return { Failed, Error: unsent?.error };
+  }
+
+  async #probeFrom(
+    source: ProbeTarget,
+    timeout_ms: number,
+  ): Promise<{ result: NetworkProbeResult; failed: TaskProbes['Failed'] }> {
+    const { kernel, pidOf } = this.#options;
+    const pid = pidOf(source.taskId);
+    // With the pid 0, the probe would be sent from the host.
+    if (pid === 0) return { result: {}, failed: [] };
+    const probe = planProbe(source, this.#targets().others);
+    const result = await runProbe(kernel, { ...requestOf(probe), pid, timeout_ms });
+    const { own, others } = this.#targets();
+    const failed = failuresOf(probe, result, new Set([...own, ...others].map(({ taskId }) => taskId)));
+    this.isSuspect ||= failed.length > 0 || isUnsent(result);
+    return { result, failed };
+  }
+
   #next(targets: readonly ProbeTarget[]): ProbeTarget {
     this.#turn += 1;
     return targets[this.#turn % targets.length]!;
@@ -80,19 +133,11 @@ export class NetworkTests {
       : failure('names');
   }
 
-  /** Only a query from a task passes the host's firewall. */
+  /** Only a query from a task passes the host's firewall. If the probe's connections fail, the leader's next check looks for the cause. */
   async #testNamesInTask(targets: readonly ProbeTarget[]): Promise<Failure | undefined> {
-    const { kernel, clock, pidOf } = this.#options;
+    const { clock } = this.#options;
     const target = this.#next(targets);
-    const pid = pidOf(target.taskId);
-    if (pid === 0) return undefined;
-    const probe = {
-      pid,
-      own_address: target.address,
-      name: `tasks.${target.service.name}`,
-      timeout_ms: queryTimeoutMs,
-    };
-    const { lookup, dns_server } = await runProbe(kernel, probe);
+    const { lookup, dns_server } = (await this.#probeFrom(target, queryTimeoutMs)).result;
     if (dns_server !== engineResolver || (lookup !== 'timeout' && lookup !== 'refused')) return undefined;
     // A task that has lost its whole network says nothing about the node.
     return (await probeTask(target, clock)) === 'answers' ? failure('names') : undefined;
@@ -120,6 +165,10 @@ export class NetworkTests {
     );
     return lacking.length === 0 ? undefined : failure('nat', shortList(lacking.map(({ name }) => name)));
   }
+}
+
+function isUnsent({ error, task_gone }: NetworkProbeResult): boolean {
+  return Boolean(error) && !task_gone;
 }
 
 /** These files never block. One is missing if the kernel lacks its module, which the node reports otherwise. */

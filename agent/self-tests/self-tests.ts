@@ -2,9 +2,12 @@
  * Tests the node's own work all the time. In: the data plane's desired state, hints from the node's other parts, and what the managers conclude from
  * all nodes' tests. Out: the failed tests for the managers, the tasks that this node avoids, and whether it is fit to take clients' traffic.
  */
+
 import type { Avoidance } from '../../proto/generated/shoal/v1/Avoidance.ts';
 import type { EndpointsFailedTest } from '../../proto/generated/shoal/v1/EndpointsFailedTest.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { TaskProbesRequest } from '../../proto/generated/shoal/v1/TaskProbesRequest.ts';
+import type { TaskProbes } from '../../proto/objects/host-checks.ts';
 import {
   isPathTest,
   pathSettleMs,
@@ -18,7 +21,7 @@ import type { DesiredDataPlane } from '../network/desired-state.ts';
 import { withoutAvoidedTasks } from './avoided-tasks.ts';
 import { commandTest } from './command-test.ts';
 import { HostTests, type HostTestsOptions } from './host-tests.ts';
-import { firewallTestIds, NetworkTests, type NetworkTestsOptions } from './network-tests.ts';
+import { firewallTestIds, NetworkTests, type NetworkTestsOptions, type Targets } from './network-tests.ts';
 import { PacketTests, type PacketTestsOptions } from './packet-tests.ts';
 import { type ProbeTarget, probeTargets } from './probe-targets.ts';
 import { SessionGaps } from './session-gaps.ts';
@@ -41,7 +44,7 @@ export interface SelfTestsOptions
   readonly onChange: () => void;
 }
 
-interface Plan {
+interface Plan extends Targets {
   readonly desired: DesiredDataPlane;
   readonly targets: readonly ProbeTarget[];
   readonly groups: readonly SelfTest[][];
@@ -63,7 +66,7 @@ export class SelfTests {
   constructor(options: SelfTestsOptions) {
     this.#options = options;
     this.#host = new HostTests(options);
-    this.#network = new NetworkTests(options);
+    this.#network = new NetworkTests(options, () => this.#currentPlan());
     this.#packets = new PacketTests(options);
     this.#gaps = new SessionGaps(options.clock, options.hasSession);
     const commands = commandTest(options.kernel.openRequests, options.clock, options.repairs);
@@ -132,6 +135,13 @@ export class SelfTests {
     if (avoidance || complete) this.#conclude(avoidance ?? {});
   }
 
+  /** Answers the leader's check of the hosts. */
+  async probeFromTasks({ timeout_ms = 0, only_if_suspect }: TaskProbesRequest): Promise<TaskProbes> {
+    const hasBrokenPath = this.#runner.failed.some(({ failure }) => isPathTest(failure.test));
+    if (only_if_suspect && !this.#network.isSuspect && !hasBrokenPath) return { Failed: [] };
+    return this.#network.probeAll(timeout_ms);
+  }
+
   onFirewallChange(): void {
     for (const id of firewallTestIds) this.#runner.request(id);
   }
@@ -188,6 +198,8 @@ export class SelfTests {
     this.#plan = {
       desired,
       targets,
+      own,
+      others,
       groups: [this.#network.group(desired, own), ...this.#packets.groups(own, others)],
     };
     return this.#plan;

@@ -3,20 +3,17 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
-import type { ListedImage } from '../../proto/api/images.ts';
-import type { Problem } from '../../proto/api/problems.ts';
-import type { HostChecks } from '../../proto/objects/host-checks.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import type { Diagnosis, Problem } from '../../proto/api/problems.ts';
+import { hasRegistered, nodeName, runsShoald } from '../../proto/objects/node.ts';
 import type { Service } from '../../proto/objects/objects.ts';
+import { doctorCommand, readOnly } from '../../proto/problems/remedies.ts';
+import { isUpgraded } from '../../proto/rpc/upgraded.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { delay } from '../../proto/runtime/runtime.ts';
-import { counted } from '../../proto/syntax/wording.ts';
+import { delay, poll } from '../../proto/runtime/runtime.ts';
+import { counted, shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
-import { type Finding, findingText } from '../diagnosis/finding.ts';
-import { examine, needsAttention, uncheckedNote } from '../diagnosis/findings.ts';
-import { imageFindings } from '../diagnosis/image-findings.ts';
-import { ownAddressFindings } from '../diagnosis/machine-findings.ts';
+import { type Finding, finding, findingOf, findingText, needsAttention } from '../diagnosis/finding.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
@@ -25,7 +22,7 @@ const fixPollMs = 1_000;
 /** By then, the cluster has marked a dead manager as down. */
 const justLostMs = 30_000;
 
-interface Report {
+export interface Report {
   readonly findings: readonly Finding[];
   /** Describes what was checked. `note` says what could not be checked. */
   readonly scope: string;
@@ -64,7 +61,7 @@ export async function reportOf(
     return await clusterReportOf(client, info, ignoredIds, hasLostManager);
   } catch (error) {
     // A manager whose address has changed receives nothing from the leader, so it can check only its own address.
-    const findings = ownAddressFindings([], (await info)?.Swarm);
+    const findings = ownAddressFindings([], await info);
     if (findings.length === 0) throw error;
     return { findings, scope: 'on this node', note: `the cluster was not checked: ${messageOf(error)}` };
   }
@@ -83,27 +80,49 @@ async function clusterReportOf(
     nodes.find(
       ({ ManagerStatus, Status }) => ManagerStatus?.Reachability === 'unreachable' && Status.State !== 'down',
     );
-  const [services, checks, images, info] = await Promise.all([
+  const [services, { Problems, Failure }, info] = await Promise.all([
     client.get<Service[]>('/services'),
-    dying
-      ? `${nodeName(dying)} has just stopped answering. Try again in 30 s`
-      : client.get<HostChecks>('/swarm/checks').catch(messageOf),
-    client.get<ListedImage[]>('/swarm/images', { copies: 'true' }),
+    diagnosisOf(client, dying ? `${nodeName(dying)} has just stopped answering` : undefined),
     asked,
   ]);
-  // Fetch the problems after the host checks, which can take a while.
-  const problems = (await client.get<Problem[]>('/swarm/problems')).filter(
-    ({ ID }) => !ignoredIds.includes(ID),
-  );
+  const findings = [
+    ...ownAddressFindings(nodes, info),
+    ...Problems.filter(({ ID }) => !ignoredIds.includes(ID)).map(findingOf),
+    ...(Failure ? [uncheckedFinding(Failure)] : []),
+  ];
+  const stock = nodes.filter((node) => hasRegistered(node) && !runsShoald(node)).map(nodeName);
   return {
-    findings: [
-      ...ownAddressFindings(nodes, info?.Swarm),
-      ...examine(problems, nodes, checks),
-      ...imageFindings(images),
-    ],
+    findings: [...findings.filter(({ note }) => !note), ...findings.filter(({ note }) => note)],
     scope: `on ${counted(nodes.length, 'node')} and in ${counted(services.length, 'service')}`,
-    note: uncheckedNote(nodes),
+    note: stock[0] && `UDP ports, clocks and disks are not checked on stock engines: ${shortList(stock)}`,
   };
+}
+
+/** Has the hosts be checked, unless there is a reason against it. */
+async function diagnosisOf(client: ApiClient, whyNoCheck: string | undefined): Promise<Diagnosis> {
+  const release = await client.requireShoal();
+  if (!isUpgraded(release))
+    return {
+      Problems: await client.get<Problem[]>('/swarm/problems'),
+      Failure: `this manager runs Shoal ${release}, whose own client can check them`,
+    };
+  if (!whyNoCheck) return client.get<Diagnosis>('/swarm/diagnosis');
+  return { ...(await client.get<Diagnosis>('/swarm/diagnosis', { stored: 'true' })), Failure: whyNoCheck };
+}
+
+function uncheckedFinding(reason: string): Finding {
+  const what = `ports, clocks, disks and certificates could not be checked: ${reason}`;
+  const again = readOnly('once all managers are up and upgraded, or are marked as down', doctorCommand);
+  return { ...finding('cluster', what, again), kind: 'unchecked' };
+}
+
+/** A daemon that has lost its cluster says whether its host lacks the advertised address. That explains most other findings. */
+function ownAddressFindings(nodes: readonly ListedNode[], info: Info | undefined): Finding[] {
+  const { NodeID, AddressProblem } = info?.Swarm ?? {};
+  if (!AddressProblem) return [];
+  const node = nodes.find(({ ID }) => ID === NodeID);
+  const advice = AddressProblem.Remedies.map((Text) => ({ Text }));
+  return [finding(node ? nodeName(node) : 'this node', AddressProblem.Cause, ...advice)];
 }
 
 function pathOf({ nodeId, action }: NonNullable<Finding['fix']>): string {
@@ -138,14 +157,14 @@ async function repair(context: Context, before: Report): Promise<Report> {
       printNote(`${where}: not fixed: ${messageOf(error)}`);
     }
   }
-  const endMs = clock.monotonicMs() + fixWaitMs;
-  for (;;) {
-    if (awaited.size > 0) await delay(clock, fixPollMs);
-    const after = await reportOf(client);
-    // After a fix, a node reconnects and briefly can't be checked. That causes new findings, so wait until they disappear.
-    const isNew = ({ where, kind }: Finding) =>
-      awaited.size > 0 && !before.findings.some((one) => one.where === where && one.kind === kind);
-    const isWaiting = after.findings.some((one) => (one.fix && awaited.has(pathOf(one.fix))) || isNew(one));
-    if (!isWaiting || clock.monotonicMs() > endMs) return after;
-  }
+  // After a fix, a node reconnects and briefly can't be checked. That causes new findings, so wait until they disappear.
+  const isNew = ({ where, kind }: Finding) =>
+    !before.findings.some((earlier) => earlier.where === where && earlier.kind === kind);
+  const isPending = (found: Finding) => isNew(found) || (found.fix && awaited.has(pathOf(found.fix)));
+  if (awaited.size > 0) await delay(clock, fixPollMs);
+  return poll(
+    { clock, everyMs: fixPollMs, timeoutMs: fixWaitMs },
+    () => reportOf(client),
+    ({ findings }) => awaited.size === 0 || !findings.some(isPending),
+  );
 }

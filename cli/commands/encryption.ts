@@ -8,11 +8,11 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { Context } from '../client/command-context.ts';
-import { findingText } from '../diagnosis/finding.ts';
-import { wireguardFindings } from '../diagnosis/host-findings.ts';
+import { findingOf, findingText } from '../diagnosis/finding.ts';
 import { parseBoolean } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 
@@ -39,9 +39,16 @@ export async function announceEncryption(context: Context, isOn: boolean): Promi
 }
 
 /** With closed ports, encryption would cut off all traffic between nodes. */
-async function requireOpenPorts({ client, clock }: Context, nodes: readonly ListedNode[]): Promise<void> {
+async function requireOpenPorts({ client }: Context, nodes: readonly ListedNode[]): Promise<void> {
+  if (nodes.some((node) => node.ManagerStatus && !isAgentUpgraded(node)))
+    throw new ShoalError(
+      'not-supported',
+      'this client can’t test the ports of WireGuard until all managers are upgraded: finish the upgrade, or use the client of the oldest manager',
+    );
   const checks = await client().get<HostChecks>('/swarm/checks', { wireguard: 'true' });
-  const lines = wireguardFindings(nodes, checks).map((one) => findingText(one, clock.now()));
+  const lines = (checks.EncryptionObstacles ?? []).map((problem) =>
+    findingText(findingOf(problem), checks.NowMs),
+  );
   if (lines.length === 0) return;
   throw new ShoalError(
     'failed-precondition',

@@ -8,7 +8,6 @@ import { groupBy } from '../../proto/runtime/grouping.ts';
 import { familyOf } from '../../proto/syntax/ip-address.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
-import { candidatesFor } from '../diagnosis/entry-findings.ts';
 import { print, printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
 
@@ -42,11 +41,17 @@ export async function printEntryChange(
     client.get<HostChecks>('/swarm/checks'),
   ]);
   for (const address of addresses) {
-    const candidates = candidatesFor(address, nodes, checks);
-    const able = candidates.filter(({ Entry }) => Entry?.HasKeepalived).map(({ name }) => name);
+    const candidates = checks.Hosts.filter(({ NodeID }) =>
+      checks.EntryCandidates?.[address]?.includes(NodeID),
+    );
+    const candidateOf = ({ ID }: ListedNode) => candidates.find(({ NodeID }) => NodeID === ID);
+    const able = nodes
+      .filter((node) => candidateOf(node)?.Entry?.HasKeepalived)
+      .map(nodeName)
+      .sort();
     print(able.length > 0 ? `${address} can be held by ${shortList(able)}.` : `No node can hold ${address}.`);
     const obstacleOf = (node: ListedNode) => {
-      const candidate = candidates.find((one) => one.node === node);
+      const candidate = candidateOf(node);
       if (!candidate && candidates.length >= maxCandidates) return `at most ${maxCandidates} nodes take part`;
       if (!candidate) return whyNoCandidate(node, address);
       if (!candidate.Entry) return 'could not be checked; see shoal doctor';

@@ -1,11 +1,15 @@
 /** shoal setup: installs or upgrades a cluster over ssh, or takes over a Docker Swarm. */
+
 import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { ListedNode } from '../../proto/api/docker.ts';
+import type { Problem } from '../../proto/api/problems.ts';
+import { defaultSocket } from '../../proto/engine/socket-paths.ts';
 import { dockerSocketTargets } from '../../proto/options/docker-socket.ts';
+import { isAgentUpgraded, isUpgraded } from '../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { isSupportedBy } from '../../proto/syntax/release.ts';
@@ -25,6 +29,7 @@ import {
   makeOwnPackage,
 } from '../setup/package/debian-package.ts';
 import { expectedProblems } from '../setup/plan.ts';
+import { shell } from '../setup/programs/programs.ts';
 import { Questions } from '../setup/questions.ts';
 import { RemoteHost } from '../setup/remote-host.ts';
 import { setUp } from '../setup/setup.ts';
@@ -153,20 +158,7 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
   const choices = takeoverChoices(flags);
   const packages = await packagesOf(flags.package ?? [], folder);
-  const fleet = new Fleet(hosts, clock, async (api) => {
-    const nodes = await api.get<ListedNode[]>('/nodes');
-    const count = nodes.filter(({ Spec }) => Spec.Role === 'manager').length;
-    const report = await reportOf(
-      api,
-      expectedProblems(!!flags.upgrade, count, flags.fromSwarm ? count : managers),
-    );
-    // A takeover has waited for all tasks that ran before, so what is wrong with a service is not its fault.
-    const isNote = ({ where }: Finding) => flags.fromSwarm && where.startsWith('service ');
-    return {
-      ...report,
-      findings: report.findings.map((one) => (isNote(one) ? { ...one, note: true as const } : one)),
-    };
-  });
+  const fleet = new Fleet(hosts, clock, (manager) => examine(manager, flags, managers));
   const questions = new Questions();
   const consent = flags.yes ? 'given' : questions.hasTerminal ? 'ask' : 'none';
   const shared = {
@@ -233,6 +225,39 @@ function takeoverChoices({
     dockerSocket: flags.dockerSocket,
     clientVersion: packageVersion(),
   };
+}
+
+/** Returns what `shoal doctor` finds on a manager, apart from what this run of setup expects. */
+async function examine(manager: RemoteHost, flags: SetupFlags, wishedManagers: number | undefined) {
+  const { api } = manager;
+  const managers = (await api.get<ListedNode[]>('/nodes')).filter(({ Spec }) => Spec.Role === 'manager');
+  const wished = flags.fromSwarm ? managers.length : wishedManagers;
+  const expected = expectedProblems(!!flags.upgrade, managers.length, wished);
+  if (!isUpgraded(await api.requireShoal())) return reportOfOwnClient(manager, expected);
+  const { findings, scope } = await reportOf(api, expected);
+  const isNote = ({ where, kind }: Finding) =>
+    // A takeover has waited for all tasks that ran before, so what is wrong with a service is not its fault.
+    (flags.fromSwarm && where.startsWith('service ')) ||
+    // An upgrade may leave out some managers.
+    (where === 'cluster' && kind === 'unchecked' && !managers.every(isAgentUpgraded));
+  return {
+    scope,
+    findings: findings.map((found) => (isNote(found) ? { ...found, note: true as const } : found)),
+  };
+}
+
+/** A manager of the previous release leaves the judgement of the hosts to its client. */
+async function reportOfOwnClient(manager: RemoteHost, expectedIds: readonly string[]) {
+  // The status is 1 after findings and after errors, but only findings are JSON.
+  const script = `shoal -H unix://${defaultSocket} doctor --format json 2>/dev/null || true`;
+  const output = await manager.run(shell('doctor', script));
+  if (output.trim() === '')
+    throw new ShoalError('unavailable', `doctor has failed on ${manager.name}: run it there to see why`);
+  const problems = await manager.api.get<Problem[]>('/swarm/problems');
+  const isExpected = ({ what }: Finding) =>
+    problems.some(({ ID, Cause }) => expectedIds.includes(ID) && Cause === what);
+  const findings: Finding[] = JSON.parse(output);
+  return { scope: 'in the cluster', findings: findings.filter((found) => !isExpected(found)) };
 }
 
 async function packagesOf(files: readonly string[], folder: string) {

@@ -1,11 +1,11 @@
-/** The findings that `shoal doctor` reports: the cluster's problems and the results of host checks. */
+/** The form in which clients print a problem, as text and as the JSON of `shoal doctor`. */
 
 import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
 import { spanOf } from '../../proto/syntax/duration.ts';
 
 export interface Finding {
-  /** A node's name, `service NAME`, `volume NAME`, `user NAME`, or `cluster`. */
+  /** A node's name, `service NAME`, `volume NAME`, `image NAME`, `user NAME`, or `cluster`. */
   readonly where: string;
   readonly what: string;
   /** The best remedy comes first. */
@@ -13,7 +13,7 @@ export interface Finding {
   /** The same remedies as text, one on each line. */
   readonly remedy: string;
   readonly kind?: ProblemKind;
-  /** When the fault began. Absent for host checks, which can't know that. */
+  /** When the fault began, or when a check of the hosts first found it. */
   readonly since?: string;
   readonly planned?: true;
   /** Marks advice about something that works. It doesn't change the exit status. */
@@ -31,15 +31,20 @@ export function finding(where: string, what: string, ...advice: readonly Remedy[
 }
 
 export function findingOf(problem: Problem): Finding {
-  const { Cause, Kind, Since, IsPlanned, Fix } = problem;
+  const { Cause, Kind, Since, IsPlanned, IsNote, Fix } = problem;
   return {
     ...finding(objectText(problem.Object), Cause, ...problem.Advice),
     kind: Kind,
-    since: Since,
+    ...(!IsNote && { since: Since }),
     ...(IsPlanned && { planned: true }),
-    ...(Kind === 'repair' && { note: true }),
+    ...((IsNote || Kind === 'repair') && { note: true }),
     ...(Fix && { fix: Fix }),
   };
+}
+
+/** Whether the finding makes `shoal doctor` exit with 1. Scripts rely on that status to wait for a restarting node. */
+export function needsAttention({ planned, where, note }: Finding): boolean {
+  return !note && (!planned || !where.startsWith('service '));
 }
 
 export function findingText({ where, what, advice, since, note, kind }: Finding, nowMs: number): string {

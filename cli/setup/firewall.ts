@@ -1,8 +1,8 @@
 /** Works out whether a host's firewall is in the way of the other nodes, and the commands that open it. Pure. */
 import { tunnelPorts } from '../../proto/options/ports.ts';
+import { openPortCommand, ownTrafficCommands } from '../../proto/problems/firewall-remedies.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
-import { openPortCommand, ownTrafficCommands } from '../diagnosis/firewall-remedies.ts';
 import { candidatesOf, isIn, isOuter, ownAddresses, type Probe, probesOf, type Reach } from './addresses.ts';
 import {
   clusterPort,

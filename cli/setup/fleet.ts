@@ -12,8 +12,7 @@ import { binarySize } from '../../proto/syntax/quantity.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { throwAll } from '../client/command-context.ts';
-import { type Finding, findingText } from '../diagnosis/finding.ts';
-import { needsAttention } from '../diagnosis/findings.ts';
+import { type Finding, findingText, needsAttention } from '../diagnosis/finding.ts';
 import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
 import {
@@ -49,7 +48,7 @@ const passwordAttempts = 3;
 const doctorAttempts = 3;
 const doctorPauseMs = 3_000;
 
-type Examine = (manager: ApiClient) => Promise<{ findings: readonly Finding[]; scope: string }>;
+type Examine = (manager: RemoteHost) => Promise<{ findings: readonly Finding[]; scope: string }>;
 
 export class Fleet {
   readonly #hosts: readonly RemoteHost[];
@@ -280,7 +279,7 @@ export class Fleet {
   async doctor(manager: string, hasChanged: boolean): Promise<boolean> {
     print(`${manager}: running shoal doctor`);
     for (let attempt = 1; ; attempt++) {
-      const { findings, scope } = await this.#examine(this.host(manager).api);
+      const { findings, scope } = await this.#examine(this.host(manager));
       const isWell = !findings.some(needsAttention);
       // Nodes that have just started may still be setting up their networks.
       if (isWell || !hasChanged || attempt === doctorAttempts) {

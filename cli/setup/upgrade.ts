@@ -57,7 +57,9 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
   if (hosts.length > 0) {
     // The cluster could tell the key, but a user without it could not unlock a manager after an interruption.
     if (facts.cluster!.hasAutolock) await checkUnlockKey(manager, await unlockKey());
-    if (!(await fleet.doctor(manager.name, true)) && !options.ignoresDoctor)
+    // While a manager has the previous release, only its own client can check the hosts.
+    const examiner = hosts.find(({ swarm }) => swarm?.ControlAvailable) ?? manager;
+    if (!(await fleet.doctor(examiner.name, true)) && !options.ignoresDoctor)
       throw new ShoalError(
         'failed-precondition',
         'no host was upgraded: correct the problems above, or add --ignore-doctor',

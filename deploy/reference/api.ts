@@ -120,10 +120,12 @@ export const extensions: Record<string, Record<string, string>> = {
   },
   Monitoring: {
     'GET /swarm/problems': 'Lists the [problems](../problems.md#the-json-format).',
+    'GET /swarm/diagnosis':
+      'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts) unless `stored=true`, and returns the `Problems` that `doctor` prints.',
     'GET /swarm/what-if':
       'Says [what the loss of each node would do](../what-if.md#the-json-format). Takes `?nodes=A,B` and `?stack=NAME`.',
     'GET /swarm/checks':
-      'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts). `wireguard=true` includes its ports while nothing is encrypted.',
+      'Runs the same tests, and returns their measurements. `wireguard=true` includes the ports of WireGuard while nothing is encrypted.',
     'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',
     'GET /swarm/usage':
       'Returns the `History` of CPU and memory, for all tasks or by `service`, `stack` or `node`. `Latest` is by node ID and service ID.',

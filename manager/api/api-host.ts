@@ -132,6 +132,8 @@ export interface ManagedCluster {
   rebalance(service: Service): RebalancePlan;
   /** Returns the cluster's current problems; see manager/problems/. */
   problems(): readonly Problem[];
+  /** Advice about things that work. It concerns only the cluster and its nodes, which all users see. */
+  notes(): readonly Problem[];
   /** Says what the loss of nodes would do; see manager/what-if/. */
   whatIf(question: WhatIfQuestion): Promise<WhatIf>;
   /** Whether this manager is the leader. */
@@ -153,6 +155,7 @@ export interface ManagedCluster {
   readonly dataPlanes: DataPlanes;
   /** Checks and cleans up the nodes' hosts through the leader; see Maintenance. */
   readonly maintenance: {
+    /** Resolves when the leader has stored the problems that the run has found. */
     checkHosts(testsWireguard: boolean): Promise<HostChecks>;
     promotionObstacle(nodeId: NodeId): Promise<string>;
     pruneImages(nodeId: NodeId): Promise<number>;

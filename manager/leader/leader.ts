@@ -52,6 +52,7 @@ import { pairReconciler } from '../volumes/replication/pair-reconciler.ts';
 import { runners } from '../volumes/runners.ts';
 import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
+import { HostChecker, type HostCheckerOptions } from './host-checker.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
 
@@ -70,6 +71,7 @@ export interface LeaderOptions extends Runtime {
   readonly clockReader?: ClockReader | undefined;
   /** When absent, no certificates are ordered. */
   readonly ordering?: Pick<CertificateOrdersOptions, 'acme' | 'resolver'>;
+  readonly countImageCopies?: HostCheckerOptions['countImageCopies'];
   readonly observeSchedulingDelay?: (delayMs: number) => void;
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
@@ -125,6 +127,7 @@ export class Leader {
   readonly execDispatcher: ExecDispatcher;
   readonly usage: UsageCollector;
   readonly maintenance: Maintenance;
+  readonly hostChecker: HostChecker;
   readonly volumeHosts: VolumeHosts;
   readonly routes: RoutePublisher;
   readonly #components: LeaderComponent[] = [];
@@ -146,6 +149,9 @@ export class Leader {
     this.execDispatcher = this.#add(new ExecDispatcher(store));
     this.usage = this.#add(new UsageCollector(options));
     this.maintenance = this.#add(new Maintenance(store, clock));
+    this.hostChecker = this.#add(
+      new HostChecker({ ...options, measure: (scope) => this.maintenance.measureHosts(scope) }),
+    );
     this.volumeHosts = this.#add(new VolumeHosts(options));
     this.routes = this.#add(new RoutePublisher(options));
     const progress = (token: string) => this.routes.progress(token);

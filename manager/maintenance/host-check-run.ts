@@ -3,6 +3,7 @@
 import pLimit from 'p-limit';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
+import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { runsShoald } from '../../proto/objects/node.ts';
@@ -10,17 +11,21 @@ import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { cleanupPolicyOf, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { entryAddressesOf } from '../../proto/routes/settings.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { addTo } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
 import type { View } from '../model/view.ts';
-import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
+import { type AskHost, checkNetworks, type Hosts, readFirewalls } from './network-check-run.ts';
 import { closedRoutePorts, portPaths, routePaths, routePorts } from './port-paths.ts';
 import { judgePorts, type ProbedPath } from './port-verdicts.ts';
 
 const nodesAtATime = 200;
+
+/** A regular run saves the probes from tasks on nodes whose self-tests have noticed nothing. `wireguard` adds the ports that encryption would need. */
+export type CheckScope = 'regular' | 'requested' | 'wireguard';
 
 export class HostCheckRun {
   readonly #store: View;
@@ -35,33 +40,39 @@ export class HostCheckRun {
     this.#ask = ask;
   }
 
-  async run(testsWireguard: boolean): Promise<HostChecks> {
+  async run(scope: CheckScope): Promise<HostChecks> {
     const nodes = this.#store.list('node');
     const testers = nodes.filter(canBeChecked);
-    const hosts = new Map<NodeId, HostCheck>();
     const elections = entryAddressesOf(this.#store.cluster()).map(
       (address) => [address, entryCandidates(this.#store, address).map(({ ID }) => ID)] as const,
     );
     const candidates = elections.flatMap(([, ids]) => ids);
-    await this.#onEach(
-      testers.map(({ ID }) => ID),
-      async (id) => {
-        hosts.set(id, await this.#read(id, candidates.includes(id)));
-      },
-    );
-    const networks = new NetworkCheckRun(this.#store, this.#clock, this.#ask, (ids, work) =>
-      this.#onEach(ids, work),
-    );
+    const hosts = await this.#onEach(idsOf(testers), (id) => this.#read(id, candidates.includes(id)));
+    const asked: Hosts = {
+      clock: this.#clock,
+      ask: this.#ask,
+      onEach: (ids, work) => this.#onEach(ids, work),
+    };
+    const overlay = testers.filter((node) => dataPlaneOf(node).kind === 'vxlan' && hosts.has(node.ID));
+    const reachable = new Set(idsOf(overlay));
     const toRoutes = routePaths(testers);
-    const [probed, FailedProbes] = await Promise.all([
-      this.#probe([...portPaths(this.#store, testers, testsWireguard), ...toRoutes]),
-      networks.run(testers, candidates),
+    const [probed, networks] = await Promise.all([
+      this.#probe([...portPaths(this.#store, testers, scope === 'wireguard'), ...toRoutes]),
+      checkNetworks(asked, idsOf(overlay.filter(isAgentUpgraded)), reachable, scope === 'regular'),
     ]);
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     const IsEncrypted = encryptsTraffic({ Spec });
     const { blocked, unknownSources, hidden } = judgePorts(nodes, probed, IsEncrypted);
     const ports = routePorts(this.#store);
     const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
+    // Firewalls are read only where they decide a verdict or a remedy, because reading one starts several processes.
+    const examined = new Set([
+      ...blocked.flatMap(({ From, To }) => [From, To]),
+      ...idsOf(overlay.filter(({ RouteServer }) => RouteServer?.IsServing)),
+      ...candidates,
+    ]);
+    const unread = [...examined].filter((id) => reachable.has(id) && !networks.firewalls.has(id));
+    const firewalls = new Map([...networks.firewalls, ...(await readFirewalls(asked, unread))]);
     return {
       NowMs: this.#clock.now(),
       RootExpiresMs: Date.parse(readCertificates(TLSInfo.TrustRoot)[0]!.validTo),
@@ -71,7 +82,8 @@ export class HostCheckRun {
         const pem = Private.Certificate?.NeededReturnWithin ? undefined : Private.Certificate?.Pem;
         const host = {
           ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(pem) }),
-          ...networks.resultOf(ID),
+          Firewall: firewalls.get(ID),
+          ProbeError: networks.errors.get(ID),
           Error: this.#errors.get(ID),
         };
         // Clients can't reach a node behind a router either, whatever its firewall allows.
@@ -83,7 +95,7 @@ export class HostCheckRun {
       }),
       BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,
-      FailedProbes,
+      FailedProbes: networks.failed.filter(({ To }) => !this.#errors.has(To)),
       IsEncrypted,
       UnknownSources: unknownSources,
       ...(elections.length > 0 && { EntryCandidates: Object.fromEntries(elections) }),
@@ -141,12 +153,25 @@ export class HostCheckRun {
       .filter(({ path }) => !this.#errors.has(path.From) && !this.#errors.has(path.To));
   }
 
-  async #onEach(ids: readonly NodeId[], work: (id: NodeId) => Promise<void>): Promise<void> {
+  async #onEach<Result>(
+    ids: readonly NodeId[],
+    work: (id: NodeId) => Promise<Result>,
+  ): Promise<Map<NodeId, Result>> {
     const asked = ids.filter((id) => !this.#errors.has(id));
-    await pLimit(nodesAtATime).map(asked, (id) =>
-      work(id).catch((error) => this.#errors.set(id, messageOf(error))),
-    );
+    const results = await pLimit(nodesAtATime).map(asked, async (id): Promise<[NodeId, Result][]> => {
+      try {
+        return [[id, await work(id)]];
+      } catch (error) {
+        this.#errors.set(id, messageOf(error));
+        return [];
+      }
+    });
+    return new Map(results.flat());
   }
+}
+
+function idsOf(nodes: readonly ClusterNode[]): NodeId[] {
+  return nodes.map(({ ID }) => ID);
 }
 
 export function canBeChecked(node: ClusterNode): boolean {

@@ -1,4 +1,5 @@
 /** gRPC bindings for host maintenance. They check roles and have no state. */
+import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
@@ -10,6 +11,7 @@ import type { Maintenance } from './maintenance.ts';
 export function registerMaintenance(
   server: RpcServer,
   maintenance: () => Maintenance,
+  checkHosts: (testsWireguard: boolean | undefined) => Promise<HostChecks>,
   readBarrier: () => Promise<void>,
   requireCaller: RequireCaller,
 ): void {
@@ -26,7 +28,7 @@ export function registerMaintenance(
     }),
     CheckHosts: unaryHandler(async ({ wireguard }, call) => {
       requireCaller(call, 'manager');
-      return { json: JSON.stringify(await maintenance().checkHosts(wireguard)) };
+      return { json: JSON.stringify(await checkHosts(wireguard)) };
     }),
     PlanCleanup: unaryHandler(async ({ node_id = '', policy }, call) => {
       requireCaller(call, 'manager');

@@ -19,7 +19,7 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { RequestStreams } from '../node-streams/request-streams.ts';
-import { canBeChecked, HostCheckRun } from './host-check-run.ts';
+import { type CheckScope, canBeChecked, HostCheckRun } from './host-check-run.ts';
 import { imageMatcher } from './needed-images.ts';
 import { readRouteLog } from './route-log.ts';
 
@@ -35,7 +35,7 @@ export class Maintenance {
   readonly #streams: RequestStreams<HostRequest, HostResponse>;
   readonly #candidates = new Map<NodeId, Promise<string>>();
   #isNeededImage: ((name: string) => boolean) | undefined;
-  #checking: { testsWireguard: boolean; result: Promise<HostChecks> } | undefined;
+  #checking: { scope: CheckScope; result: Promise<HostChecks> } | undefined;
 
   constructor(store: View, clock: Clock) {
     this.#store = store;
@@ -83,13 +83,12 @@ export class Maintenance {
   }
 
   /** Concurrent calls share one run or wait for it, because a node can count the probes of only one run at a time. */
-  async checkHosts(testsWireguard = false): Promise<HostChecks> {
-    while (this.#checking && this.#checking.testsWireguard !== testsWireguard)
-      await this.#checking.result.catch(() => {});
-    const run = new HostCheckRun(this.#store, this.#clock, (id, request) => this.#ask(id, request));
+  async measureHosts(scope: CheckScope): Promise<HostChecks> {
+    while (this.#checking && this.#checking.scope !== scope) await this.#checking.result.catch(() => {});
+    const run = new HostCheckRun(this.#store, this.#clock, (...args) => this.#ask(...args));
     this.#checking ??= {
-      testsWireguard,
-      result: run.run(testsWireguard).finally(() => {
+      scope,
+      result: run.run(scope).finally(() => {
         this.#checking = undefined;
       }),
     };

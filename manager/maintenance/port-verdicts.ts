@@ -18,7 +18,7 @@ import { groupBy } from '../../proto/runtime/grouping.ts';
 export interface ProbedPath {
   readonly path: PortPath;
   readonly hasArrived: boolean;
-  /** The sender's address in a UDP probe that reached the host, even if its firewall then dropped the probe. Older agents don't report it. */
+  /** The sender's address in a UDP probe that reached the host, even if its firewall then dropped the probe. */
   readonly source?: string | undefined;
 }
 

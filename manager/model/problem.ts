@@ -3,6 +3,7 @@
 import type { Problem, ProblemKind, ProblemObject } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { advised } from '../../proto/problems/remedies.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 
 export const theCluster: ProblemObject = { Type: 'cluster', ID: '', Name: '' };
 
@@ -18,11 +19,16 @@ export interface Details extends Pick<Problem, 'Cause' | 'Advice'> {
   readonly isPlanned?: boolean;
   readonly TaskID?: Problem['TaskID'] | undefined;
   readonly AdminDetail?: string | undefined;
+  /** Replaces `Advice` for admins. */
+  readonly adminAdvice?: Problem['Advice'] | undefined;
   readonly Fix?: Problem['Fix'] | undefined;
+  readonly Explains?: readonly string[];
+  readonly isNote?: boolean;
 }
 
 export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Details): Problem {
   const { topic = Kind, Cause, sinceMs, Advice, isPlanned, TaskID, Fix, AdminDetail } = details;
+  const { adminAdvice, Explains = [], isNote } = details;
   return {
     ID: [object.Type, object.ID || object.Name, topic].filter(Boolean).join('/'),
     Kind,
@@ -34,7 +40,17 @@ export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Det
     ...(TaskID && { TaskID }),
     ...(Fix && { Fix }),
     ...(AdminDetail && { AdminDetail }),
+    ...(adminAdvice && { AdminAdvice: advised(adminAdvice) }),
+    ...(Explains.length > 0 && { Explains }),
+    ...(isNote && { IsNote: true }),
   };
+}
+
+/** Numbers the problems that share an ID, because an object can have several problems with the same topic. */
+export function withUniqueIds(problems: readonly Problem[]): Problem[] {
+  return [...groupBy(problems, ({ ID }) => ID).values()].flatMap((alike) =>
+    alike.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` })),
+  );
 }
 
 export function changedAtMs({ UpdatedAt }: { readonly UpdatedAt: string }): number {

@@ -13,6 +13,7 @@ import { subscribeThrough } from '../logs/log-service.ts';
 import { type OpenLogs, readLogs } from '../logs/reader.ts';
 import type { Manager } from '../manager.ts';
 import { preview } from '../preview.ts';
+import { notesOf } from '../problems/notes.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
 import { drainTargets, moveTargets } from '../volumes/operations/move-targets.ts';
 import { conversionOf } from '../volumes/replication/conversion.ts';
@@ -38,6 +39,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
       return { moves, changes: changesOfMoves(moves) };
     },
     problems: () => manager.problems.list(),
+    notes: () => notesOf(manager.store, clock.now()),
     whatIf: (question) => whatIfNow(manager.store, question, context),
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
@@ -115,7 +117,7 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
   };
   return {
     checkHosts: (wireguard) =>
-      manager.leading()?.maintenance.checkHosts(wireguard) ??
+      manager.leading()?.hostChecker.checkHosts(wireguard) ??
       forward(async (channel, deadline) => {
         const { json = '' } = await channel.call('Maintenance', 'CheckHosts', { wireguard }, { deadline });
         return JSON.parse(json);

@@ -59,6 +59,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
   registerMaintenance(
     server,
     () => leader().maintenance,
+    (testsWireguard) => leader().hostChecker.checkHosts(testsWireguard),
     () => manager.readBarrier(),
     requireCaller,
   );

@@ -18,13 +18,23 @@ import { describeDisagreement, unsavedData } from '../model/volumes/unsaved-data
 export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
   if (!settings || !hasShortClusterKey(view)) return [];
-  const Text = `put the output of "openssl rand -hex 24" into that variable, and run "shoal secret update ${settings.secret} FILE" and "shoal backup upload". The existing backups keep the old key until the retention removes them`;
+  const Advice = [
+    { Text: 'put a new key into that variable; to make one', Command: 'openssl rand -hex 24' },
+    {
+      Text: 'then, with the path of your file as FILE',
+      Command: `shoal secret update ${settings.secret} FILE`,
+    },
+    {
+      Text: 'then make a backup; the existing backups keep the old key until the retention removes them',
+      Command: 'shoal backup upload',
+    },
+  ];
   return [
     problemOf(theCluster, 'configuration', {
       topic: 'backup-key',
       Cause: 'the key of its backups is weak',
       AdminDetail: `${clusterKeyVariable} in secret ${settings.secret} has fewer than ${leastKeyLength} characters, so it may be guessed`,
-      Advice: [{ Text }],
+      Advice,
       sinceMs,
     }),
   ];

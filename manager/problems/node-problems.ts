@@ -1,6 +1,6 @@
 /** Finds the problems of one node, using only what the managers have stored about the node. Pure. */
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
 import type { NetworkCause } from '../../proto/objects/node-labels.ts';
 import {
   dataPlaneCauseLabel,
@@ -28,6 +28,8 @@ const duplicateShownMs = 3_600_000;
 const refusalShownMs = 3_600_000;
 /** The default timeout of `shoal node reboot`. */
 const plannedRebootMs = 15 * 60_000;
+/** A node connects within seconds after it got its certificate, or within this time on a busy host. */
+const joinGraceMs = 60_000;
 
 type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];
 
@@ -39,6 +41,7 @@ export function nodeProblems(
   hasAutolock = false,
 ): Problem[] {
   const { node, name } = named;
+  if (!hasRegistered(node)) return unregisteredProblems(named, nowMs);
   const found =
     node.Status.State === 'down'
       ? [withUnlocking(down(named), named, hasAutolock)]
@@ -54,10 +57,34 @@ export function nodeProblems(
   );
 }
 
-function down({ node, reference }: NamedNode): Found {
-  const { Status, Spec, Private } = node;
+/** While the node may still be joining, the result is only a note. */
+export function unregisteredProblems(named: NamedNode, nowMs: number): Problem[] {
+  const { node, name } = named;
+  if (hasRegistered(node)) return [];
+  const sinceMs = Date.parse(node.CreatedAt);
+  const isJoining = nowMs - sinceMs < joinGraceMs;
+  return [
+    problemOf({ Type: 'node', ID: node.ID, Name: name }, 'node-down', {
+      Cause: `this node got a certificate to join the cluster, but has ${isJoining ? 'not connected yet' : 'never connected'}`,
+      Advice: [
+        { Text: 'if a machine is still joining, let it reach the managers’ port (2377/tcp by default)' },
+        { Text: 'if its join failed, or it has joined again', Command: removalCommand(named) },
+      ],
+      sinceMs,
+      isNote: isJoining,
+    }),
+  ];
+}
+
+function removalCommand({ node, reference }: NamedNode): string {
+  return `${node.Spec.Role === 'manager' ? `shoal node demote ${reference} && ` : ''}shoal node rm ${reference}`;
+}
+
+function down(named: NamedNode): Found {
+  const { node } = named;
+  const { Status, Private } = node;
   const since = { sinceMs: Private.DownSince ?? changedAtMs(node) };
-  const remove = `${Spec.Role === 'manager' ? `shoal node demote ${reference} && ` : ''}shoal node rm ${reference}`;
+  const remove = removalCommand(named);
   if (Status.HasLeft)
     return [
       'node-down',
@@ -173,10 +200,13 @@ function host({ node, reference }: NamedNode): Found[] {
       ? `its container engine is ${unsupported}, which Shoal does not support`
       : `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
     const step = unsupported ? `move its volumes to other nodes, replace ${unsupported} with` : 'upgrade';
-    const update = (availability: string) =>
-      `"shoal node update --availability ${availability} ${reference}"`;
-    const Text = `run ${update('drain')}, ${step} the package docker-ce or docker.io on ${Host}, then run ${update(Spec.Availability)}`;
-    found.push(['configuration', cause, [{ Text }], { topic: 'engine-version' }]);
+    const update = (availability: string) => `shoal node update --availability ${availability} ${reference}`;
+    const remedies = [
+      { Text: `${step} the package docker-ce or docker.io on ${Host}` },
+      { Text: 'before that, to move its tasks away', Command: update('drain') },
+      { Text: 'afterwards', Command: update(Spec.Availability) },
+    ];
+    found.push(['configuration', cause, remedies, { topic: 'engine-version' }]);
   }
   return found;
 }
@@ -232,9 +262,11 @@ function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number
   const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
   const cause = `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`;
   const remedies = [
-    { Text: `if ${Addr} is the copy, on it: ${leave}, then join it again` },
+    { Text: `if ${Addr} is the copy, have it leave, and then join it again`, Command: leave, Host: Addr },
     {
-      Text: `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+      Text: `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, and then`,
+      Command: 'systemctl restart shoald',
+      Host: Addr,
     },
   ];
   return [['configuration', cause, remedies, { topic: 'duplicate', sinceMs }]];

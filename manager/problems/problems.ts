@@ -7,11 +7,10 @@ import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
 import { type Service, stackLabel, type Volume } from '../../proto/objects/objects.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
 import { listUsers } from '../model/access/users.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
-import { problemOf, serviceObject } from '../model/problem.ts';
+import { problemOf, serviceObject, withUniqueIds } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
@@ -25,6 +24,9 @@ import {
   volumeObject,
 } from './backup-problems.ts';
 import { backupTargetProblems } from './backup-target-problems.ts';
+import { storedProblems } from './checks/check-record.ts';
+import { candidateProblems } from './checks/entry-problems.ts';
+import { managerProblems } from './checks/manager-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { optionProblems } from './option-problems.ts';
@@ -58,6 +60,7 @@ export function problemsOf(
   const nodes = namedNodes(view.list('node'));
   const hasAutolock = view.cluster()?.Spec.EncryptionConfig.AutoLockManagers;
   const all = [
+    ...nodes.flatMap((node) => managerProblems(node, now)),
     ...clusterProblems(nodes, now),
     ...nodes.flatMap((node) => nodeProblems(node, nodes, now, hasAutolock)),
     ...selfTestProblems(view, nodes, now),
@@ -70,6 +73,7 @@ export function problemsOf(
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),
     ...routeProblems(view, now),
+    ...candidateProblems(view, now),
     ...backupKeyProblems(view, now),
     ...backupTargetProblems(view, now),
     ...backupStatuses(view, now).flatMap((status) => [
@@ -80,12 +84,15 @@ export function problemsOf(
       .list('service')
       .flatMap((service) => [...scheduleProblems(view, service, now), ...mountProblems(view, service, now)]),
   ];
-  return withKnownStarts([...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered), before, now);
-}
-
-/** Makes the ids unique, because an object can have several problems with the same topic. */
-function numbered(problems: readonly Problem[]): Problem[] {
-  return problems.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` }));
+  const measured = storedProblems(view, nodes);
+  // Where the store and a check show the same fault, the check has the details.
+  const measuredIds = new Set(measured.map(({ ID }) => ID));
+  const listed = [...withUniqueIds(all).filter(({ ID }) => !measuredIds.has(ID)), ...measured];
+  return withKnownStarts(
+    listed.filter(({ IsNote }) => !IsNote),
+    before,
+    now,
+  );
 }
 
 /** Users' certificates are not renewed automatically, so their expiry is reported. */

@@ -6,13 +6,7 @@ import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { FailedTest, Repair, RepairedPart } from '../../proto/objects/self-tests.ts';
 import { isLive } from '../../proto/objects/task-state.ts';
 import { healsItself } from '../../proto/options/cluster-settings.ts';
-import {
-  doctorCommand,
-  hungNamesRemedy,
-  natRemedies,
-  readOnly,
-  withoutNat,
-} from '../../proto/problems/remedies.ts';
+import { doctorCommand, hungNamesRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
@@ -153,7 +147,13 @@ function ownFinding({ node }: NamedNode, { Test, Detail, Since }: FailedTest): F
         { Text: `check the cable and the switch of ${Host}, and whether the managers are overloaded` },
       );
     case 'nat':
-      return found(withoutNat(Detail), ...natRemedies(Host));
+      return found(
+        `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${Detail} are missing, as after "systemctl restart nftables"`,
+        { Text: 'to create them again', Command: 'systemctl restart docker', Host },
+        {
+          Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+        },
+      );
     default:
       return undefined;
   }

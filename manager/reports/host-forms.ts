@@ -19,6 +19,7 @@ import {
   json,
   linePattern,
   list,
+  maxWordLength,
   message,
   path,
   port,
@@ -54,6 +55,20 @@ const firewall = z.object({
   ),
   UserRules: z.object({ Rule: z.string(), Packets: z.number() }).array(),
   MasqueradedSubnets: strings.optional(),
+});
+
+const taskProbes = z.object({
+  Failed: z.array(
+    z.object({
+      Kind: z.enum(['dns', 'virtual-address', 'task']),
+      To: z.string().regex(wordPattern).optional(),
+      TaskID: z.string().regex(wordPattern),
+      Network: z.string().regex(linePattern).max(maxWordLength),
+      IsEncrypted: z.boolean(),
+      Address: z.string().max(maxWordLength),
+    }),
+  ),
+  Error: z.string().max(4_096).optional(),
 });
 
 const cleanupPlan = z.object({
@@ -109,6 +124,7 @@ export const hostResponse = message<HostResponse>({
   probe_sources: list(maxProbes, message<PortProbe>({ token: anyValue, protocol: word, address, port })),
   entry_json: json(entry, 65_536),
   next_kernel_fault: text(500),
+  task_probes_json: json(taskProbes, megabyte),
 });
 
 const maxMetrics = 100;

@@ -1,83 +1,21 @@
 /** The response of /swarm/problems: what is wrong in the cluster, and what to do about it. */
-import type { NodeId, TaskId } from '../objects/ids.ts';
+import type { Problem, ProblemObject } from '../objects/problem.ts';
 
-export type ProblemKind =
-  | 'missing-replicas'
-  | 'crash-loop'
-  | 'restarts-exhausted'
-  | 'addresses-exhausted'
-  | 'update-stuck'
-  | 'update-rolled-back'
-  | 'job-failed'
-  | 'backup'
-  | 'volume'
-  | 'replication'
-  | 'disk-full'
-  | 'node-down'
-  | 'engine'
-  | 'self-test'
-  | 'repair'
-  | 'silent-task'
-  | 'network'
-  | 'route'
-  | 'clock'
-  | 'certificate'
-  | 'manager-unreachable'
-  | 'quorum-at-risk'
-  | 'no-quorum'
-  | 'configuration';
+export type * from '../objects/problem.ts';
 
-export interface ProblemObject {
-  readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'user';
-  /** The object's id. Empty when the object is the cluster. */
-  readonly ID: string;
-  readonly Name: string;
+/** The response of /swarm/diagnosis: what `shoal doctor` prints. */
+export interface Diagnosis {
+  readonly Problems: readonly Problem[];
+  /** Why the hosts were not checked for this response. */
+  readonly Failure?: string;
 }
 
-/** One way to deal with a problem. */
-export interface Remedy {
-  /** What the remedy does, when it applies, and which data it discards. */
-  readonly Text: string;
-  /** A complete shell command. Unless it is read-only, it fixes the problem if the condition in `Text` holds. */
-  readonly Command?: string;
-  /** The host on which root has to run the command. If absent, any client of the cluster can run it. */
-  readonly Host?: string;
-  /** Set when the command only shows more information about the problem. */
-  readonly IsReadOnly?: true;
-  /** When the remedy's data was saved, in RFC 3339. Clients compute the age, so that the list doesn't change as time passes. */
-  readonly DataFrom?: string;
-}
-
-export interface Advised {
-  /** The remedies, best first. */
-  readonly Advice: readonly Remedy[];
-  /** The same remedies as lines of text. */
-  readonly Remedies: readonly string[];
-}
-
-export interface Problem extends Advised {
-  /** The id stays the same while the problem lasts, even if its kind or cause changes. */
-  readonly ID: string;
-  readonly Kind: ProblemKind;
-  readonly Object: ProblemObject;
-  /** A sentence that describes the problem without naming the object. It may contain text from users or their programs. */
-  readonly Cause: string;
-  /** The part of the cause that only admins see. The API appends it to their `Cause`, and neither returns nor announces this field. */
-  readonly AdminDetail?: string;
-  /** When the problem began, in RFC 3339. */
-  readonly Since: string;
-  /** Set when the problem results from a normal update or restart. No notification is sent then. */
-  readonly IsPlanned?: true;
-  /** The task whose log may show the cause. */
-  readonly TaskID?: TaskId;
-  /** What `shoal doctor --fix` does about the problem. */
-  readonly Fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
-}
-
-export function problemFor(audience: 'admin' | 'others', { AdminDetail, ...problem }: Problem): Problem {
-  return AdminDetail && audience === 'admin'
-    ? { ...problem, Cause: `${problem.Cause}; ${AdminDetail}` }
-    : problem;
+export function problemFor(
+  audience: 'admin' | 'others',
+  { AdminDetail, AdminAdvice, ...problem }: Problem,
+): Problem {
+  if (audience === 'others') return problem;
+  return { ...problem, ...AdminAdvice, Cause: [problem.Cause, AdminDetail].filter(Boolean).join('; ') };
 }
 
 /** Returns the object's display name: `cluster`, a node's name, or the type and name of any other object. */

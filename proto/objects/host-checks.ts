@@ -1,5 +1,7 @@
 /** The response of GET /swarm/checks: what the leader has just measured on the nodes. Times are in ms since the epoch. */
+
 import type { NodeId } from './ids.ts';
+import type { Problem } from './problem.ts';
 
 export interface HostChecks {
   /** The current time on the leader's clock. */
@@ -8,15 +10,16 @@ export interface HostChecks {
   readonly HasCleanupPolicy: boolean;
   readonly Hosts: readonly HostCheck[];
   readonly BlockedPorts: readonly PortPath[];
-  /** This field and the next field are absent when the leader runs release 0.2.0. */
-  readonly DataPathPort?: number;
-  readonly FailedProbes?: readonly FailedProbe[];
-  /** Whether the cluster encrypts all traffic. This field and the next field are absent when the leader runs release 0.3.0 or older. */
-  readonly IsEncrypted?: boolean;
+  readonly DataPathPort: number;
+  readonly FailedProbes: readonly FailedProbe[];
+  /** Whether the cluster encrypts all traffic. */
+  readonly IsEncrypted: boolean;
   /** The vxlan paths whose packets arrive from an address that the sender is not known to have. FromAddress is that address. */
-  readonly UnknownSources?: readonly PortPath[];
+  readonly UnknownSources: readonly PortPath[];
   /** The nodes that may hold each entry address. Absent when the cluster has no entry address. */
   readonly EntryCandidates?: Readonly<Record<string, readonly NodeId[]>>;
+  /** What would cut off traffic if the cluster encrypted it. Present with `wireguard=true`. */
+  readonly EncryptionObstacles?: readonly Problem[];
 }
 
 export interface HostCheck {
@@ -30,8 +33,6 @@ export interface HostCheck {
   readonly UnmeasuredDisk?: string | undefined;
   readonly Certificate?: { readonly IssuedMs: number; readonly ExpiresMs: number } | undefined;
   readonly Firewall?: HostFirewall | undefined;
-  /** The networks that have tasks on this node but don't masquerade outgoing connections with the host's address. */
-  readonly NetworksWithoutNat?: readonly string[] | undefined;
   /** The route ports (80, 443) that clients can't reach, if the node serves routes. They are not listed in BlockedPorts. */
   readonly ClosedRoutePorts?: readonly number[] | undefined;
   /** Why a probe from a task of this node could not be sent. */
@@ -88,10 +89,19 @@ export interface FailedProbe {
   readonly From: NodeId;
   /** The node of the unreachable task. For the other kinds of probes, it equals From. */
   readonly To: NodeId;
+  /** The task that has sent the probe. */
+  readonly TaskID: string;
   readonly Network: string;
   readonly IsEncrypted: boolean;
   /** The address of the DNS server, the service or the task. */
   readonly Address: string;
+}
+
+/** The result of one round of probes from a node's tasks. */
+export interface TaskProbes {
+  readonly Failed: readonly (Omit<FailedProbe, 'From' | 'To'> & { readonly To?: NodeId })[];
+  /** Why a probe could not be sent. */
+  readonly Error?: string | undefined;
 }
 
 /** The parts of a host's firewall that can stop the traffic of tasks. */

@@ -7,6 +7,7 @@
 import type { ClusterId, ConfigId, NetworkId, NodeId, SecretId, StackId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
+import type { Problem } from './problem.ts';
 import type { Driver, Labels, Platform } from './service-spec.ts';
 import type { DeployBackup, StackDeployment } from './stack.ts';
 import type { BackupState, RequestedCheck, TargetFault } from './volume.ts';
@@ -66,6 +67,8 @@ export interface Cluster extends Meta<ClusterId> {
   Backup?: BackupState;
   /** What was wrong with the directory `Path` when it was last tested as the backup target. */
   BackupTarget?: { Path: string; Faults: TargetFault[] };
+  /** What the checks of the hosts have found. The leader maintains this field. */
+  CheckedProblems?: readonly Problem[];
   /** When a user last requested a cluster backup, and the time of the last request that the leader served. Both are in ms since the epoch. */
   BackupRequested?: number;
   BackupServed?: number;

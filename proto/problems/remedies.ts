@@ -13,6 +13,7 @@ export function readOnly(Text: string, Command: string, Host?: string): Remedy {
 }
 
 export const doctorCommand = 'shoal doctor';
+export const encryptCommand = 'shoal swarm update --encrypt';
 
 export const pruneRemedy: Remedy = {
   Text: 'to remove unused untagged images',
@@ -28,19 +29,6 @@ export function clockRemedies(Text: string, Host: string): Remedy[] {
 
 export function hungNamesRemedy(Host: string): Remedy {
   return { Text: 'if shoal-names hangs, to have it restarted', Command: 'pkill -KILL -x shoal-names', Host };
-}
-
-export function withoutNat(networks: string): string {
-  return `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${networks} are missing, as after "systemctl restart nftables"`;
-}
-
-export function natRemedies(Host: string): Remedy[] {
-  return [
-    { Text: 'to create them again', Command: 'systemctl restart docker', Host },
-    {
-      Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
-    },
-  ];
 }
 
 export function restartRemedy({ Spec: { Name, Labels } }: Service): Remedy {

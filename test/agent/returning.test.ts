@@ -9,13 +9,14 @@ import { type IdentityCalls, realCalls } from '../../agent/identity/identity-opt
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
 import { issueLocally } from '../../manager/ca/root.ts';
 import { beginRotation, rotationStep } from '../../manager/ca/rotation.ts';
+import { namedNodes } from '../../manager/model/named-nodes.ts';
+import { nodeProblems } from '../../manager/problems/node-problems.ts';
 import { returnWithinLabel } from '../../proto/options/cluster-settings.ts';
 import { newTokenSecret } from '../../proto/pki/credentials.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import { problemsOfNodes } from '../cli/diagnosis/node-problems.ts';
 import { TestAuthority } from '../manager/ca/authority.ts';
 import { settle } from '../simulation/effects/clock.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
@@ -143,8 +144,10 @@ describe('a node whose certificate TLS rejects', () => {
 
     const problem = () => {
       const node = authority.node(nodeId);
-      const down = { ...node, Status: { ...node.Status, State: 'down' as const } };
-      return problemsOfNodes([down], authority.clock.now()).find(({ Kind }) => Kind === 'node-down')!;
+      const Description = { ...node.Description, Hostname: 'w1' };
+      const down = { ...node, Description, Status: { ...node.Status, State: 'down' as const } };
+      const named = namedNodes([down]);
+      return nodeProblems(named[0]!, named, authority.clock.now()).find(({ Kind }) => Kind === 'node-down')!;
     };
     assert.match(problem().Cause, /refused to renew its certificate/);
     assert.deepEqual(

@@ -21,6 +21,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /events': 'view',
   'GET /swarm': 'view',
   'GET /swarm/checks': 'view-all',
+  'GET /swarm/diagnosis': 'view',
   'GET /swarm/overview': 'view',
   'GET /swarm/problems': 'view',
   'GET /swarm/routes': 'view',

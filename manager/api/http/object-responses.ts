@@ -31,6 +31,7 @@ export function clusterResponse(cluster: Cluster, options: { tokens: boolean }):
     Private: _private,
     Backup: _backup,
     BackupTarget: _target,
+    CheckedProblems: _problems,
     BackupRequested: _requested,
     BackupServed: _served,
     RecoveredAt: _recovered,

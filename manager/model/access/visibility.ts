@@ -31,6 +31,8 @@ export function seesVolume(view: View, caller: Caller, name: string): boolean {
 export function seesProblem(view: View, caller: Caller, { Object: { Type, ID, Name } }: Problem): boolean {
   if (caller.Role === 'admin' || Type === 'cluster' || Type === 'node') return true;
   if (Type === 'volume') return seesVolume(view, caller, Name);
+  // The problem names the services that use the image, which may be of any stack.
+  if (Type === 'image') return caller.Stacks.length === 0;
   if (Type === 'user') return Name === caller.Name;
   const object = view.get(Type, ID as IdOf<typeof Type>);
   return object !== undefined && visibleObject(view, caller, Type, object) !== undefined;

@@ -2,14 +2,16 @@
 import assert from 'node:assert/strict';
 import { addressesIn, keepalivedConfig } from '../../../agent/entry-address/keepalived-config.ts';
 import { changedEntryAddresses } from '../../../cli/commands/entry-address.ts';
-import { entryFindings } from '../../../cli/diagnosis/entry-findings.ts';
 import { entrySettings } from '../../../manager/model/routes/entry-candidates.ts';
+import { checkProblems } from '../../../manager/problems/checks/checks.ts';
+import { candidateProblems } from '../../../manager/problems/checks/entry-problems.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
 import type { HostEntry } from '../../../proto/objects/host-checks.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
-import { entryAddressLabel, parseEntryAddresses } from '../../../proto/routes/settings.ts';
+import { entryAddressLabel, parseEntryAddresses, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { TestBed } from '../../manager/dispatcher/cluster.ts';
 import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.ts';
+import { healthy, storeWith } from '../../manager/problems/findings.ts';
 
 const address = '192.0.2.10';
 const check = { heartbeatFile: '/run/heartbeat', rmProgram: '/usr/bin/rm' };
@@ -118,16 +120,26 @@ describe('entry addresses', () => {
     ['an election', [backup, backup], /no holder: the nodes are still electing/],
     ['an unchecked node', [backup, undefined], /no holder, unless it is on b/],
     ['no keepalived', [bare, bare], /does not run on a, b.*on b: apt-get install -y keepalived/s],
-    ['no candidate', [], /no node can hold it a, b: not chosen .* shoal.routes=true NODE/],
+    ['no candidate', [], /no node can hold it a, b: not chosen .* --label-rm shoal.routes NODE/],
     ['a single candidate', [holder], /would fail with a, because no other node can hold it b: not chosen/],
   ];
   for (const [title, entries, expected] of cases) {
     it(`doctor describes ${title}`, () => {
       const Hosts = entries.map((Entry, at) => ({ NodeID: [a, b][at]!.ID, Entry }));
       const EntryCandidates = { [address]: Hosts.map(({ NodeID }) => NodeID) };
-      const checks = { NowMs: 0, RootExpiresMs: 0, HasCleanupPolicy: false, BlockedPorts: [] };
-      const findings = entryFindings([a, b], { ...checks, Hosts, EntryCandidates });
-      assert.match(findings.map(({ what, remedy }) => `${what} ${remedy}`).join('\n'), expected);
+      const nodes = [a, b].map((node, at) => {
+        const Labels = at < entries.length ? {} : { [servesRoutesLabel]: 'false' };
+        return { ...node, Spec: { ...node.Spec, Labels } };
+      });
+      const store = storeWith(nodes, { [entryAddressLabel]: address });
+      const problems = [
+        ...candidateProblems(store, 0),
+        ...checkProblems(store, { ...healthy, Hosts, EntryCandidates }),
+      ];
+      assert.match(
+        problems.map(({ Cause, Remedies }) => [Cause, ...Remedies].join(' ')).join('\n'),
+        expected,
+      );
     });
   }
 

@@ -1,9 +1,10 @@
 /** Tests the ports of routes, from the leader's check of the hosts to the findings of doctor. */
 import assert from 'node:assert/strict';
-import { hostFindings } from '../../../cli/diagnosis/host-findings.ts';
 import { closedRoutePorts, routePaths, routePorts } from '../../../manager/maintenance/port-paths.ts';
 import { createMetrics } from '../../../manager/metrics.ts';
+import { checkProblems } from '../../../manager/problems/checks/checks.ts';
 import type { HostFirewall } from '../../../proto/objects/host-checks.ts';
+import { healthy } from '../../manager/problems/findings.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
 
 describe('routes in doctor and metrics', () => {
@@ -29,14 +30,8 @@ describe('routes in doctor and metrics', () => {
       };
       return { ...host, ClosedRoutePorts: closedRoutePorts(store, host, routePorts(store), paths, blocked) };
     });
-    return hostFindings(nodes, {
-      NowMs: 0,
-      RootExpiresMs: Infinity,
-      HasCleanupPolicy: false,
-      Hosts,
-      BlockedPorts: [],
-    })
-      .map(({ where, what, remedy }) => `${where}: ${what}\n${remedy}`)
+    return checkProblems(store, { ...healthy, Hosts })
+      .map(({ Object: node, Cause, Remedies }) => [`${node.Name}: ${Cause}`, ...Remedies].join('\n'))
       .join('\n');
   }
 
@@ -75,6 +70,26 @@ describe('routes in doctor and metrics', () => {
     assert.equal((await cluster.shoal('swarm', 'update', '--route-trusted-proxies', '10.0.0.9')).status, 0);
     assert.equal(found({ PortsWithoutRule: [] }, [80, 443]) + found({ PortsWithoutRule: [80] }, []), '');
     assert.match(found({ PortsWithoutRule: [80] }, [80, 443]), /blocks 80\/tcp\n/);
+  });
+
+  it('shows a limited user the stored problems without the names of other stacks, and starts no run for that user', async () => {
+    const { host, stacks } = cluster;
+    const { store, nodeId: From } = host;
+    const LargestLog = { Path: '/d/log', Bytes: 1, Container: 'bank_db.1', Service: 'bank_db' };
+    const Disks = [{ Path: '/d', HasImages: false, UsedShare: 0.9, UsedInodeShare: 0, LargestLog }];
+    const probe = { From, To: From, TaskID: 't', Network: 'bank_net', IsEncrypted: false, Address: '' };
+    let runs = 0;
+    host.maintenance.measureHosts = async () => {
+      runs += 1;
+      return { ...healthy, Hosts: [{ NodeID: From, Disks }], FailedProbes: [{ ...probe, Kind: 'dns' }] };
+    };
+    assert.match((await cluster.shoal('doctor')).stdout, /network bank_net.*container bank_db\.1/s);
+    const user = await stacks.user({ Role: 'view', Stacks: ['shop'] });
+    const { text } = await user.get('/swarm/diagnosis');
+    assert.match(text, /DNS queries of its tasks get no answer.*90 % full/);
+    for (const path of ['/swarm/diagnosis', '/swarm/problems', '/swarm', '/info'])
+      assert.doesNotMatch((await user.get(path)).text, /bank/, path);
+    assert.deepEqual([runs, store.cluster()!.CheckedProblems?.length], [1, 2]);
   });
 
   it('the metrics show the certificate expiry and the failure state of each routed host name', async () => {

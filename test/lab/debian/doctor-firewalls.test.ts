@@ -103,7 +103,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     await h2.shell('rm /usr/lib/firewalld/zones/shoal.xml; systemctl start firewalld');
     await repair(...closedPorts('firewall-cmd '));
     await repair(
-      /^h2: connections between its tasks and those on h1 fail .* firewalld was started after Docker/,
+      /^h2: connections between its tasks and those on h1 fail, .* firewalld was started after Docker/,
     );
     await repair();
     await expectOneHolder();

@@ -1,8 +1,11 @@
-/** Keeps a working cluster under stress for SHOAL_MINUTES. None of that is a reason to move a task or the entry address. */
+/** Keeps a working cluster under stress for SHOAL_MINUTES. None of that is a reason to move a task or the entry address, or for the leader's checks to find a problem. */
+
 import assert from 'node:assert/strict';
 import { realClock } from '../../../cli/runtime.ts';
+import { faultKinds } from '../../../manager/problems/checks/faults.ts';
+import type { Problem } from '../../../proto/api/problems.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
-import { nodesSeenBy, runningTasks } from '../cluster.ts';
+import { clientOf, nodesSeenBy, runningTasks } from '../cluster.ts';
 import { type Lab, labMissing } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 import { DegradedCluster, startHosts } from './degraded-cluster.ts';
@@ -11,6 +14,8 @@ const minutes = Number(process.env.SHOAL_MINUTES ?? 30);
 const lookEveryMs = 2_000;
 const loss =
   'table bridge loss { chain packets { type filter hook prerouting priority 0; numgen random mod 100 < 2 drop; }; }';
+
+const isFromChecks = ({ ID }: Problem) => ID.split('/').some((part) => part in faultKinds);
 
 describe('lab: no false verdict', function () {
   let lab: Lab;
@@ -67,6 +72,8 @@ describe('lab: no false verdict', function () {
       assert.deepEqual(await placement(), before);
       for (const { Description, FailedTests = [], Repairs = [] } of await nodesSeenBy(first))
         assert.deepEqual([...FailedTests, ...Repairs], [], Description.Hostname);
+      const problems = await clientOf(first).get<Problem[]>('/swarm/problems');
+      assert.deepEqual(problems.filter(isFromChecks), []);
     }
   });
 });

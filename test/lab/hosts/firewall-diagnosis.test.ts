@@ -119,10 +119,10 @@ describe('lab: diagnosis of firewalls', function () {
       assert.equal(code, 1);
       await repair(
         /^h2: 4789\/udp \(vxlan.* from h1$/,
-        /^h2: DNS queries of its tasks get no answer \(networks .*plain, secret\), because the nftables chain "inet host input" drops the queries$/,
+        /^h2: DNS queries of its tasks get no answer, because the nftables chain "inet host input" drops the queries; this affects the networks .*plain, secret$/,
       );
       await repair(
-        /^h2: connections between its tasks and those on h1 fail \(network secret\), .* traffic from the WireGuard tunnels$/,
+        /^h2: connections between its tasks and those on h1 fail, .* traffic from the WireGuard tunnels; .* network secret$/,
       );
       await waitUntilHealthy();
     });
@@ -130,9 +130,7 @@ describe('lab: diagnosis of firewalls', function () {
 
   it('doctor prints the missing rule when an nftables output chain drops IPv6, which the tunnels carry', async () => {
     await withDroppingChain('output', 'meta nfproto ipv4 accept;', async () => {
-      await repair(
-        /^h2: .* \(network secret\), .* "inet host output" drops traffic to the WireGuard tunnels$/,
-      );
+      await repair(/^h2: .* "inet host output" drops traffic to the WireGuard tunnels; .* network secret$/);
       await waitUntilHealthy();
     });
   });
@@ -146,7 +144,7 @@ describe('lab: diagnosis of firewalls', function () {
       assert.match(stdout, /✘ web\S* \S+ on h2(\n {6}.*)*\n {6}✘ h1: a TCP connection .* got no answer/);
       assert.match(stdout, /^The connection reaches 1 of 2 tasks\.$/m);
       await repair(
-        /^h2: .*its tasks and those on h1 fail .*plain, secret\), .* "inet host forward" drops forwarded/,
+        /^h2: .*its tasks and those on h1 fail, .* "inet host forward" drops forwarded.*plain, secret$/,
       );
       await waitUntilHealthy();
     });
@@ -158,7 +156,7 @@ describe('lab: diagnosis of firewalls', function () {
         `iptables -I DOCKER-USER ! -s 192.0.2.0/24 -j ${target}; iptables -I DOCKER-USER -s 192.0.2.1 -j DROP`,
       );
       try {
-        await repair(new RegExp(`^h2: .*on h1 fail .* rule "-A DOCKER-USER ! -s 192.0.2.0/24 -j ${target}`));
+        await repair(new RegExp(`^h2: .*on h1 fail, .* rule "-A DOCKER-USER ! -s 192.0.2.0/24 -j ${target}`));
         await waitUntilHealthy();
         // The published port stays closed, as the administrator intends.
         const { stdout, code } = await trace('h2:8080');

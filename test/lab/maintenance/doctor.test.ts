@@ -79,7 +79,7 @@ describe('lab: shoal doctor', function () {
 
     await follow(
       await finds([
-        /^cluster: the root certificate expires in 30 days → to replace it: shoal swarm ca --rotate$/,
+        /^cluster: the root certificate expires at .* UTC → to replace it: shoal swarm ca --rotate$/,
       ]),
     );
     await finds([]);
@@ -98,7 +98,7 @@ describe('lab: shoal doctor', function () {
     const { stdout } = await h1.shoal('doctor').catch((error) => error);
     assert.match(
       stdout,
-      /^h2: its certificate expires in \dm.* not been renewed\n {4}→ to renew it: shoal doctor --fix$/m,
+      /^h2: its certificate expires at .* not been renewed\n {4}→ to renew it: shoal doctor --fix$/m,
     );
     const fixed = await h1.shoal('doctor', '--fix').catch((error) => error);
     assert.match(fixed.stderr, /h2: renewing its certificate/);

@@ -25,6 +25,7 @@ import { BlobFiles } from '../../../manager/images/blob-files.ts';
 import { BlobCopies } from '../../../manager/images/copies.ts';
 import type { DiskSpace } from '../../../manager/images/disk-reserve.ts';
 import { LocalBlobs } from '../../../manager/images/images.ts';
+import { HostChecker } from '../../../manager/leader/host-checker.ts';
 import type { LogEntry } from '../../../manager/logs/log-cursor.ts';
 import type { LogQuery } from '../../../manager/logs/reader.ts';
 import { Maintenance } from '../../../manager/maintenance/maintenance.ts';
@@ -32,6 +33,7 @@ import { type Change, type Entry, encodeEntry, newMeta } from '../../../manager/
 import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { imagesForApi } from '../../../manager/port/cluster-for-api.ts';
 import { preview } from '../../../manager/preview.ts';
+import { notesOf } from '../../../manager/problems/notes.ts';
 import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -114,6 +116,11 @@ export class TestHost implements ApiHost {
   readonly store = new Store();
   readonly problems = new ProblemList(this.store, this.clock, volumeAdviser);
   readonly maintenance = new Maintenance(this.store, this.clock);
+  readonly #hostChecker = new HostChecker({
+    ...{ store: this.store, clock: this.clock, log: this.log },
+    propose: async (changes) => this.apply(changes),
+    measure: (scope) => this.maintenance.measureHosts(scope),
+  });
   readonly usage = new UsageHistory();
   readonly nodeId: NodeId = newId(this.random);
   readonly advertiseAddress = (): string => '10.0.0.1';
@@ -277,13 +284,16 @@ export class TestHost implements ApiHost {
         return { moves, changes: changesOfMoves(moves) };
       },
       problems: () => this.problems.list(),
+      notes: () => notesOf(store, clock.now()),
       whatIf: (question) => whatIfNow(store, question, this),
       isLeader: () => true,
       managerAddresses: () => [{ NodeID: this.nodeId, Addr: '10.0.0.1:2377' }],
       removeManager: () => Promise.resolve(),
       commands: this.commands,
       backup: (key) => host.#backup(key),
-      maintenance: this.maintenance,
+      maintenance: Object.assign(this.maintenance, {
+        checkHosts: (testsWireguard: boolean) => this.#hostChecker.checkHosts(testsWireguard),
+      }),
       volumeHosts: new VolumeHosts({
         store: this.store,
         propose: async (changes) => this.apply(changes),

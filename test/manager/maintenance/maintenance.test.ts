@@ -84,7 +84,7 @@ describe('maintenance on the leader', () => {
       end: () => {},
     });
     maintenance.watch(nodes[1]!.ID, new TestSink());
-    const checks = await bed.clock.runFor(maintenance.checkHosts(), 20_000);
+    const checks = await bed.clock.runFor(maintenance.measureHosts('requested'), 20_000);
     assert.deepEqual(
       checks.Hosts.map((host) => host.Error),
       [undefined, 'the node did not answer within 15 s', 'the node is not connected to the leader'],

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { examine } from '../../../cli/diagnosis/findings.ts';
+import { forDoctor } from '../../../manager/api/extensions/maintenance.ts';
 import { newMeta } from '../../../manager/model/change.ts';
 import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
@@ -88,8 +88,7 @@ describe('a service whose run ends with status 0', () => {
     scene.world.pass(runMs);
     for (const task of tasks) scene.end(task, 'complete');
   };
-  const kindsInDoctor = (scene: Scene) =>
-    examine(scene.problems(), [], 'no checks').flatMap(({ kind }) => kind ?? []);
+  const kindsInDoctor = (scene: Scene) => forDoctor(scene.problems()).map(({ Kind }) => Kind);
 
   for (const Condition of ['none', 'on-failure'] as const) {
     for (const Mode of [{ Replicated: { Replicas: 1 } }, { Global: {} }]) {

@@ -103,8 +103,8 @@ function isBelow(store: View, { ID, Spec: { Mode } }: Service): boolean {
 function isHealthy(store: View, now: number): boolean {
   const nodesAreWell = store
     .list('node')
-    .every(({ Status, ManagerStatus, Private, ClockAheadMs, Problems }) => {
-      const isReachable = !ManagerStatus || ManagerStatus.Reachability === 'reachable';
+    .every(({ Spec, Status, ManagerStatus, Private, ClockAheadMs, Problems }) => {
+      const isReachable = ManagerStatus ? ManagerStatus.Reachability === 'reachable' : Spec.Role === 'worker';
       const hasFault =
         Private.EngineDownSince !== undefined || ClockAheadMs !== undefined || Problems?.length;
       return Status.State === 'ready' && isReachable && !hasFault;

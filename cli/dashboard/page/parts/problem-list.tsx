@@ -20,7 +20,7 @@ const mostAdded = 50;
 function linkTo({ Type, ID, Name }: ProblemObject): string {
   if (Type === 'service' || Type === 'volume') return href(`${Type}s`, Name);
   if (Type === 'node') return href('nodes', ID);
-  if (Type === 'cluster') return href('nodes');
+  if (Type === 'cluster' || Type === 'image') return href('nodes');
   return href(`${Type}s`);
 }
 

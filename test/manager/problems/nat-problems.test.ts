@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
-import { examine, needsAttention } from '../../../cli/diagnosis/findings.ts';
-import { wireguardFindings } from '../../../cli/diagnosis/host-findings.ts';
+import { needsAttention } from '../../../cli/diagnosis/finding.ts';
 import { portPaths } from '../../../manager/maintenance/port-paths.ts';
 import { judgePorts, type ProbedPath } from '../../../manager/maintenance/port-verdicts.ts';
+import { encryptionObstacles } from '../../../manager/problems/checks/checks.ts';
 import type { PortPath } from '../../../proto/objects/host-checks.ts';
 import { encryptionLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
-import { TestBed } from '../../manager/dispatcher/cluster.ts';
-import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.ts';
-import { problemsOfNodes } from './node-problems.ts';
+import { makeNode } from '../orchestrator/world/objects.ts';
+import { encrypting, findingsOf, healthy, storeWith } from './findings.ts';
 
 function node(name: string, Addr: string, own = Addr): ClusterNode {
   const Labels = { 'shoal.engine.id': name, 'shoal.dataplane': 'vxlan', [encryptionLabel]: 'kernel' };
@@ -36,18 +35,15 @@ function check(
   network: Network,
   testsWireguard = false,
 ) {
-  const bed = new TestBed();
-  const Spec = { Labels: IsEncrypted ? { 'shoal.encrypt': 'true' } : {} };
-  bed.commit({ op: 'create', kind: 'cluster', object: makeCluster({ DataPathPort: 4789, Spec }) });
-  for (const object of nodes) bed.commit({ op: 'create', kind: 'node', object });
-  const probed = portPaths(bed.store, nodes, testsWireguard).map((path) => ({ path, ...network(path) }));
+  const probed = portPaths(storeWith(nodes, IsEncrypted ? encrypting : {}), nodes, testsWireguard).map(
+    (path) => ({ path, ...network(path) }),
+  );
   const { blocked: BlockedPorts, unknownSources: UnknownSources } = judgePorts(nodes, probed, IsEncrypted);
-  const checks = { NowMs: 0, RootExpiresMs: Infinity, HasCleanupPolicy: false, Hosts: [] };
-  return { ...checks, BlockedPorts, UnknownSources, IsEncrypted };
+  return { ...healthy, BlockedPorts, UnknownSources, IsEncrypted };
 }
 
 const doctor = (nodes: readonly ClusterNode[], isEncrypted: boolean, network: Network) =>
-  examine([], nodes, check(nodes, isEncrypted, network));
+  findingsOf(nodes, check(nodes, isEncrypted, network));
 
 const faults = (...args: Parameters<typeof doctor>) =>
   doctor(...args)
@@ -100,7 +96,9 @@ describe('shoal doctor behind NAT', () => {
 
   it('finds obstacles to encryption only between nodes that would lose their connection', () => {
     const obstacles = (nodes: ClusterNode[], network: Network) =>
-      wireguardFindings(nodes, check(nodes, false, network, true)).map(({ where }) => where);
+      encryptionObstacles(storeWith(nodes), check(nodes, false, network, true)).map(
+        ({ Object: node }) => node.Name,
+      );
     const elsewhere = node('elsewhere', '203.0.113.98', '192.168.8.1');
     const onlyPublic: Network = ({ To }) => ({ hasArrived: To === open.ID });
     const onlyVxlan: Network = ({ Use }) => ({ hasArrived: Use === 'vxlan' });
@@ -143,14 +141,10 @@ describe('shoal doctor behind NAT', () => {
     ];
     const found = faults(nodes, false, ({ Address }) => ({ hasArrived: Address !== '10.2.0.3' }));
     assert.match(found, /^cloud: it advertises 10\.2\.0\.3 .* "advertise-addr" to "10\.1\.0\.3" [^\n]*$/);
-    assert.deepEqual(
-      problemsOfNodes(nodes, 0).filter(({ Kind }) => Kind === 'configuration'),
-      [],
-    );
   });
 
   it('doesn’t suggest promoting workers that share a router', () => {
-    const [problem] = problemsOfNodes([manager(open, '203.0.113.1', 'reachable'), home1, home2], 0);
+    const [problem] = findingsOf([manager(open, '203.0.113.1', 'reachable'), home1, home2]);
     assert.match(JSON.stringify(problem), /there is one manager.*join-token manager/);
   });
 

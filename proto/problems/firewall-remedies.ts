@@ -1,15 +1,15 @@
 /** Finds the part of a host's firewall that explains a failure, and the command that lets the traffic through. Pure. */
 
-import type { Remedy } from '../../proto/api/problems.ts';
-import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
+import type { Remedy } from '../api/problems.ts';
+import { vrrpProtocol } from '../networks/entry-address.ts';
 import type {
   DroppingChain,
   FailedProbe,
   HostCheck,
   HostFirewall,
   PortPath,
-} from '../../proto/objects/host-checks.ts';
-import { dnsServerPort, mirrorTunnel } from '../../proto/options/ports.ts';
+} from '../objects/host-checks.ts';
+import { dnsServerPort, mirrorTunnel } from '../options/ports.ts';
 
 export interface Cause {
   /** A clause that is printed after "because". */

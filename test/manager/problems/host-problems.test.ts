@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict';
-import { examine } from '../../../cli/diagnosis/findings.ts';
-import { droppingRulesCommand } from '../../../cli/diagnosis/firewall-remedies.ts';
 import { pausedUpdate } from '../../../manager/problems/service-problems.ts';
 import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.ts';
 import { dataPlaneCauseLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
-import { makeNode } from '../../manager/orchestrator/world/objects.ts';
-import { problemsOfNodes } from './node-problems.ts';
+import { droppingRulesCommand } from '../../../proto/problems/firewall-remedies.ts';
+import { makeNode } from '../orchestrator/world/objects.ts';
+import { findingsOf } from './findings.ts';
 
 type Change = (node: ClusterNode) => ClusterNode;
 
@@ -38,34 +37,11 @@ const withLabel =
   });
 
 const dayMs = 86_400_000;
-const healthy: HostChecks = {
-  NowMs: 0,
-  RootExpiresMs: 999 * dayMs,
-  HasCleanupPolicy: false,
-  Hosts: [],
-  BlockedPorts: [],
-};
 
 describe('shoal doctor', () => {
   const managers = (count: number) => Array.from({ length: count }, (_, at) => node(`m${at + 1}`, 'manager'));
-  const told = (
-    nodes: ClusterNode[],
-    services: Partial<Service>[] = [],
-    checks: HostChecks | string = healthy,
-  ) =>
-    examine(
-      [
-        ...problemsOfNodes(nodes, 0),
-        ...services.flatMap(
-          (one) =>
-            pausedUpdate(one as Service, [
-              { Text: 'to go back', Command: `shoal service rollback ${(one as Service).Spec.Name}` },
-            ]) ?? [],
-        ),
-      ],
-      nodes,
-      checks,
-    ).map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
+  const told = (nodes: ClusterNode[], checks: Partial<HostChecks> = {}) =>
+    findingsOf(nodes, checks).map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
 
   it('finds nothing in a healthy cluster', () => {
     assert.deepEqual(told([...managers(3), node('w1', 'worker')]), []);
@@ -178,7 +154,7 @@ describe('shoal doctor', () => {
             Engine: { ...one.Description.Engine, EngineVersion: '19.03.15' },
           },
         }),
-        /Docker Engine is 19\.03\.15; the oldest supported version is 20\.10 → .* drain w1/,
+        /Docker Engine is 19\.03\.15; the oldest supported version is 20\.10 → .*\n.* drain w1/,
       ],
     ];
     for (const [change, expected] of faults) {
@@ -244,15 +220,14 @@ describe('shoal doctor', () => {
       [[withLog(0.1, 0.99)], /inodes → .*du -xh --inodes.*$/],
       [[withLog(0.5, 0)], /^$/],
       [[{ UnmeasuredDisk: '/d' }], /^m1: --cleanup-min-free has no effect: .* of \/d → .* -v \/d:\/d:ro/],
-      [[daysLeft(10)], /expires in 10 days .* → to renew it: shoal doctor --fix/],
-      [[daysLeft(-3)], /expired 3 days ago/],
+      [[daysLeft(10)], /expires at 1970-01-11 00:00 UTC .* → to renew it: shoal doctor --fix/],
+      [[daysLeft(-3)], /expired at 1969-12-29/],
       [[{ Error: 'no answer' }], /^m1: its host could not be checked: no answer/],
     ];
     for (const [hosts, expected] of cases) {
       const Hosts = hosts.map((host, at) => ({ ...host, NodeID: nodes[at]!.ID }));
-      assert.match(told(nodes, [], { ...healthy, Hosts }).join('\n'), expected);
+      assert.match(told(nodes, { Hosts }).join('\n'), expected);
     }
-    assert.match(told(nodes, [], 'no leader').join(), /^cluster: .* could not be checked: no leader/);
   });
 
   it('names the output chain of a node whose packets don’t arrive', () => {
@@ -279,7 +254,7 @@ describe('shoal doctor', () => {
       Use: 'wireguard',
     } as const;
     const Hosts = nodes.map(({ ID }) => ({ NodeID: ID, Firewall }));
-    const [found] = told(nodes, [], { ...healthy, Hosts, BlockedPorts: [path] });
+    const [found] = told(nodes, { Hosts, BlockedPorts: [path] });
     assert.deepEqual(found!.match(/on \w+: nft .*/g), [
       "on m1: nft 'insert rule inet host out udp dport 51840 accept'",
       `on m2: ${droppingRulesCommand}`,
@@ -299,8 +274,11 @@ describe('shoal doctor', () => {
       Spec: { Name: 'web' },
       UpdateStatus: { State: 'paused', Message: 'update paused' },
     } as unknown as Service;
-    assert.deepEqual(told(managers(3), [paused]), [
-      'service web: update paused → to see the history of its tasks: shoal service why web',
-    ]);
+    const rollback = { Text: 'to go back', Command: 'shoal service rollback web' };
+    const { Cause, Remedies } = pausedUpdate(paused, [rollback])!;
+    assert.deepEqual(
+      [Cause, Remedies],
+      ['update paused', ['to see the history of its tasks: shoal service why web']],
+    );
   });
 });

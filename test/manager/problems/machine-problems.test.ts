@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
-import { examine, needsAttention } from '../../../cli/diagnosis/findings.ts';
-import { movedManagerFindings } from '../../../cli/diagnosis/machine-findings.ts';
+import { needsAttention } from '../../../cli/diagnosis/finding.ts';
 import { newNode } from '../../../manager/ca/bootstrap.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
-import { makeNode } from '../../manager/dispatcher/cluster.ts';
-import { problemsOfNodes } from './node-problems.ts';
+import { makeNode } from '../dispatcher/cluster.ts';
+import { findingsOf } from './findings.ts';
 
 const at = (Addr: string, fields: Partial<ListedNode> = {}) =>
   makeNode(Addr, { Status: { State: 'ready', Addr }, ...fields } as Parameters<typeof makeNode>[1]);
@@ -32,7 +31,7 @@ describe('shoal doctor on machines that changed', () => {
     ['does not compare a name with an address', [manager('unreachable', 'h1:2377')], 0, /^$/],
   ] as const) {
     it(title, () => {
-      const findings = examine(problemsOfNodes(nodes, minutes * 60_000), nodes, 'not measured').filter(
+      const findings = findingsOf(nodes, { NowMs: minutes * 60_000 }).filter(
         ({ where, kind }) => where !== 'cluster' && kind !== 'manager-unreachable',
       );
       assert.match(findings.map(({ what }) => what).join('\n'), expected);
@@ -42,15 +41,8 @@ describe('shoal doctor on machines that changed', () => {
   it('gives a joining node a minute to connect, by the leader’s clock', () => {
     const issued = { tlsInfo: cloned.Description.TLSInfo, requestPem: '', certificatePem: '' };
     const node = newNode({ ...issued, nodeId: cloned.ID, role: 'worker', availability: 'active' });
-    const nodes = [{ ...node, CreatedAt: new Date(0).toISOString() }];
     const foundAt = (NowMs: number) =>
-      examine([], nodes, {
-        NowMs,
-        RootExpiresMs: Infinity,
-        HasCleanupPolicy: false,
-        Hosts: [],
-        BlockedPorts: [],
-      }).map((one) => [one.what.split(', ')[1], needsAttention(one)]);
+      findingsOf([node], { NowMs }).map((one) => [one.what.split(', ')[1], needsAttention(one)]);
     assert.deepEqual(foundAt(59_000), [['but has not connected yet', false]]);
     assert.deepEqual(foundAt(61_000), [['but has never connected', true]]);
   });
@@ -66,6 +58,9 @@ describe('shoal doctor on machines that changed', () => {
       Protocol: 'tcp',
       Use: 'cluster',
     } as const;
-    assert.match(movedManagerFindings(moved, [path])[0]?.remedy ?? '', /"advertise-addr" to "10\.0\.0\.2"/);
+    const found = findingsOf([cloned, moved], { BlockedPorts: [path] }).find(
+      ({ kind }) => kind === 'manager',
+    );
+    assert.match(found?.remedy ?? '', /"advertise-addr" to "10\.0\.0\.2"/);
   });
 });
