@@ -120,6 +120,14 @@ export class ApiClient {
     return shoal.Version;
   }
 
+  /** Returns the release of the daemon that answers, or undefined if that is not Shoal's. */
+  async release(): Promise<string | undefined> {
+    const { response } = await this.#exchange('GET', (client) =>
+      client.#send('GET', '/_ping').then(readResponse),
+    );
+    return /^Shoal\/(\S+)/.exec(String(response.headers.server))?.[1];
+  }
+
   #notShoalError(): ShoalError {
     return new ShoalError(
       'not-supported',

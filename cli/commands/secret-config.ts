@@ -19,7 +19,7 @@ import { type Column, type ListOptions, labelsColumn, print, printList } from '.
 import { ago, naturalOrder } from '../output/value-text.ts';
 import { refuseFlags } from '../usage-error.ts';
 import { addRemove } from './removal.ts';
-import { waitForConvergence } from './service/service-edit.ts';
+import { waitForConvergence } from './service/convergence.ts';
 
 /** Adds the command group `secret` or `config`. Both have the same subcommands. */
 export function addSecretConfigCommands(program: Command, context: Context, kind: 'secret' | 'config'): void {

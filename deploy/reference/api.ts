@@ -127,6 +127,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /swarm/checks':
       'Runs the same tests, and returns their measurements. `wireguard=true` includes the ports of WireGuard while nothing is encrypted.',
     'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',
+    'GET /swarm/progress': 'Streams [the progress of a deploy](#progress), or of single services.',
     'GET /swarm/usage':
       'Returns the `History` of CPU and memory, for all tasks or by `service`, `stack` or `node`. `Latest` is by node ID and service ID.',
     'GET /swarm/webhooks': 'Lists the webhooks.',
@@ -171,6 +172,9 @@ export function apiPage(): string {
     "A plan takes the parameters and body of its request, and changes nothing. Pass the plan's `Version` as `?planVersion=` to a removal, to a stack's deploy or rollback, or to a volume's move or restore. That request then fails if it would no longer do what the plan showed. Plans for objects other than services and stacks are `{Version, Effects, Refusal}`.",
     '## The overview',
     '`GET /swarm/overview` returns lines of `{Changed, Removed, More}`, with nodes, services, networks, secrets and unfinished tasks grouped by kind. The overview is complete at the first line with `More: false`. With `?follow=1`, changes follow, and an empty change every 2 s. The tasks of a removed service count as removed. When the stream ends, discard your state and request it again.',
+    '## Progress',
+    '`GET /swarm/progress?stack=NAME` returns `{At, State, Services, Deployment}`. `State` is `waiting`, `ready` or `failed`. Each service has its own `State`, the counts `Done` and `Total`, its `Replicas`, and a `Reason` and `Advice` if it has a `Fault`. `services=web,db` selects services of the stack. Without `stack`, it takes their IDs.',
+    'With `follow=1`, a line follows each change, and at least one each second. A stream lists the replicas only of services that have at most 20. With a `goal`, the stream ends after its first line that is not `waiting`. If it ends earlier, request it again. The goal is `started` as for `compose up -d`, `healthy` as for `--wait`, `converged` as for `service update`, `restarted` as after a move of a volume, `exited`, or the `outcome` of the deployment. Pass the `Deployment` of your deploy as `deployment=NUMBER`.',
     "## Docker's requests",
     "The cluster answers these requests of Docker's API. All others go to the node's engine and need the right `engine`, except for `POST /auth` and `GET /distribution/…`, which need `deploy`.",
     table(['request', 'right'], ofDocker.map(row)),

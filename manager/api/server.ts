@@ -65,6 +65,7 @@ import { addNetworkEndpointHandlers } from './extensions/network-endpoints.ts';
 import { addNotificationHandlers } from './extensions/notifications/notifications.ts';
 import { addOneOffHandlers } from './extensions/one-offs.ts';
 import { addOverviewHandlers } from './extensions/overview/overview.ts';
+import { addProgressHandlers } from './extensions/progress.ts';
 import { addRouteListHandlers } from './extensions/route-list.ts';
 import { addServiceStateHandlers } from './extensions/service-state.ts';
 import { addStackHandlers } from './extensions/stacks.ts';
@@ -245,6 +246,7 @@ export function createApp(
     addWhyHandlers,
     addMaintenanceHandlers,
     addOverviewHandlers,
+    addProgressHandlers,
     addRouteListHandlers,
     addUsageHandlers,
     addNetworkEndpointHandlers,

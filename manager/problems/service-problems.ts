@@ -1,16 +1,17 @@
-/** Finds problems with a service's tasks: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
+/** Describes the problems with a service's tasks, and their remedies. `model/judge/` says what counts as a crash loop or as given up. Pure. */
 
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
 import { clusterHost, takeoverCopyName } from '../../proto/images/cluster-images.ts';
-import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
+import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { TaskState } from '../../proto/objects/task-state.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { counted, plural } from '../../proto/syntax/wording.ts';
+import { plural } from '../../proto/syntax/wording.ts';
 import { isDnsHookJob } from '../model/dns-hook.ts';
 import { taggedImages } from '../model/images/image-use.ts';
+import { hasRolledItselfBack, isLooping, policyOf, refusingPolicy } from '../model/judge/faults.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
@@ -45,7 +46,6 @@ const lackingMs = 20_000;
 /** How long an automatic rollback is listed. The service is running again, so nothing else would clear the problem. */
 export const rollbackShownMs = 60 * 60_000;
 const clockToleranceMs = 2_000;
-const failuresOfLoop = 3;
 /** The label with which users ask swarm-cronjob to start a service on a schedule. */
 const cronjobLabel = 'swarm.cronjob.enable';
 
@@ -127,23 +127,12 @@ function emptySinceOf({ emptySinceMs }: SlotState): number {
   return emptySinceMs;
 }
 
-/** A crash loop is over once a task has run more than twice as long as the previous task. */
-function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotState): boolean {
-  if (isFinished || !failures || failures.Count < failuresOfLoop || failures.Last.State === 'rejected')
-    return false;
-  if (task.DesiredState === 'complete' && task.Status.State === 'complete') return false;
-  if (runs(view, task))
-    return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + graceMs, now);
-  // A task that can't be placed, or whose node is down, has a different problem than a crash loop.
-  return endedByItself(task) || (!task.Status.Err && lostSince(view, task.NodeID) === undefined);
-}
-
 function isPeriodic({ service }: Scene, { failures }: SlotState): boolean {
   return failures?.Last.State === 'complete' && runsPeriodically(service);
 }
 
 function crashLoop(scene: Scene): Found | undefined {
-  const looping = scene.slots.filter((slot) => isLooping(scene, slot) && !isPeriodic(scene, slot));
+  const looping = scene.slots.filter((slot) => isLooping(scene, slot));
   const slot = earliest(looping, ({ failures }) => failures!.Since);
   if (!slot) return undefined;
   const { Count, Since, Last } = slot.failures!;
@@ -232,7 +221,7 @@ function noRestart(scene: Scene): Found | undefined {
   const { view, service, name, now } = scene;
   // Empty slots are not a problem during an update, because the update starts new tasks in them.
   if (isRollingOut(service) || scene.filled >= scene.wanted) return undefined;
-  const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
+  const finished = scene.empty.filter((slot) => refusingPolicy(view, slot));
   const failed = finished.filter((slot) => !hasDoneItsWork(scene, slot.task));
   const slot =
     earliest(failed, emptySinceOf) ?? (finished.length === scene.empty.length ? finished[0] : undefined);
@@ -243,7 +232,7 @@ function noRestart(scene: Scene): Found | undefined {
   const remove = service.Spec.Mode.Replicated ? `scale ${name}=0` : `rm ${name}`;
   const found: Found = {
     kind: service.JobStatus ? 'job-failed' : 'restarts-exhausted',
-    Cause: `${what}, because ${refusingPolicy(view, task)}. Its last task ended: ${end}`,
+    Cause: `${what}, because ${refusingPolicy(view, slot)}. Its last task ended: ${end}`,
     Advice: [logRemedy(name)],
     sinceMs: slot.emptySinceMs,
     TaskID: task.ID,
@@ -275,19 +264,6 @@ function hasDoneItsWork({ view, service }: Scene, task: Task): boolean {
 
 function isCronjob(service: Service): boolean {
   return service.Spec.Labels[cronjobLabel] === 'true';
-}
-
-function policyOf(view: View, task: Task): RestartPolicy {
-  return view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
-}
-
-/** Returns the part of the restart policy that keeps a task from being restarted. */
-function refusingPolicy(view: View, task: Task): string | undefined {
-  const { Condition, MaxAttempts } = policyOf(view, task);
-  if (Condition === 'none' || (Condition === 'on-failure' && task.Status.State === 'complete'))
-    return `its restart condition is ${Condition}`;
-  if (!MaxAttempts || !endedByItself(task)) return undefined;
-  return `its restart policy allows ${counted(MaxAttempts, 'attempt')}`;
 }
 
 function stopReason(view: View, { task }: SlotState, now: number): string {
@@ -353,11 +329,14 @@ function slotsWithoutTasks(scene: Scene): Found | undefined {
   return { kind: 'missing-replicas', Cause, Advice: [whyRemedy(name)], sinceMs };
 }
 
-/** Reports an automatic rollback. Unlike a manual rollback, it leaves the service without a previous spec. */
 function rolledBack({ service, name, now }: Scene): Problem | undefined {
   const { State, Message = '', CompletedAt = '' } = service.UpdateStatus ?? {};
   const sinceMs = Date.parse(CompletedAt);
-  if (State !== 'rollback_completed' || service.PreviousSpec || !isRecent(sinceMs, rollbackShownMs, now))
+  if (
+    State !== 'rollback_completed' ||
+    !hasRolledItselfBack(service) ||
+    !isRecent(sinceMs, rollbackShownMs, now)
+  )
     return undefined;
   return problemOf(serviceObject(service), 'update-rolled-back', {
     Cause: `it runs its previous version: ${Message}`,

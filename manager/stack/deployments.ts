@@ -3,12 +3,17 @@ import type { HistoryEntry } from '../../proto/api/services.ts';
 import type { StackSummary } from '../../proto/api/stacks.ts';
 import type { RevisionId, StackId } from '../../proto/objects/ids.ts';
 import type { Service, Stack } from '../../proto/objects/objects.ts';
-import type { DeployBackup, DeploymentOutcome, StackDeployment } from '../../proto/objects/stack.ts';
-import { isOneOff } from '../../proto/options/service-options.ts';
+import type {
+  DeployBackup,
+  DeploymentFailure,
+  DeploymentOutcome,
+  StackDeployment,
+} from '../../proto/objects/stack.ts';
 import { type Change, newMeta } from '../model/change.ts';
+import { probationMs } from '../model/judge/judge.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { isDeployed, probationMs, verdictOf } from './verdict.ts';
+import { isDeployed, servicesOfStack, type Verdict, verdictOf } from './verdict.ts';
 
 /** The number of earlier deployments that are kept. */
 const maximumDeployments = 10;
@@ -95,22 +100,33 @@ function withConcludedDeployment(
   if (state !== 'pending') {
     const isSteady = !isUndone && verdictSince(view, Deployment.Revisions, now) === 'good';
     const { Outcome } = Deployment;
-    const recovery = Outcome?.State === 'failed' && {
-      Failure: { Service: Outcome.Service, Reason: Outcome.Reason },
-    };
-    return isSteady ? withOutcome(stack, { State: 'good', ...recovery }) : stack;
+    return isSteady
+      ? withOutcome(stack, goodOutcome(Outcome?.State === 'failed' ? Outcome : undefined))
+      : stack;
   }
-  const verdict = verdictOf(view, Deployment, { now });
-  if (verdict.kind === 'failed') return withOutcome(stack, { State: 'failed', ...verdict.failure });
-  const runs =
-    verdict.kind === 'good' || (verdict.kind === 'ready' && !isUndone && !lastGoodDeployment(stack));
-  return withOutcome(stack, { State: runs ? 'good' : 'replaced' });
+  const needsTarget = !isUndone && !lastGoodDeployment(stack);
+  return withOutcome(stack, earlyOutcome(verdictOf(view, Deployment, { now }), needsTarget));
 }
 
-/** Judges the revisions as if they had been deployed a minute ago. */
+/** A service that is down after an exit has no time left to recover. */
+function earlyOutcome(verdict: Verdict, needsTarget: boolean): DeploymentOutcome {
+  if (verdict.kind === 'failed') return { State: 'failed', ...verdict.failure };
+  const { kind, exit } = verdict;
+  if (kind === 'waiting' && exit) return { State: 'failed', ...exit };
+  return kind === 'good' || (kind === 'ready' && needsTarget && !exit)
+    ? goodOutcome(exit)
+    : { State: 'replaced' };
+}
+
+/** `failure` is what the services have recovered from. */
+export function goodOutcome(failure: DeploymentFailure | undefined): DeploymentOutcome {
+  return { State: 'good', ...(failure && { Failure: { Service: failure.Service, Reason: failure.Reason } }) };
+}
+
+/** Judges the revisions as if they had been deployed a minute ago, and accepts no exit since. */
 function verdictSince(view: View, revisions: RevisionId[], now: number) {
   const lastMinute = { DeployedAt: timestamp(now - probationMs), Revisions: revisions, Watched: revisions };
-  return verdictOf(view, lastMinute, { now }).kind;
+  return verdictOf(view, lastMinute, { now }, 'guarded').kind;
 }
 
 /**
@@ -118,7 +134,7 @@ function verdictSince(view: View, revisions: RevisionId[], now: number) {
  * An automatic rollback then undoes only the deploy that has failed.
  */
 function withPresentState(view: View, stack: Stack, now: number): Stack {
-  const services = view.find('service', 'stack', stack.Spec.Name).filter(({ Spec }) => !isOneOff(Spec));
+  const services = servicesOfStack(view, stack.Spec.Name);
   const recorded = stack.Deployment?.Revisions?.filter((id) => isDeployed(view, id)) ?? [];
   const changed = services.filter(
     ({ ID }) => !recorded.some((id) => view.get('revision', id)?.ServiceID === ID),

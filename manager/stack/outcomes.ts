@@ -4,6 +4,7 @@
  */
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Stack } from '../../proto/objects/objects.ts';
+import { isPaused } from '../../proto/objects/service.ts';
 import type { DeploymentFailure } from '../../proto/objects/stack.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
@@ -12,7 +13,7 @@ import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import { endedByItself } from '../model/services/failures.ts';
 import { managersAsAuthor } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
-import { lastGoodDeployment, withOutcome } from './deployments.ts';
+import { goodOutcome, lastGoodDeployment, withOutcome } from './deployments.ts';
 import { planRollback } from './rollback.ts';
 import { verdictOf } from './verdict.ts';
 
@@ -25,6 +26,8 @@ export const deploymentOutcomes: Reconciler = {
   name: 'deployment-outcomes',
   keysFor(event, view) {
     if (event.kind === 'stack') return isPending(event.object) ? [event.object.Spec.Name] : [];
+    if (event.kind === 'service')
+      return isPaused(event.object) ? [stackByLabel(event.object) ?? []].flat() : [];
     if (event.kind !== 'task' || !(endedByItself(event.object) || event.object.Status.IsUnhealthy)) return [];
     const service = view.get('service', event.object.ServiceID);
     return [(service && stackByLabel(service)) ?? []].flat();
@@ -39,11 +42,10 @@ export const deploymentOutcomes: Reconciler = {
     if (!stack?.Deployment || !isPending(stack)) return nothing;
     const verdict = verdictOf(view, stack.Deployment, { now, steadySince });
     if (verdict.kind === 'failed') return { changes: afterFailure(view, stack, verdict.failure, now, newId) };
-    if (verdict.kind === 'good' || verdict.kind === 'replaced')
-      return {
-        changes: [{ op: 'update', kind: 'stack', object: withOutcome(stack, { State: verdict.kind }) }],
-      };
-    return { changes: [], wakeAt: now + checkEveryMs };
+    if (verdict.kind !== 'good' && verdict.kind !== 'replaced')
+      return { changes: [], wakeAt: now + checkEveryMs };
+    const outcome = verdict.kind === 'good' ? goodOutcome(verdict.exit) : { State: verdict.kind };
+    return { changes: [{ op: 'update', kind: 'stack', object: withOutcome(stack, outcome) }] };
   },
 };
 

@@ -266,13 +266,15 @@ class Plan {
     }
   }
 
-  /** Stores the source and the new deployment. */
+  /** Stores the source and the new deployment. Repeating a failed deploy makes one too, so that the command that waits for it has its own outcome. */
   stack(source: string): void {
     if (this.#options.isPartial && !this.#changes.some(({ kind }) => kind === 'service')) return;
     const existing = this.#view.find('stack', 'name', this.#stackName)[0];
+    const isUnchanged = existing?.Source === source && this.#changes.length === 0;
+    if (isUnchanged && existing.Deployment?.Outcome?.State !== 'failed') return;
     const deployment = {
       by: this.#options.by ?? '',
-      what: this.#describeChanges(),
+      what: isUnchanged ? 'tried again without a change' : this.#describeChanges(),
       now: this.#options.now,
       revisions: this.#revisions,
       rollsBack: this.#options.rollsBack,
@@ -285,7 +287,7 @@ class Plan {
         kind: 'stack',
         object: withDeployment(this.#view, empty, source, deployment),
       });
-    } else if (existing.Source !== source || this.#changes.length > 0) {
+    } else {
       const object = withDeployment(this.#view, existing, source, deployment);
       this.#changes.push({ op: 'update', kind: 'stack', object });
     }

@@ -10,6 +10,7 @@ import {
   stackLabel,
 } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { projectServiceLabel } from '../syntax/host-directory.ts';
 
 /** A stack's objects. They refer to networks, secrets and configs by name. */
 export interface CompiledStack {
@@ -45,6 +46,11 @@ export function checkStackName(name: string): void {
     'invalid-argument',
     `invalid stack name ${JSON.stringify(name)}: letters, digits, - and _ only, starting and ending with a letter or digit`,
   );
+}
+
+/** Returns the name that a service has in the files of `stack`. */
+export function nameInStack(stack: string, { Name, Labels }: ServiceSpec): string {
+  return Labels[projectServiceLabel] ?? Name.slice(stack.length + 1);
 }
 
 export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';

@@ -86,9 +86,13 @@ export function delay(clock: Clock, delayMs: number): Promise<void> {
   });
 }
 
-/** Calls `ask` every `everyMs`. Returns the first result that is done, or the last result when the time is up. */
+/** Calls `ask` every `everyMs`. Returns the first result that is done, or the last result when the time is up. By default, it never is. */
 export async function poll<T>(
-  { clock, everyMs, timeoutMs }: { clock: Clock; everyMs: number; timeoutMs: number },
+  {
+    clock,
+    everyMs,
+    timeoutMs = Number.POSITIVE_INFINITY,
+  }: { clock: Clock; everyMs: number; timeoutMs?: number },
   ask: () => T | Promise<T>,
   isDone: (result: T) => boolean = Boolean,
 ): Promise<T> {

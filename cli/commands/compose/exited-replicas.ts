@@ -1,12 +1,13 @@
 /** Starts stopped services, and the exited replicas of a service while its other replicas keep running. A forced update would replace all replicas. */
 
 import { ignoring } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
+import { fetchProgress } from '../progress/wait.ts';
 import { startService } from '../service/stop-start.ts';
-import { fetchStack, hasExited, needsNewRun, type StackState, stopOrder } from './stack-state.ts';
+import { hasExited, needsNewRun, type StackState, stopOrder } from './stack-state.ts';
 
 const pollMs = 100;
 const patienceMs = 10_000;
@@ -20,13 +21,12 @@ interface ExitedReplica {
 function exitedReplicas({ services }: StackState, selected: readonly string[]): ExitedReplica[] {
   return services
     .filter((state) => selected.includes(state.name) && !state.service.IsStopped && !needsNewRun(state))
-    .flatMap(({ name, service, progress }) =>
-      progress.slots.flatMap(({ task }) =>
-        task && hasExited(task)
-          ? [{ service: name, name: `${service.Spec.Name}.${task.Slot ?? task.NodeID}`, task }]
-          : [],
-      ),
-    );
+    .flatMap(({ name, service, progress, tasks }) => {
+      const current = new Set(progress.Replicas.map(({ TaskID }) => TaskID));
+      return tasks
+        .filter((task) => current.has(task.ID) && hasExited(task))
+        .map((task) => ({ service: name, name: `${service.Spec.Name}.${task.Slot ?? task.NodeID}`, task }));
+    });
 }
 
 /** Dependencies come first, because one that has completed would otherwise count as started. */
@@ -59,22 +59,22 @@ export async function startExited(
   }
   const stillExited = async (replicas: readonly ExitedReplica[]) => {
     if (replicas.length === 0) return [];
-    const { services } = await fetchStack(context, before.name);
-    const ids = new Set(services.flatMap(({ progress }) => progress.slots.map(({ task }) => task?.ID)));
+    const { Services } = await fetchProgress(context, { stack: before.name });
+    const ids = new Set(Services.flatMap(({ Replicas }) => Replicas.map(({ TaskID }) => TaskID)));
     return replicas.filter(({ task }) => ids.has(task.ID));
   };
-  let replicas = await stillExited(exitedReplicas(before, selected));
+  const replicas = await stillExited(exitedReplicas(before, selected));
   for (const { name, task } of replicas) {
     say(`Starting ${name} again`);
     // The task may have been removed meanwhile.
     await context.client().post(`/tasks/${task.ID}/restart`).catch(ignoring('not-found'));
   }
-  const endMs = clock.monotonicMs() + patienceMs;
-  while (replicas.length > 0 && clock.monotonicMs() < endMs) {
-    await delay(clock, pollMs);
-    replicas = await stillExited(replicas);
-  }
-  for (const { name, service } of replicas)
+  const left = await poll(
+    { clock, everyMs: pollMs, timeoutMs: patienceMs },
+    () => stillExited(replicas),
+    (rest) => rest.length === 0,
+  );
+  for (const { name, service } of left)
     printNote(
       `${name} was not started again. To replace all replicas, run: shoal compose up --force-recreate ${service}`,
     );

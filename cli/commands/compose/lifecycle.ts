@@ -17,7 +17,6 @@ import { startService, stopServices } from '../service/stop-start.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout } from './down.ts';
-import type { Goal } from './readiness.ts';
 import {
   needsNewRun,
   replicasOf,
@@ -26,7 +25,7 @@ import {
   selectServices,
   stopOrder,
 } from './stack-state.ts';
-import { waitUntil } from './up.ts';
+import { type ProjectGoal, waitUntil } from './waiting.ts';
 
 interface Selection {
   /** Also a command that names its project, and so needs no files, compares the mounted files if there are any. */
@@ -88,7 +87,7 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
   }
 }
 
-function start(context: Context, selection: Selection, goal: Goal): Promise<void> {
+function start(context: Context, selection: Selection, goal: ProjectGoal): Promise<void> {
   const { project, stack, named } = selection;
   const nothing = `stack ${stack.name} has no such service to start: deploy it with \`shoal compose up\``;
   // Compose fails only if the project has no container at all.
@@ -107,8 +106,8 @@ function start(context: Context, selection: Selection, goal: Goal): Promise<void
     named.includes(one) ||
     !project ||
     Object.hasOwn(project.services, one.name) ||
-    one.progress.done < one.progress.total;
-  const renewed = started.filter((one) => one.progress.isJob && needsNewRun(one) && isWanted(one));
+    one.progress.Done < one.progress.Total;
+  const renewed = started.filter((one) => one.progress.IsJob && needsNewRun(one) && isWanted(one));
   return startServices(context, selection, { started, renewed, goal });
 }
 
@@ -125,7 +124,7 @@ interface Start {
   readonly started: readonly ServiceState[];
   /** The services among them that get new tasks even if they run or have completed. */
   readonly renewed: readonly ServiceState[];
-  readonly goal: Goal;
+  readonly goal: ProjectGoal;
 }
 
 async function startServices(
@@ -148,7 +147,7 @@ async function startServices(
     renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');
   await warnOfChangedFiles(context, readFiles, stack, started.filter(isNew));
   // The command fails instead of waiting for a broken dependency. The dependencies of a working dependency don't matter.
-  const unready = stack.services.filter(({ progress }) => progress.done === 0);
+  const unready = stack.services.filter(({ progress }) => progress.Done === 0);
   const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);
   await waitUntil(context, goal, { before: stack, selected });
 }

@@ -308,9 +308,9 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
-      const hasExited = needsNewRun({ progress }) && (progress.isJob || !IsStopped);
-      const isUnready = IsStopped === true || progress.done === 0;
-      const isRunningJob = progress.isJob && tasks.some(hasRunningContainer);
+      const hasExited = needsNewRun({ progress }) && (progress.IsJob || !IsStopped);
+      const isUnready = IsStopped === true || progress.Done === 0;
+      const isRunningJob = progress.IsJob && tasks.some(hasRunningContainer);
       return [Spec.Name, { spec, hasExited, isUnready, isRunningJob }];
     }),
   );

@@ -4,7 +4,6 @@ import type { Command } from 'commander';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { capital } from '../../../proto/syntax/wording.ts';
 import { type Context, collect, listOptions, splitFilter } from '../../client/command-context.ts';
-import { lostReason } from '../../output/convergence.ts';
 import { type Column, type ListOptions, printLines, printList } from '../../output/output.ts';
 import { portText } from '../../output/task-table.ts';
 import { ago, cut, shortImageName } from '../../output/value-text.ts';
@@ -12,6 +11,7 @@ import { UsageError } from '../../usage-error.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import {
   containerStates,
+  lostReason,
   type Replica,
   replicasOf,
   type ServiceState,

@@ -18,7 +18,8 @@ import type { ProjectFlags } from './compose-plugin.ts';
 import { startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
-import { deployOptions, waitForRemoved, waitUntil } from './up.ts';
+import { deployOptions, waitForRemoved } from './up.ts';
+import { waitUntil } from './waiting.ts';
 
 type Flags = RunFlags & Omit<PreparationFlags, 'recreate'> & Pick<Safeguards, 'backupFirst'>;
 
@@ -32,7 +33,7 @@ export function addRun(compose: Command, context: Context): void {
     const { [name]: _, ...services } = prepared.project.services;
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
     // Standard output belongs to the container, so that it can be redirected to a file.
-    await deployStack(context, before.name, compiled, {
+    const { deployment } = await deployStack(context, before.name, compiled, {
       ...flags,
       prune,
       resolveImage: 'never',
@@ -49,7 +50,7 @@ export function addRun(compose: Command, context: Context): void {
     const awaited = dependencies
       .filter(({ condition }) => condition !== 'service_started')
       .map(({ service }) => service);
-    await waitUntil(context, 'started', { before, selected, awaited });
+    await waitUntil(context, 'started', { before, selected, awaited, deployment });
     await waitForRemoved(context, before);
 
     const access = registryAccess(context.client(), flags, [imageOf(oneOffSpec)], printNote);

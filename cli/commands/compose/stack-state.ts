@@ -1,15 +1,19 @@
 /** Fetches the services of a project's stack with their tasks, and describes their state in Compose's terms. */
 
+import type { ServiceProgress } from '../../../proto/api/progress.ts';
+import { nameInStack } from '../../../proto/api/stacks.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { Context } from '../../client/command-context.ts';
-import { type Project, projectServiceLabel } from '../../compose/project/project.ts';
-import { lostReason, type ServiceProgress, serviceProgress, tasksBySlot } from '../../output/convergence.ts';
+import type { Project } from '../../compose/project/project.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
+import { fetchProgress } from '../progress/wait.ts';
 import { fetchServices } from '../service/service.ts';
 import { ComposePlugin, givenName, type ProjectFlags, stackNameOf } from './compose-plugin.ts';
 
@@ -18,8 +22,6 @@ export interface ServiceState {
   readonly name: string;
   readonly service: Service;
   readonly tasks: readonly ListedTask[];
-  /** The tasks that have the service's current definition. */
-  readonly upToDate: readonly ListedTask[];
   readonly progress: ServiceProgress;
   readonly nodes: readonly ClusterNode[];
   /** The names of the services that it depends on, as deployed or in the files. A deploy with --no-deps may have left some out. */
@@ -28,6 +30,8 @@ export interface ServiceState {
 
 export interface StackState {
   readonly name: string;
+  /** When the managers reported this state, by their clock. */
+  readonly at: string;
   readonly services: readonly ServiceState[];
   readonly nodes: readonly ClusterNode[];
 }
@@ -37,17 +41,17 @@ export async function fetchStack(context: Context, name: string, project?: Proje
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
   const services = (await fetchServices(context, [label])).filter(({ Spec }) => !isOneOff(Spec));
-  // Fetch all tasks in one request, because a task may change between two requests.
-  const all = await fetchTasks(client, [label]);
-  const [upToDate, nodes] = await Promise.all([
-    fetchTasks(client, [label, '_up-to-date=true']),
+  const [{ At, Services }, all, nodes] = await Promise.all([
+    fetchProgress(context, { stack: name }),
+    fetchTasks(client, [label]),
     client.get<ClusterNode[]>('/nodes'),
   ]);
-  const currentIds = new Set(upToDate.map(({ ID }) => ID));
-  const nameOf = ({ Spec }: Service) => Spec.Labels[projectServiceLabel] ?? Spec.Name.slice(name.length + 1);
-  const stateOf = (service: Service): ServiceState => {
+  const nameOf = ({ Spec }: Service) => nameInStack(name, Spec);
+  const stateOf = (service: Service): ServiceState | [] => {
+    const progress = Services.find(({ ID }) => ID === service.ID);
+    // The service may have been removed a moment ago.
+    if (!progress) return [];
     const tasks = all.filter(({ ServiceID }) => ServiceID === service.ID);
-    const current = tasks.filter(({ ID }) => currentIds.has(ID));
     const key = nameOf(service);
     const deployed = serviceOption(service.Spec.Labels, 'dependsOn').map((one) => `${name}_${one.service}`);
     return {
@@ -58,12 +62,11 @@ export async function fetchStack(context: Context, name: string, project?: Proje
       ],
       service,
       tasks,
-      upToDate: current,
       nodes,
-      progress: serviceProgress(service, current, tasks, nodes),
+      progress,
     };
   };
-  return { name, services: services.map(stateOf), nodes };
+  return { name, at: At, services: services.flatMap(stateOf), nodes };
 }
 
 /** Returns the services that the compose file calls `names`, or all services when `names` is empty. */
@@ -108,9 +111,14 @@ export function hasExited(task: ListedTask | undefined): boolean {
 }
 
 /** Whether exited replicas can only be started by rerunning the whole service. That applies to jobs, and when all replicas have exited. */
-export function needsNewRun({ progress: { slots, isJob } }: Pick<ServiceState, 'progress'>): boolean {
-  const exited = slots.filter(({ task }) => hasExited(task));
-  return exited.length > 0 && (isJob || exited.length === slots.length);
+export function needsNewRun({ progress: { Exited, Total, IsJob } }: Pick<ServiceState, 'progress'>): boolean {
+  return Exited > 0 && (IsJob || Exited === Total);
+}
+
+/** Returns a note if the task's node is down, which the task's last known state doesn't show. */
+export function lostReason(task: ListedTask, nodes: readonly ClusterNode[]): string | undefined {
+  const node = hasExited(task) ? undefined : nodes.find(({ ID }) => ID === task.NodeID);
+  return node?.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }
 
 /** Whether a service has no image digest and all its tasks are rejected or waiting. This happens after a deploy without a registry login. */
@@ -135,10 +143,11 @@ export interface Replica {
 export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
   // A completed task of a job's earlier run is still active, and would hide the failure of the last run.
   const lastRun = tasks.reduce((last, { JobIteration }) => Math.max(last, JobIteration?.Index ?? 0), 0);
-  const ofLastRun = tasks.filter(
-    (task) => (task.JobIteration?.Index ?? 0) === lastRun || hasRunningContainer(task),
-  );
-  return [...tasksBySlot(ofLastRun, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
+  const ofLastRun = tasks
+    .filter((task) => (task.JobIteration?.Index ?? 0) === lastRun || hasRunningContainer(task))
+    .filter(({ DesiredState }) => DesiredState !== 'remove')
+    .sort((left, right) => left.CreatedAt.localeCompare(right.CreatedAt));
+  return [...groupBy(ofLastRun, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
     .sort(([a], [b]) => naturalOrder(String(a), String(b)))
     .map(([key, all], at) => {
       const current = currentTask(all)!;

@@ -4,14 +4,13 @@ import { type Command, Option } from 'commander';
 import type { Safeguards } from '../../../proto/api/stacks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { safeguardsOf } from '../../compose/safeguards.ts';
-import { problemWaitMs } from '../../output/convergence.ts';
-import { oneLine, printNote } from '../../output/output.ts';
+import { printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { waitFor } from '../progress/wait.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { chosenSafeguards, deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
@@ -24,8 +23,8 @@ import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { markImages } from './project-images.ts';
-import { type Goal, readinessOf, withRetries } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
+import { type ProjectGoal, type Waiting, waitUntil } from './waiting.ts';
 
 interface UpFlags extends PreparationFlags, DisplayFlags, Safeguards {
   readonly detach?: boolean;
@@ -163,7 +162,7 @@ async function up(
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasUploads ? null : howToApply);
   }
-  const { routes, guarded } = await deployStack(context, before.name, compiled, {
+  const { routes, deployment } = await deployStack(context, before.name, compiled, {
     ...request,
     isPartial: services.length > 0,
     detach: true,
@@ -179,10 +178,11 @@ async function up(
     undefined,
   );
   await startExited(context, before, selected);
+  const isGuarded = safeguards.rollbackOnFailure === true && deployment !== undefined;
   const interrupt = new AbortController();
   const onInterrupt = () => {
     printNote(
-      guarded
+      isGuarded
         ? `The managers keep watching the deploy. To see its outcome, run: shoal stack history ${before.name}`
         : 'The services keep running. To remove them, run: shoal compose down',
     );
@@ -190,7 +190,7 @@ async function up(
     interrupt.abort();
   };
   process.once('SIGINT', onInterrupt);
-  const waiting = { before, selected, routes, guarded, signal: interrupt.signal };
+  const waiting = { before, selected, routes, deployment, isGuarded, signal: interrupt.signal };
   try {
     if (isDetached) {
       await waitForDeploy(
@@ -225,94 +225,30 @@ export async function waitForRemoved(context: Context, before: StackState): Prom
   );
 }
 
-interface Waiting {
-  readonly before: StackState;
-  readonly selected: readonly string[];
-  /** Selected services that must become healthy or complete, whatever the goal is. */
-  readonly awaited?: readonly string[];
+interface Deploy extends Waiting {
   /** The names of the new routes. */
-  readonly routes?: readonly string[];
-  /** The number of the deployment, if the managers roll it back on a failure. */
-  readonly guarded?: number | undefined;
-  readonly signal?: AbortSignal;
+  readonly routes: readonly string[];
+  /** Whether the managers roll the deployment back on a failure. */
+  readonly isGuarded: boolean;
 }
 
 async function waitForDeploy(
   context: Context,
-  goal: Goal,
-  waiting: Waiting,
+  goal: ProjectGoal,
+  deploy: Deploy,
   timeoutSeconds = 0,
 ): Promise<void> {
-  const { before, guarded, routes = [], signal } = waiting;
-  if (guarded === undefined)
-    return waitUntil(context, goal, waiting, timeoutSeconds).catch(withUndoAdvice(context, before.name));
-  await awaitOutcome(context, before.name, guarded, { signal, timeoutMs: timeoutSeconds * 1000 });
+  const { before, deployment, routes, signal } = deploy;
+  if (deploy.isGuarded)
+    await awaitOutcome(context, before.name, deployment!, { signal, timeoutMs: timeoutSeconds * 1000 });
+  else await waitUntil(context, goal, deploy, timeoutSeconds).catch(withUndoAdvice(context, before.name));
   if (!signal?.aborted) await printNewRoutes(context, routes, { signal });
-}
-
-const pollMs = 250;
-/** A state counts only after it has lasted this long. A crashing container runs briefly, and other nodes need time to learn of a new container. */
-const stableMs = 1000;
-/** How long a crashing service may take to recover once all others are ready, unless the user has set a timeout. */
-const recoveryMs = 60_000;
-
-/** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */
-export async function waitUntil(
-  context: Context,
-  goal: Goal,
-  { before, selected, awaited, routes = [], signal }: Waiting,
-  timeoutSeconds = 0,
-): Promise<void> {
-  const { clock } = context;
-  const startMs = clock.monotonicMs();
-  const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
-  const crashed = new Set<string>();
-  let [waitingAtMs, startingAtMs, reachableAtMs] = [startMs, startMs, startMs];
-  let earlier: StackState | undefined;
-  while (!signal?.aborted) {
-    const stack = await fetchStack(context, before.name);
-    earlier ??= withRetries(before, stack);
-    const states = readinessOf(stack, earlier, selected, goal, awaited);
-    const linesOf = (kind: string) =>
-      states.filter((one) => one.kind === kind).map(({ name, text }) => `service ${name}: ${text}`);
-    const nowMs = clock.monotonicMs();
-    for (const { name, kind } of states) if (kind === 'crashing') crashed.add(name);
-    if (states.some(({ name, kind }) => kind === 'waiting' && !crashed.has(name))) startingAtMs = nowMs;
-    const isOverdue = timeoutSeconds === 0 && nowMs - startingAtMs >= recoveryMs;
-    const failed = [...linesOf('failed'), ...(isOverdue ? linesOf('crashing') : [])];
-    if (linesOf('unreachable').length === 0) reachableAtMs = nowMs;
-    if (nowMs - reachableAtMs >= problemWaitMs) failed.push(...linesOf('unreachable'));
-    if (failed.length > 0) throw new ShoalError('failed-precondition', failed.join('\n'));
-    const waiting = ['waiting', 'crashing', 'unreachable'].flatMap(linesOf);
-    for (const { name, kind, text } of states) {
-      const line =
-        lines.get(name)?.text === text ? lines.get(name)! : { text, sinceMs: nowMs, isShown: false };
-      // Print only lasting states, so that the brief steps of a normal start produce no output.
-      const isDue = kind === 'ready' || nowMs - line.sinceMs >= stableMs;
-      if (isDue && !line.isShown) printNote(oneLine(`${name}: ${text}`));
-      lines.set(name, { ...line, isShown: isDue });
-    }
-    if (waiting.length > 0) waitingAtMs = nowMs;
-    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs) {
-      await printNewRoutes(context, routes, { signal });
-      return;
-    }
-    if (waiting.length > 0 && timeoutSeconds > 0 && nowMs - startMs >= timeoutSeconds * 1000) {
-      throw new ShoalError(
-        'unavailable',
-        [`the services are not ready after ${timeoutSeconds} s, and the deploy continues:`, ...waiting].join(
-          '\n',
-        ),
-      );
-    }
-    await delay(clock, pollMs);
-  }
 }
 
 /** Follows the logs from the time of the deploy until the followed containers have exited. */
 async function follow(
   context: Context,
-  waiting: Waiting,
+  waiting: Deploy,
   attached: readonly string[],
   flags: UpFlags,
 ): Promise<void> {
@@ -322,16 +258,8 @@ async function follow(
   const watch = async () => {
     await waitForDeploy(context, 'started', waiting);
     await noteSurvival(context, waiting, flags);
-    const isOver = ({ services }: StackState) =>
-      services.every(
-        ({ name, progress }) =>
-          !(attached.length > 0 ? attached : selected).includes(name) ||
-          progress.slots.every(({ task }) => hasExited(task)),
-      );
-    // Poll once more after the containers exit, so that their last log lines can arrive.
-    for (let rounds = 0; rounds < 2 && !signal?.aborted; await delay(context.clock, stableMs)) {
-      rounds = isOver(await fetchStack(context, before.name)) ? rounds + 1 : 0;
-    }
+    const services = attached.length > 0 ? attached : selected;
+    await waitFor(context, { stack: before.name, services, goal: 'exited' }, { signal });
   };
   const skipped = new Set(
     before.services.flatMap(({ tasks }) => tasks.filter(hasExited).map(({ ID }) => ID)),

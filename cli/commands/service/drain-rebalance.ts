@@ -6,7 +6,7 @@ import { nodeDrainLabel } from '../../../proto/objects/node.ts';
 import type { ClusterNode, NodeSpec, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { rebootLabel } from '../../../proto/options/reboot.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import { firstItems } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
@@ -57,18 +57,18 @@ export function addDrain(node: Command, context: Context): void {
 async function waitUntilEmpty(context: Context, nodeId: string, isAtOnce: boolean): Promise<void> {
   const client = context.client();
   let printed = '';
-  for (;;) {
+  await poll({ clock: context.clock, everyMs: pollIntervalMs }, async () => {
     const tasks = await client.get<Task[]>('/tasks', { filters: filterQuery([`node=${nodeId}`]) });
     const left = tasks.filter((task) => !isTerminal(task.Status.State));
-    if (left.length === 0) return;
+    if (left.length === 0) return true;
     const serviceIds = [...new Set(left.map((task) => task.ServiceID))];
     const lines = await Promise.all(serviceIds.map((id) => lineOf(context, id, left)));
     const text = lines.join('\n');
     if (text !== printed) printNote(text);
     printed = text;
     if (!isAtOnce) await requireSomeCanLeave(client, nodeId, left);
-    await delay(context.clock, pollIntervalMs);
-  }
+    return false;
+  });
 }
 
 /** Formats how many tasks of a service remain on the node, and why. */

@@ -5,7 +5,7 @@ import { type OneOffOverrides, oneOffLeaseMs } from '../../../proto/api/services
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseDetachKeys } from '../../client/detach-keys.ts';
@@ -126,9 +126,9 @@ async function preparedTask(context: Context, serviceId: string): Promise<Listed
   const { clock } = context;
   const startMs = clock.monotonicMs();
   let shown = '';
-  for (; ; await delay(clock, pollMs)) {
+  const prepared = await poll({ clock, everyMs: pollMs }, async () => {
     const [task] = await fetchTasks(context.client(), [`service=${serviceId}`]);
-    if (!task) continue;
+    if (!task) return undefined;
     const { State, Err = '' } = task.Status;
     if (State === 'ready' && isActive(task)) return task;
     const waitedMs = clock.monotonicMs() - startMs;
@@ -138,7 +138,9 @@ async function preparedTask(context: Context, serviceId: string): Promise<Listed
       printNote(Err);
       shown = Err;
     }
-  }
+    return undefined;
+  });
+  return prepared!;
 }
 
 function notStarted({ Status }: ListedTask): ShoalError {
@@ -164,7 +166,7 @@ async function attachAndStart(context: Context, { ID }: ListedTask, tty: boolean
 }
 
 async function waitForStart(context: Context, id: string): Promise<void> {
-  for (; ; await delay(context.clock, pollMs)) {
+  await poll({ clock: context.clock, everyMs: pollMs }, async () => {
     const task = await context
       .client()
       .get<ListedTask>(`/tasks/${id}`)
@@ -172,10 +174,11 @@ async function waitForStart(context: Context, id: string): Promise<void> {
         // The container may be running well while the managers elect a leader.
         if (!isShoalError(error) || !error.retriable) throw error;
       });
-    if (!task) continue;
+    if (!task) return false;
     const { State, IsStartFailure } = task.Status;
     if (IsStartFailure || State === 'rejected') throw notStarted(task);
-    if (hasRunningContainer(task) || State === 'complete' || State === 'failed') return;
+    if (hasRunningContainer(task) || State === 'complete' || State === 'failed') return true;
     if (!isActive(task)) throw notStarted(task);
-  }
+    return false;
+  });
 }

@@ -28,7 +28,8 @@ import { print, printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
-import { changeService, printWarnings, waitForConvergence } from './service-edit.ts';
+import { waitForConvergence } from './convergence.ts';
+import { changeService, printWarnings } from './service-edit.ts';
 
 export type ServiceFlags = Record<string, unknown> & WaitFlags & { readonly withRegistryAuth?: boolean };
 

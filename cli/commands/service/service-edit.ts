@@ -1,11 +1,9 @@
-/** Steps shared by the commands that change a service: read it, change its spec, write it back and wait until it has converged. */
+/** Steps shared by the commands that change a service: read it, change its spec and write it back. */
 
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { stoppedText } from '../../../proto/objects/service.ts';
-import type { Context, WaitFlags } from '../../client/command-context.ts';
-import { type ProgressOptions, waitForService } from '../../output/convergence-progress.ts';
+import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 
@@ -15,27 +13,6 @@ export function servicePath(name: string): string {
 
 export function printWarnings(warnings: readonly string[] | null | undefined): void {
   for (const warning of warnings ?? []) printNote(warning);
-}
-
-export async function waitForConvergence(
-  context: Context,
-  serviceId: string,
-  flags: WaitFlags & { readonly rollback?: unknown },
-  more: Pick<ProgressOptions, 'isOfStack' | 'check'> = {},
-): Promise<void> {
-  if (flags.detach) return;
-  const service = await context.client().get<Service>(`/services/${serviceId}`);
-  const { Spec } = service;
-  if (service.IsStopped) return printNote(`${Spec.Name}: ${stoppedText(service)}`);
-  if ('shoal.cron' in Spec.Labels)
-    return printNote(`The job runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
-  await waitForService(context.client(), serviceId, {
-    quiet: flags.quiet ?? false,
-    clock: context.clock,
-    output: process.stderr,
-    isRollback: flags.rollback === true,
-    ...more,
-  });
 }
 
 /** A change to a service's spec, with the query and headers for the update request. */

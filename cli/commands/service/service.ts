@@ -30,13 +30,14 @@ import {
 import { naturalOrder, shortImageName } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { removeAll } from '../removal.ts';
+import { waitForConvergence } from './convergence.ts';
 import { addRebalance } from './drain-rebalance.ts';
 import { addForward } from './forward.ts';
 import { addHistory, rollBackTo } from './history.ts';
 import { addLogs } from './logs.ts';
 import { addRun } from './run.ts';
 import { addCreate, addUpdate } from './service-create-update.ts';
-import { changeService, type ServiceChange, servicePath, waitForConvergence } from './service-edit.ts';
+import { changeService, type ServiceChange, servicePath } from './service-edit.ts';
 import { addRuns } from './service-runs.ts';
 import { addStopAndStart } from './stop-start.ts';
 import { addServiceWhy } from './why.ts';
@@ -209,6 +210,6 @@ function addRollback(service: Command, context: Context): void {
         ? (await changeService(context, name, toPrevious)).ID
         : await rollBackTo(context, name, flags.to);
     print(name);
-    await waitForConvergence(context, id, { ...flags, rollback: true });
+    await waitForConvergence(context, id, flags);
   });
 }

@@ -1,4 +1,5 @@
 /** shoal service stop and start. */
+
 import type { Command } from 'commander';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { isLive, isTerminal } from '../../../proto/objects/task-state.ts';
@@ -12,7 +13,8 @@ import {
 } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
-import { servicePath, waitForConvergence } from './service-edit.ts';
+import { waitForConvergence } from './convergence.ts';
+import { servicePath } from './service-edit.ts';
 import { waitUntilStopped } from './stopping-tasks.ts';
 
 const pollMs = 100;

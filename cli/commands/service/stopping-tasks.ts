@@ -2,7 +2,7 @@
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
@@ -22,9 +22,8 @@ export async function liveTasks(context: Context, stack: string): Promise<Listed
 }
 
 export async function waitUntilStopped(context: Context, tasks: readonly ListedTask[]): Promise<void> {
-  for (const task of tasks) {
-    while (await isStopping(context, task)) await delay(context.clock, pollMs);
-  }
+  for (const task of tasks)
+    await poll({ clock: context.clock, everyMs: pollMs }, async () => !(await isStopping(context, task)));
 }
 
 async function isStopping(context: Context, { ID, NodeID }: ListedTask): Promise<boolean> {

@@ -10,14 +10,15 @@ import {
   servicesFilter,
 } from '../../../proto/api/stacks.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
-import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
+import { failedWait } from '../progress/wait.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
-import { fetchServices } from '../service/service.ts';
-import { printWarnings, waitForConvergence } from '../service/service-edit.ts';
+import { showProgress } from '../service/convergence.ts';
+import { printWarnings } from '../service/service-edit.ts';
 import { backUpStack } from './backup-first.ts';
 import { awaitOutcome, withUndoAdvice } from './outcome.ts';
 
@@ -65,13 +66,13 @@ export function chosenSafeguards(flags: Safeguards, ofFile: Safeguards = {}): Sa
   };
 }
 
-/** Deploys the stack. Returns the names of its new routes, and the deployment's number if the managers roll it back on a failure. */
+/** Deploys the stack. Returns the names of its new routes, and the number of its deployment if it has made one. */
 export async function deployStack(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: DeployFlags,
-): Promise<{ routes: string[]; guarded: number | undefined }> {
+): Promise<{ routes: string[]; deployment: number | undefined }> {
   const { body: plain, routes } = await requestOf(context, name, compiled, flags);
   const asked = { ...plain, ...(flags.rollbackOnFailure && { RollbackOnFailure: true }) };
   const body = flags.backupFirst ? await withBackups(context, name, compiled, asked, flags) : asked;
@@ -83,12 +84,12 @@ export async function deployStack(
   printWarnings(done.Warnings);
   if (flags.keepsStdoutFree) printChanges(done, printNote);
   else report(done);
-  const guarded = flags.rollbackOnFailure ? done.Deployment : undefined;
-  if (guarded === undefined)
-    await waitForStack(context, name, done, flags).catch(withUndoAdvice(context, name));
-  else if (!flags.detach) await awaitOutcome(context, name, guarded, flags);
+  const deployment = done.Deployment;
+  if (!flags.rollbackOnFailure || deployment === undefined)
+    await waitForStack(context, name, deployment, flags).catch(withUndoAdvice(context, name));
+  else if (!flags.detach) await awaitOutcome(context, name, deployment, flags);
   await printNewRoutes(context, routes, flags);
-  return { routes, guarded };
+  return { routes, deployment };
 }
 
 /** The plan comes first, because a deploy that is refused or changes nothing needs no backup. */
@@ -186,21 +187,15 @@ async function requestOf(
 
 export async function waitForStack(
   context: Context,
-  name: string,
-  done: DeployAnswer,
+  stack: string,
+  deployment: number | undefined,
   flags: WaitFlags,
-  /** Only a rollback has this check, whose error ends the wait. */
-  check?: () => Promise<void>,
 ): Promise<void> {
   if (flags.detach) return;
-  const changed = [...done.Created, ...done.Updated].map((one) => one.Name);
-  for (const service of await fetchServices(context, [`label=${stackLabel}=${name}`])) {
-    if (!flags.quiet) printNote(service.Spec.Name);
-    // An unchanged service may still report an earlier rollback, which doesn't mean that this deployment failed.
-    const rollback =
-      !changed.includes(service.Spec.Name) || (check !== undefined && service.JobStatus !== undefined);
-    await waitForConvergence(context, service.ID, { ...flags, rollback }, { isOfStack: true, check });
-  }
+  const end = await showProgress(context, { stack, deployment, goal: 'healthy' }, flags);
+  if (!end)
+    printNote(`Operation continuing in background.\nUse \`shoal stack ps ${stack}\` to check progress.`);
+  else if (end.State === 'failed') throw failedWait(end);
 }
 
 function printChanges(done: DeployAnswer, say: (line: string) => void): void {

@@ -1,22 +1,21 @@
 /** Follows a deployment to its outcome, and says how to undo one that has failed. */
 import type { Command } from 'commander';
+import type { DeploymentProgress, Progress } from '../../../proto/api/progress.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { servicesFilter } from '../../../proto/api/stacks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import type { DeployBackup, DeploymentFailure } from '../../../proto/objects/stack.ts';
+import { readOnly } from '../../../proto/problems/remedies.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
+import { afterElection, waitError, waitFor } from '../progress/wait.ts';
 import { lastLogLines } from '../service/logs.ts';
 
-const pollMs = 500;
 const shownLines = 20;
-/** An election and a manager's restart are over by then. */
-const silenceMs = 60_000;
 
 export function safeguardOptions(command: Command): Command {
   command
@@ -39,21 +38,8 @@ export function fetchHistory(context: Context, stack: string): Promise<HistoryEn
   return context.client().get(`/stacks/${encodeURIComponent(stack)}/history`);
 }
 
-/** Repeats a request that fails. Returns no deployments after an interruption. */
-async function historyAfterElection(
-  context: Context,
-  stack: string,
-  signal?: AbortSignal,
-): Promise<HistoryEntry[]> {
-  const { clock } = context;
-  for (const startMs = clock.monotonicMs(); !signal?.aborted; await delay(clock, pollMs)) {
-    try {
-      return await fetchHistory(context, stack);
-    } catch (error) {
-      if (isShoalError(error, 'not-found') || clock.monotonicMs() - startMs > silenceMs) throw error;
-    }
-  }
-  return [];
+function historyAfterElection(context: Context, stack: string): Promise<HistoryEntry[]> {
+  return afterElection(context, () => fetchHistory(context, stack));
 }
 
 export interface OutcomeWait {
@@ -70,19 +56,29 @@ export async function awaitOutcome(
   wait: OutcomeWait,
 ): Promise<void> {
   const say = (line: string) => wait.quiet || printNote(line);
-  const earlier = (await historyAfterElection(context, stack, wait.signal)).filter(
-    (one) => one.Number < number,
-  );
-  const target = earlier.find(({ Outcome }) => Outcome?.State === 'good');
+  const { clock } = context;
+  const { signal, timeoutMs } = wait;
+  const follow = (deployment: number, onProgress?: (progress: Progress) => void) =>
+    waitFor(context, { stack, deployment, goal: 'outcome', services: [] }, { onProgress, signal });
+  const startMs = clock.monotonicMs();
+  let wasReady = false;
+  const onProgress = ({ State, Deployment }: Progress) => {
+    if (Deployment?.IsReady && !wasReady) say('All services run, and are watched for a minute.');
+    wasReady ||= Deployment?.IsReady === true;
+    if (State === 'waiting' && timeoutMs && clock.monotonicMs() - startMs >= timeoutMs)
+      throw new ShoalError(
+        'unavailable',
+        `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "shoal stack history ${stack}"`,
+      );
+  };
+  const history = await historyAfterElection(context, stack);
+  const target = history.find((entry) => entry.Number < number && entry.Outcome?.State === 'good');
   say(
     target
       ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${target.Number}, also if you end this command.`
       : `Waiting for deployment ${number}. It can't be rolled back, because the stack has no good deployment yet.`,
   );
-  const timed = { ...wait, startMs: context.clock.monotonicMs() };
-  const ready = await follow(context, stack, number, timed, ({ IsReady }) => IsReady === true);
-  if (ready?.IsReady) say('All services run, and are watched for a minute.');
-  const { Outcome } = (await follow(context, stack, number, timed, () => false)) ?? {};
+  const Outcome = (await follow(number, onProgress))?.Deployment?.Outcome;
   if (Outcome === undefined) return;
   if (Outcome.State === 'good') return void say(`Deployment ${number} is good.`);
   if (Outcome.State !== 'failed')
@@ -98,50 +94,23 @@ export async function awaitOutcome(
       `${failure}\nIt was not rolled back, because ${Outcome.NoRollback}. Nothing was removed.`,
     );
   say(`Deployment ${number} has failed, and is being rolled back.`);
-  const rollback = await follow(
-    context,
-    stack,
-    number + 1,
-    { signal: wait.signal },
-    ({ IsReady }) => IsReady === true,
-  );
-  const lines = [failure, ...(rollback ? [rollbackText(stack, rollback)] : [])];
-  if (rollback) lines.push(...restoreLines(await historyAfterElection(context, stack, wait.signal)));
-  throw new ShoalError('failed-precondition', lines.join('\n'));
+  const rollback = (await follow(number + 1))?.Deployment;
+  if (!rollback) throw waitError(failure);
+  const restores = restoreLines(await historyAfterElection(context, stack));
+  const { Outcome: second } = rollback;
+  const advice =
+    second.State === 'failed' ? [readOnly('to see why', `shoal service why ${second.Service}`)] : [];
+  throw waitError([failure, rollbackText(stack, rollback), ...restores].join('\n'), advice);
 }
 
-/** Returns the deployment once it has an outcome or `isEnough`, and undefined after an interruption. */
-async function follow(
-  context: Context,
-  stack: string,
-  number: number,
-  { signal, timeoutMs, startMs = 0 }: OutcomeWait & { readonly startMs?: number },
-  isEnough: (deployment: HistoryEntry) => boolean,
-): Promise<HistoryEntry | undefined> {
-  const { clock } = context;
-  for (; !signal?.aborted; await delay(clock, pollMs)) {
-    const history = await historyAfterElection(context, stack, signal);
-    if (signal?.aborted) break;
-    const deployment = history.find((one) => one.Number === number);
-    if (!deployment) throw new ShoalError('not-found', `stack ${stack} no longer has deployment ${number}`);
-    if (deployment.Outcome?.State !== 'pending' || isEnough(deployment)) return deployment;
-    if (timeoutMs && clock.monotonicMs() - startMs >= timeoutMs)
-      throw new ShoalError(
-        'unavailable',
-        `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "shoal stack history ${stack}"`,
-      );
-  }
-  return undefined;
-}
-
-export function failureText({ Service, Reason }: DeploymentFailure): string {
+function failureText({ Service, Reason }: DeploymentFailure): string {
   return `service ${Service}: ${Reason}`;
 }
 
-function rollbackText(stack: string, { Outcome, ReturnsTo }: HistoryEntry): string {
-  if (Outcome?.State === 'failed')
-    return `The rollback to deployment ${ReturnsTo} has failed too: ${failureText(Outcome)}\nSee: shoal service why ${Outcome.Service}`;
-  if (Outcome?.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
+function rollbackText(stack: string, { Outcome, ReturnsTo }: DeploymentProgress): string {
+  if (Outcome.State === 'failed')
+    return `The rollback to deployment ${ReturnsTo} has failed too: ${failureText(Outcome)}`;
+  if (Outcome.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
   return `Stack ${stack} runs deployment ${ReturnsTo} again. Its data is as the failed deployment left it.`;
 }
 

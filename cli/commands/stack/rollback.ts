@@ -9,7 +9,7 @@ import { printNote } from '../../output/output.ts';
 import { addHistory } from '../service/history.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { report, stackPath, waitForStack } from './deploy.ts';
-import { failureText, fetchHistory, restoreLines } from './outcome.ts';
+import { fetchHistory, restoreLines } from './outcome.ts';
 
 interface RollbackFlags extends WaitFlags {
   readonly to?: string;
@@ -48,13 +48,7 @@ async function rollBack(context: Context, name: string, flags: RollbackFlags): P
   printRestoreCommands(history);
   const { Number: number, ReturnsTo } = history[0]!;
   const hasChanged = done.Created.length + done.Updated.length + done.Removed.length > 0;
-  const check = async () => {
-    if (!hasChanged) return;
-    const { Outcome } = (await fetchHistory(context, name)).find((one) => one.Number === number) ?? {};
-    if (Outcome?.State === 'failed')
-      throw new ShoalError('failed-precondition', `the rollback has failed: ${failureText(Outcome)}`);
-  };
-  await waitForStack(context, name, done, flags, check).catch(async (cause) => {
+  await waitForStack(context, name, hasChanged ? number : undefined, flags).catch(async (cause) => {
     const { Outcome } = (await fetchHistory(context, name))[0]!;
     if (!isShoalError(cause) || Outcome?.State !== 'failed' || !Outcome.IsJob) throw cause;
     const advice = `To go back without running jobs, run: shoal stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;

@@ -3,7 +3,7 @@
 import { type Command, Option } from 'commander';
 import { type InspectedVolume, mirrorText, mirrorWarnings } from '../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
@@ -65,20 +65,23 @@ function warningsOf(volume: InspectedVolume): string[] {
 async function waitForSecondCopy(context: Context, name: string, flags: WaitFlags): Promise<void> {
   const { clock } = context;
   const line = progressLine(context, flags);
+  let movedMs = clock.monotonicMs();
+  const isCopied = async () => {
+    const { Mirrors = [], Unprotected } = await getVolume(context.client(), name);
+    const [, second] = Mirrors;
+    if (second?.State === 'current') return true;
+    if (second?.State === 'catching-up') movedMs = clock.monotonicMs();
+    const Text = second ? mirrorText(second) : 'choosing the second node';
+    if (second?.Error || clock.monotonicMs() - movedMs > patienceMs)
+      throw new ShoalError(
+        'failed-precondition',
+        `volume ${name} has only one copy so far (${second ? Text : (Unprotected ?? Text)}). The cluster keeps trying, and "shoal doctor" shows what to do`,
+      );
+    line.show({ Text });
+    return false;
+  };
   try {
-    for (let movedMs = clock.monotonicMs(); ; await delay(clock, pollMs)) {
-      const { Mirrors = [], Unprotected } = await getVolume(context.client(), name);
-      const [, second] = Mirrors;
-      if (second?.State === 'current') return;
-      if (second?.State === 'catching-up') movedMs = clock.monotonicMs();
-      const Text = second ? mirrorText(second) : 'choosing the second node';
-      if (second?.Error || clock.monotonicMs() - movedMs > patienceMs)
-        throw new ShoalError(
-          'failed-precondition',
-          `volume ${name} has only one copy so far (${second ? Text : (Unprotected ?? Text)}). The cluster keeps trying, and "shoal doctor" shows what to do`,
-        );
-      line.show({ Text });
-    }
+    await poll({ clock, everyMs: pollMs }, isCopied);
   } finally {
     line.clear();
   }

@@ -24,6 +24,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /swarm/diagnosis': 'view',
   'GET /swarm/overview': 'view',
   'GET /swarm/problems': 'view',
+  'GET /swarm/progress': 'view',
   'GET /swarm/routes': 'view',
   'GET /swarm/routes/logs': 'view',
   'POST /swarm/routes/renew': 'admin',

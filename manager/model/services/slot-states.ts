@@ -1,4 +1,4 @@
-/** Summarizes the state of a service's slots for the problem rules and for the outcome of a deployment. Pure. */
+/** Summarizes the state of a service's slots for the judge of deploys and for the problem rules. Pure. */
 
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
@@ -16,6 +16,8 @@ export const longestStartMs = 5 * 60_000;
 export interface SlotState {
   /** Whether a task of the slot runs on a node whose engine responds. In a job, a completed task counts too. */
   readonly isFilled: boolean;
+  /** The slot's tasks, oldest first. */
+  readonly tasks: readonly Task[];
   /** The slot's current task. */
   readonly task: Task;
   /** Whether no task of the slot is meant to run, because the restart policy allowed no further task. */
@@ -26,15 +28,20 @@ export interface SlotState {
   readonly emptySinceMs: number;
 }
 
-/** Omits slots that are being removed, and slots of a global service on nodes that get no task. */
-export function slotStates(view: View, service: Service): SlotState[] {
+/** Omits slots that are being removed. */
+export function allSlotStates(view: View, service: Service): SlotState[] {
   const iteration = service.JobStatus?.JobIteration.Index;
   const tasks = view
     .find('task', 'service', service.ID)
     .filter((task) => task.DesiredState !== 'remove' && task.JobIteration?.Index === iteration);
-  const states = [...groupBy(tasks, (task) => task.Slot ?? task.NodeID).values()].map((slot) =>
+  return [...groupBy(tasks, (task) => task.Slot ?? task.NodeID).values()].map((slot) =>
     stateOf(view, slot, iteration !== undefined),
   );
+}
+
+/** Also omits the slots of a global service on nodes that get no task. */
+export function slotStates(view: View, service: Service): SlotState[] {
+  const states = allSlotStates(view, service);
   if (!service.Spec.Mode.Global && !service.Spec.Mode.GlobalJob) return states;
   const constraints = parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints);
   return states.filter(({ task, isFinished }) => {
@@ -52,7 +59,7 @@ function stateOf(view: View, tasks: readonly Task[], isJob: boolean): SlotState 
   const failures = hasFailed ? failuresWith(task) : task.Private.Failures;
   const stops = tasks.map((one) => (one.Private.RunningSince && notRunningSince(view, one)) || 0);
   const emptySinceMs = Math.max(task.Private.EmptySince ?? Date.parse(task.CreatedAt), ...stops);
-  return { isFilled, task, isFinished: !isActive(task), failures, emptySinceMs };
+  return { isFilled, tasks, task, isFinished: !isActive(task), failures, emptySinceMs };
 }
 
 /** Returns since when the service has continuously had at least one empty slot; undefined while all slots are filled. */

@@ -38,6 +38,7 @@ export const streamRequests = {
   'task logs': ({ task }) => head(`GET /tasks/${task}/logs?follow=1&stdout=1`),
   events: () => head('GET /events'),
   overview: () => head('GET /swarm/overview?follow=1'),
+  progress: ({ service }) => head(`GET /swarm/progress?follow=1&services=${service}`),
   backup: () => head('POST /swarm/backup', `X-Shoal-Backup-Key: ${btoa('a key that is long enough')}`),
   'exec output': async (target) => `${head(`POST ${await createExec(target)}/start`, ...json)}{}`,
   'hijacked exec': async (target) =>

@@ -1,8 +1,14 @@
 /** What the commands say and do after a deploy that fails, with the real Compose and a daemon with simulated containers. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
 import assert from 'node:assert/strict';
+import { ClusterClient } from '../../../cli/client/cluster-client.ts';
+import type { Context } from '../../../cli/client/command-context.ts';
+import { estimatedProgress } from '../../../cli/commands/progress/estimate.ts';
+import { fetchProgress } from '../../../cli/commands/progress/wait.ts';
 import { restoreLines } from '../../../cli/commands/stack/outcome.ts';
 import { safeguardsOf } from '../../../cli/compose/safeguards.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import type { Progress } from '../../../proto/api/progress.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { waitFor } from '../../lab/lab.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
@@ -52,6 +58,20 @@ describe('a deploy that fails', function () {
     assert.deepEqual(await images('shop'), good);
   });
 
+  it('is not in the history if `up --wait` succeeds, although a container has exited meanwhile', async () => {
+    const app = { image: 'web', restart: 'always', labels: { 'shoal.simulated.exit-after-ms': '4000' } };
+    const db = {
+      image: 'db',
+      healthcheck: { test: 'true' },
+      labels: { 'shoal.simulated.health-after-ms': '4500' },
+    };
+    project = new ProjectFolder('agree', { 'compose.yaml': { services: { app, db } } });
+    assert.equal((await up('1', '', '--wait')).status, 0);
+    assert.match(await daemon.out('service', 'ps', 'agree_app'), /Complete|Failed/);
+    assert.doesNotMatch(await daemon.out('stack', 'history', 'agree'), /failed/);
+    await daemon.out('stack', 'rm', 'agree');
+  });
+
   it('is rolled back on request, which the file can make too, and the command fails', async () => {
     project = new ProjectFolder('safe', {
       'compose.yaml': { services, 'x-shoal-rollback-on-failure': true },
@@ -74,6 +94,26 @@ describe('a deploy that fails', function () {
     const { stderr } = await up('1', 'fail:exit-1', '--wait');
     await daemon.out(.../run: shoal (service rollback .*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('older'), ['api:1 1/1']);
+  });
+
+  it('is estimated as the managers judge it, if the daemon reports no progress', async () => {
+    project = new ProjectFolder('guess', { 'compose.yaml': { services } });
+    const client = new ClusterClient({ hosts: [`unix://${daemon.socket}`], origin: '' }, () => {});
+    const context = { clock: realClock, client: () => client } as Context;
+    const summary = ({ State, Services }: Progress) => [
+      State,
+      ...Services.map(({ Name, Total }) => `${Name} ${Total}`).sort(),
+    ];
+    for (const [deployment, image, State] of [
+      [1, 'api:1', 'ready'],
+      [2, 'fail:exit-1', 'failed'],
+    ] as const) {
+      await up('1', image, '--wait');
+      const query = { stack: 'guess', goal: 'healthy', deployment } as const;
+      const expected = [State, 'guess_api 1', 'guess_migrate 1', 'guess_web 1'];
+      assert.deepEqual(summary(await fetchProgress(context, query)), expected);
+      assert.deepEqual(summary(await estimatedProgress(context, query)), expected);
+    }
   });
 
   it('stops waiting for the outcome after --wait-timeout', async () => {

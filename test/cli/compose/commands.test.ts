@@ -5,10 +5,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { ApiClient } from '../../../cli/client/api-client.ts';
-import { ClusterClient } from '../../../cli/client/cluster-client.ts';
 import { ComposePlugin } from '../../../cli/commands/compose/compose-plugin.ts';
-import { fetchStack } from '../../../cli/commands/compose/stack-state.ts';
-import { waitUntil } from '../../../cli/commands/compose/up.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
@@ -287,31 +284,10 @@ describe('shoal compose', function () {
     for (const line of ['up -d', 'run app']) {
       assert.match(
         await failure(line),
-        /Error: service db: it keeps exiting .*exit \(1\).*shoal compose logs db/,
+        /Error: service db: it keeps exiting .*exit \(1\).*\n.*shoal compose logs db/,
       );
       await out('down');
     }
-  });
-
-  it('stops waiting for another service that keeps crashing after a minute', async () => {
-    const app = { image: 'fail:exit-1', restart: 'unless-stopped', healthcheck: { test: 'true' } };
-    project = new ProjectFolder('alone', { 'compose.yaml': { services: { app } } });
-    const clock = { ...realClock, monotonicMs: () => realClock.monotonicMs() * 20 };
-    const context = {
-      clock,
-      client: () => new ClusterClient({ hosts: [`unix://${daemon.socket}`], origin: '' }, () => {}),
-    };
-    const waiting = {
-      before: await fetchStack(context, 'alone'),
-      selected: ['app'],
-      routes: [],
-      signal: new AbortController().signal,
-    };
-    await out('up -d');
-    const beganMs = clock.monotonicMs();
-    await assert.rejects(waitUntil(context, 'healthy', waiting), /service app: it keeps exiting/);
-    assert.ok(clock.monotonicMs() - beganMs >= 60_000);
-    await out('down');
   });
 
   it('reads an env_file when it is called from another directory', async () => {

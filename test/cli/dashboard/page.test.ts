@@ -157,6 +157,10 @@ configs: {site: {content: old}}`;
     await press('Show plan');
     await confirm();
     assert.deepEqual(values(), ['hidden', 'third', 'edited']);
+    await page
+      .getByRole('region', { name: 'Deployment' })
+      .getByText(/^app_web: 0 of 1 tasks/)
+      .waitFor();
   });
 
   it('asks before it discards typed text', async () => {

@@ -14,6 +14,7 @@ describe('output about volumes', function () {
 
   before(async () => {
     cluster = new TestVolumes(await TestApi.start());
+    cluster.host.clock.runShortTimers();
     cluster.record('data', 'h1');
     cluster.changeVolume('data', { Backup: { LastSuccess: { At: hoursAgo(3), Snapshot: 'a1', Bytes: 1 } } });
     cluster.record('logs', 'h3');
@@ -194,7 +195,7 @@ describe('output about volumes', function () {
     cluster.changeVolume('pages', { NodeID, Outcome, Operation: undefined as never });
     assert.match(
       (await result).stderr,
-      /^Service wiki is not running: node h2 is down\. See "shoal service why wiki"/m,
+      /^Service wiki is not running: node h2 is down\.\n.*shoal service why wiki/m,
     );
   });
 

@@ -75,16 +75,29 @@ function seededRandom(): Random {
 class TestClock implements Clock {
   #time = startMs;
   readonly #actions = new Set<() => void>();
+  #runsShortTimers = false;
+  /** The number of short timers that were set to run by themselves. */
+  shortTimers = 0;
 
   now(): number {
     return this.#time;
   }
 
   monotonicMs(): number {
-    return this.#time;
+    return this.#time + (this.#runsShortTimers ? Math.round(performance.now()) : 0);
   }
 
-  after(_delayMs: number, action: () => void): { cancel(): void } {
+  /** Lets durations of less than a second pass by themselves, as a stream that a command follows needs. The date stands still. */
+  runShortTimers(): void {
+    this.#runsShortTimers = true;
+  }
+
+  after(delayMs: number, action: () => void): { cancel(): void } {
+    if (this.#runsShortTimers && delayMs < 1_000) {
+      this.shortTimers += 1;
+      const timer = setTimeout(action, delayMs);
+      return { cancel: () => clearTimeout(timer) };
+    }
     this.#actions.add(action);
     return { cancel: () => this.#actions.delete(action) };
   }

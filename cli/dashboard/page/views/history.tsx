@@ -14,7 +14,7 @@ import { href } from '../data/view-path.ts';
 import { Checkbox, Problem, readable } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';
 
-export function History({ kind, name, version }: Target & { version: number }) {
+export function History({ kind, name, version }: Target & { version: number | string }) {
   const { value, error } = useApi<HistoryEntry[]>(`/${kind}s/${encodeURIComponent(name)}/history`, version);
   const [showsValues, setShowsValues] = useState(false);
   if (!value) return <Problem text={error} />;

@@ -10,6 +10,7 @@ import { Heading, Missing, Tabs } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { UsageOf } from '../parts/usage.tsx';
+import { DeploymentNote, useProgress } from './deployment.tsx';
 import { History } from './history.tsx';
 import { ServiceTable } from './services.tsx';
 import { TaskTable } from './tasks.tsx';
@@ -61,6 +62,7 @@ export function Stacks() {
 
 export function StackView({ name }: { name: string }) {
   const services = stacks.value.get(name);
+  const progress = useProgress(name);
   if (!services) return <Missing what={`stack ${name}`} />;
   const ids = new Set(services.map(({ ID }) => ID));
   return (
@@ -69,6 +71,7 @@ export function StackView({ name }: { name: string }) {
         <RemoveAction kind="stack" name={name} />
         <DeployAction stack={name} />
       </Heading>
+      <DeploymentNote progress={progress} />
       <ProblemList problems={[...ids].flatMap(problemsOf)} />
       <Tabs
         of={{
@@ -80,7 +83,11 @@ export function StackView({ name }: { name: string }) {
           ),
           Tasks: <TaskTable rows={tasks.value.filter(({ ServiceID }) => ids.has(ServiceID))} />,
           History: (
-            <History kind="stack" name={name} version={Math.max(...services.map(({ Version }) => Version))} />
+            <History
+              kind="stack"
+              name={name}
+              version={`${Math.max(...services.map(({ Version }) => Version))} ${progress?.Deployment?.Outcome.State}`}
+            />
           ),
         }}
       />

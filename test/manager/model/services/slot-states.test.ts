@@ -6,7 +6,7 @@ import { makeTask } from '../../orchestrator/world/objects.ts';
 function gap(fromMs: number, untilMs?: number): SlotState {
   const isFilled = untilMs !== undefined;
   const task = makeTask('t1', 'web', { Private: isFilled ? { RunningSince: untilMs } : {} });
-  return { isFilled, task, isFinished: false, failures: undefined, emptySinceMs: fromMs };
+  return { isFilled, task, tasks: [], isFinished: false, failures: undefined, emptySinceMs: fromMs };
 }
 
 describe('manager/model/services/slot-states: the time at which a service began to lack replicas', () => {

@@ -12,6 +12,7 @@ describe('the services of a moved or imported volume', function () {
 
   beforeEach(async () => {
     cluster = await TransferCluster.start();
+    cluster.host.clock.now = () => cluster.world.now;
     archive = join(cluster.folder, 'data.tar');
   });
 
@@ -30,8 +31,10 @@ describe('the services of a moved or imported volume', function () {
   }
 
   async function untilRead(): Promise<void> {
-    const { barriers } = cluster.host;
-    await waitFor(() => cluster.host.barriers > barriers + 10, 25_000, 'the client to read the tasks');
+    // The manager pauses between two looks at the tasks.
+    const { clock } = cluster.host;
+    const { shortTimers } = clock;
+    await waitFor(() => clock.shortTimers > shortTimers + 2, 25_000, 'the client to follow the tasks');
   }
 
   async function heldUntilRead(): Promise<Task> {
@@ -67,10 +70,7 @@ describe('the services of a moved or imported volume', function () {
       const result = cluster.shoal(...words());
       cluster.world.end(await heldUntilRead(), 'failed', 'exit 3');
       const { status, stderr } = await result;
-      assert.match(
-        stderr,
-        /has succeeded, .*\nService db is not running: exit 3. See "shoal service why db"/,
-      );
+      assert.match(stderr, /has succeeded, .*\nService db is not running: exit 3.\n.*shoal service why db/);
       assert.equal(status, 1);
     });
   }

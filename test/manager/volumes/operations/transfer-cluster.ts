@@ -181,6 +181,7 @@ export class TransferCluster {
     });
     this.address = `127.0.0.1:${await this.#server.listen('127.0.0.1:0')}`;
     const host = new TestHost();
+    host.clock.runShortTimers();
     host.becomeManager();
     const cluster: ManagedCluster = {
       ...(host.membership() as { cluster: ManagedCluster }).cluster,

@@ -1,0 +1,62 @@
+/** Waits for the services of a project, and prints each lasting change of their states. */
+import type { Progress, ProgressQuery, ServiceProgress } from '../../../proto/api/progress.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { oneLine, printNote } from '../../output/output.ts';
+import { failedWait, waitFor } from '../progress/wait.ts';
+import type { StackState } from './stack-state.ts';
+
+/** `started` is the goal of `up -d`, and `healthy` the goal of `up --wait`. */
+export type ProjectGoal = 'started' | 'healthy';
+
+/** Only a state that lasts this long is printed, so that the brief steps of a normal start produce no output. */
+const lastingMs = 1_000;
+
+export interface Waiting extends Pick<ProgressQuery, 'awaited' | 'deployment'> {
+  /** The stack before the command changed it. */
+  readonly before: StackState;
+  readonly selected: readonly string[];
+  readonly signal?: AbortSignal;
+}
+
+/** A timeout of 0 means none. */
+export async function waitUntil(
+  context: Context,
+  goal: ProjectGoal,
+  { before, selected, awaited, deployment, signal }: Waiting,
+  timeoutSeconds = 0,
+): Promise<void> {
+  const { clock } = context;
+  const startMs = clock.monotonicMs();
+  const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
+  const onProgress = ({ State, Services }: Progress) => {
+    const nowMs = clock.monotonicMs();
+    for (const service of Services.filter(({ State }) => State !== 'failed')) {
+      const text = stateText(service, goal);
+      const last = lines.get(service.ID);
+      const line = last?.text === text ? last : { text, sinceMs: nowMs, isShown: false };
+      const isDue = service.State === 'ready' || nowMs - line.sinceMs >= lastingMs;
+      if (isDue && !line.isShown) printNote(oneLine(`${service.NameInStack}: ${text}`));
+      lines.set(service.ID, { ...line, isShown: isDue });
+    }
+    const isLate = State === 'waiting' && timeoutSeconds > 0 && nowMs - startMs >= timeoutSeconds * 1000;
+    const waiting = Services.filter(({ State }) => State === 'waiting');
+    if (!isLate || waiting.length === 0) return;
+    const head = `the services are not ready after ${timeoutSeconds} s, and the deploy continues:`;
+    const reasons = waiting.map((service) => `service ${service.NameInStack}: ${stateText(service, goal)}`);
+    throw new ShoalError('unavailable', [head, ...reasons].join('\n'));
+  };
+  const query = { stack: before.name, services: selected, awaited, goal, deployment, since: before.at };
+  const end = await waitFor(context, query, { onProgress, signal });
+  if (end?.State === 'failed') throw failedWait(end, 'NameInStack');
+}
+
+function stateText(service: ServiceProgress, goal: ProjectGoal): string {
+  const { State, Idle, Fault, Reason, Done, Exited, Total, IsJob } = service;
+  if (Idle) return Idle === 'stopped' ? 'stopped' : 'runs on its schedule';
+  if (State === 'ready' && Total > 0 && Exited === Total) return 'exited';
+  if (State === 'ready') return goal === 'healthy' ? 'running' : 'started';
+  if (Fault && Reason) return Reason;
+  const count = `${Done} of ${Total} ${IsJob ? 'completed' : 'started'}`;
+  return Reason ? `${count} (${Reason})` : count;
+}

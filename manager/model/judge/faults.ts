@@ -1,0 +1,254 @@
+/** Finds what has gone wrong with a service. Whether a fault is a failure is up to `judge.ts`. Pure. */
+import type { Remedy } from '../../../proto/api/problems.ts';
+import type { FaultKind } from '../../../proto/api/progress.ts';
+import { blockingProblem, whyUnpublished } from '../../../proto/networks/node-problems.ts';
+import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
+import { isIngressPort } from '../../../proto/networks/published-ports.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { RestartPolicy, Service, Task } from '../../../proto/objects/objects.ts';
+import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
+import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
+import { readOnly } from '../../../proto/problems/remedies.ts';
+import { routesOf } from '../../../proto/routes/route.ts';
+import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { counted } from '../../../proto/syntax/wording.ts';
+import { endedByItself, failuresWith, lostSince, runsPeriodically } from '../services/failures.ts';
+import { runs, type SlotState } from '../services/slot-states.ts';
+import { hasClosedPort } from '../services/watched-deployment.ts';
+import { isRecent } from '../stored-time.ts';
+import type { View } from '../view.ts';
+import {
+  crashesOf,
+  downNodeOf,
+  hasExited,
+  isDone,
+  isIntendedExit,
+  neverRan,
+  type Replica,
+  type Scene,
+  whyMissing,
+} from './replicas.ts';
+
+/** One exit may be bad luck, such as a database that wasn't up yet. A deploy takes notice of the second. */
+const exitsOfDeploy = 2;
+/** The list of problems, which sends notifications, waits for one more. */
+const exitsOfLoop = 3;
+/** A task must outlast twice its predecessor's run by this much before its crash loop is over. */
+const loopMarginMs = 10_000;
+
+export interface Fault {
+  readonly reason: string;
+  /** The task whose log may show the cause. */
+  readonly task?: Task | undefined;
+  readonly advice?: readonly Remedy[];
+}
+
+export const faultFinders: Record<FaultKind, (scene: Scene) => Fault | undefined> = {
+  stopped: ({ service }) => service.IsStopped && stopped(service),
+  unhealthy,
+  'update-paused': updatePaused,
+  'update-failed': (scene) => (isHarmlessPause(scene) ? undefined : updatePaused(scene)),
+  'rolled-back': rolledBack,
+  'gave-up': (scene) => {
+    const fault = staysDown(scene);
+    return fault?.task && fault;
+  },
+  'stays-down': staysDown,
+  'cannot-start': cannotStart,
+  exited,
+  'keeps-exiting': keepsExiting,
+  'closed-port': closedPort,
+  unreachable,
+  blocked,
+};
+
+function firstOf<T>(replicas: readonly Replica[], find: (replica: Replica) => T | undefined): T | undefined {
+  for (const replica of replicas) {
+    const found = find(replica);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+function logsRemedy({ Spec: { Name, Labels } }: Service): Remedy {
+  const inProject = Labels[projectServiceLabel];
+  return readOnly(
+    'to see its logs',
+    inProject ? `shoal compose logs ${inProject}` : `shoal service logs ${Name}`,
+  );
+}
+
+function stopped({ Spec }: Service): Fault {
+  const advice = [{ Text: 'to start it', Command: `shoal service start ${Spec.Name}` }];
+  return { reason: 'the service is stopped', advice };
+}
+
+/** Such an update is reported when its rollback has ended. */
+function willRollItselfBack(service: Service): boolean {
+  return isRollingOut(service) && service.Spec.UpdateConfig?.FailureAction === 'rollback';
+}
+
+/** As with Compose, only the exit code of a job counts, because its image may have a health check for a server. */
+function unhealthy({ view, service, replicas }: Scene): Fault | undefined {
+  if (service.JobStatus || willRollItselfBack(service)) return undefined;
+  const isUnhealthy = (task: Task) => isActive(task) && task.Status.IsUnhealthy && !downNodeOf(view, task);
+  const task = firstOf(replicas, ({ tasks }) => tasks.find(isUnhealthy));
+  if (!task) return undefined;
+  const Text =
+    'the container keeps running, and gets no traffic until it is healthy. If it only starts slowly, raise start_period in its healthcheck';
+  return {
+    reason: task.Status.Err ?? 'its health check fails',
+    task,
+    advice: [{ Text }, logsRemedy(service)],
+  };
+}
+
+function updatePaused({ view, service }: Scene): Fault | undefined {
+  if (!isPaused(service)) return undefined;
+  const { State, Message } = service.UpdateStatus!;
+  const reason = `service ${State === 'paused' ? 'update' : 'rollback'} paused: ${Message}`;
+  return { reason, task: view.get('task', service.Private.PausedBy) };
+}
+
+/** If the update has reached every replica, its pause leaves nothing undone. It then counts only if a crash since the change has caused it. */
+function isHarmlessPause({ view, service, replicas, sinceMs }: Scene): boolean {
+  if (!replicas.every(({ slot, tasks }) => slot && tasks.includes(slot.task))) return false;
+  const pausedBy = view.get('task', service.Private.PausedBy);
+  return (
+    Date.parse(service.UpdateStatus?.StartedAt ?? '') < sinceMs ||
+    (pausedBy !== undefined && isIntendedExit(service, pausedBy)) ||
+    replicas.some(({ task }) => task?.Status.IsUnhealthy)
+  );
+}
+
+/** Only the failure action `rollback` leaves a service without a previous spec. */
+export function hasRolledItselfBack({ UpdateStatus, PreviousSpec }: Service): boolean {
+  return !PreviousSpec && UpdateStatus?.State.startsWith('rollback') === true;
+}
+
+function rolledBack({ view, service, sinceMs }: Scene): Fault | undefined {
+  const { State, StartedAt = '', Message } = service.UpdateStatus ?? {};
+  if (State !== 'rollback_completed' || !hasRolledItselfBack(service) || Date.parse(StartedAt) < sinceMs)
+    return undefined;
+  return { reason: `service rolled back: ${Message}`, task: view.get('task', service.Private.PausedBy) };
+}
+
+export function policyOf(view: View, task: Task): RestartPolicy {
+  return view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
+}
+
+/** Returns the part of the restart policy because of which a slot gets no further task. */
+export function refusingPolicy(view: View, { task, isFinished }: SlotState): string | undefined {
+  if (!isFinished) return undefined;
+  const { Condition, MaxAttempts } = policyOf(view, task);
+  if (Condition === 'none' || (Condition === 'on-failure' && task.Status.State === 'complete'))
+    return `its restart condition is ${Condition}`;
+  if (!MaxAttempts || !endedByItself(task)) return undefined;
+  return `its restart policy allows ${counted(MaxAttempts, 'attempt')}`;
+}
+
+/** No replica can change any more, and one is missing. The fault has a task if that has ended by itself since the change. */
+function staysDown(scene: Scene): Fault | undefined {
+  const { view, service, replicas, sinceMs } = scene;
+  const missing = replicas.filter((replica) => !isDone(scene, replica));
+  const isFinal = (replica: Replica) => hasExited(replica) && refusingPolicy(view, replica.slot!);
+  if (missing.length === 0 || !missing.every(isFinal)) return undefined;
+  const cause = firstOf(missing, (replica) => whyMissing(scene, replica));
+  const count = `${missing.length} of ${replicas.length} tasks`;
+  return {
+    reason: `${count} exited and will not be restarted because of the restart policy${cause ? `: ${cause}` : ''}`,
+    task: missing.find(({ task }) => endedByItself(task!) && (task!.Private.EndedAt ?? 0) >= sinceMs)?.task,
+    advice: cause ? [] : [readOnly('to see its tasks', `shoal service ps ${service.Spec.Name}`)],
+  };
+}
+
+/** A task that a node couldn't start is tried once more, perhaps on another node. Tasks from before the change may fail for a cause that is gone. */
+function cannotStart(scene: Scene): Fault | undefined {
+  const { view, service, replicas, sinceMs } = scene;
+  if (willRollItselfBack(service)) return undefined;
+  const task = firstOf(replicas, (replica) => {
+    const failed = replica.tasks.findLast((task) => neverRan(task) && Date.parse(task.CreatedAt) >= sinceMs);
+    if (!failed || isDone(scene, replica) || replica.tasks.some(hasRunningContainer)) return undefined;
+    const isSecondTry = failed.Private.Avoids !== undefined || failed.Private.Failures !== undefined;
+    return isSecondTry || refusingPolicy(view, replica.slot!) ? failed : undefined;
+  });
+  return task && { reason: failuresWith(task).Last.Text, task };
+}
+
+function exited(scene: Scene): Fault | undefined {
+  const task = firstOf(scene.replicas, (replica) => crashesOf(scene, replica)[0]);
+  return task && { reason: failuresWith(task).Last.Text, task };
+}
+
+export function hasExitedRepeatedly(scene: Scene, replica: Replica): boolean {
+  return crashesOf(scene, replica).length >= exitsOfDeploy;
+}
+
+/** An update has its own failure action. */
+function keepsExiting(scene: Scene): Fault | undefined {
+  const { service, replicas } = scene;
+  if (isRollingOut(service)) return undefined;
+  const isDown = (replica: Replica) => !isDone(scene, replica) && !replica.tasks.some(hasRunningContainer);
+  const replica = replicas.find((replica) => isDown(replica) && hasExitedRepeatedly(scene, replica));
+  const task = replica && crashesOf(scene, replica).at(-1);
+  if (!task) return undefined;
+  return { reason: `it keeps exiting (${task.Status.Err ?? 'with 0'})`, task, advice: [logsRemedy(service)] };
+}
+
+/** Whether a slot is in a crash loop, whenever that began. The loop is over once a task has run more than twice as long as the previous task. */
+export function isLooping(
+  { view, service, now }: Pick<Scene, 'view' | 'service' | 'now'>,
+  { task, failures, isFinished }: SlotState,
+): boolean {
+  if (isFinished || !failures || failures.Count < exitsOfLoop || failures.Last.State === 'rejected')
+    return false;
+  if (failures.Last.State === 'complete' && runsPeriodically(service)) return false;
+  if (task.DesiredState === 'complete' && task.Status.State === 'complete') return false;
+  if (runs(view, task))
+    return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + loopMarginMs, now);
+  // A task that can't be placed, or whose node is down, has a different problem than a crash loop.
+  return endedByItself(task) || (!task.Status.Err && lostSince(view, task.NodeID) === undefined);
+}
+
+/** Returns the task that has refused connections for the longest time. */
+function closedPort({ view, service, replicas }: Scene): Fault | undefined {
+  const [task] = replicas
+    .flatMap(({ tasks }) => tasks.filter((task) => isActive(task) && runs(view, task)))
+    .filter((task) => hasClosedPort(view, task))
+    .sort((left, right) => (left.Private.RunningSince ?? 0) - (right.Private.RunningSince ?? 0));
+  if (!task) return undefined;
+  const ports = new Set(routesOf(service.Spec.Labels).map(({ port }) => port));
+  return { reason: `it refuses connections on the port of its route (${[...ports].join(' or ')})`, task };
+}
+
+/** The tasks run on a network that does not work, or no node can publish one of the ports. */
+function unreachable(scene: Scene): Fault | undefined {
+  const { view, service, replicas } = scene;
+  if (service.JobStatus || !replicas.every((replica) => isDone(scene, replica))) return undefined;
+  const onNode = firstOf(replicas, ({ task }) => {
+    const node = task?.Status.State === 'running' ? view.get('node', task.NodeID) : undefined;
+    const attached = (task?.NetworksAttachments ?? []).map(({ NetworkID }) => NetworkID);
+    const problem = node && blockingProblem(node, attached);
+    return problem && `on node ${nodeName(node)}, ${problem.Message}`;
+  });
+  const networks = (service.Endpoint.VirtualIPs ?? []).map(({ NetworkID }) => NetworkID);
+  const [unpublished] = addressedPorts(service)
+    .filter(isIngressPort)
+    .flatMap((port) => whyUnpublished(view.list('node'), service.ID, port, networks) ?? []);
+  const cause = onNode ?? unpublished;
+  return cause ? { reason: `the tasks are running, but ${cause}` } : undefined;
+}
+
+/** No missing replica can start without the user's help. The scheduler may not have noticed yet that an operation on a volume has ended. */
+function blocked(scene: Scene): Fault | undefined {
+  const missing = scene.replicas.filter((replica) => !isDone(scene, replica) && !replica.slot?.isFilled);
+  const isBlocked = (replica: Replica) => {
+    const task = replica.slot?.task;
+    if (!task) return false;
+    const { State, Err, AwaitedVolume } = task.Status;
+    const hasNoNode = State === 'pending' && Err !== undefined && AwaitedVolume === undefined;
+    return hasNoNode || hasExited(replica) || downNodeOf(scene.view, task) !== undefined;
+  };
+  if (missing.length === 0 || !missing.every(isBlocked)) return undefined;
+  return { reason: firstOf(missing, (replica) => whyMissing(scene, replica)) ?? 'its task has ended' };
+}

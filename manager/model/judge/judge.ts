@@ -1,0 +1,196 @@
+/**
+ * The one judge of a deploy. In: services, the standard that they must meet, and the time. Out: whether each service is waiting, ready or has failed.
+ * Pure. The tables and times in this file decide every exit status and every outcome.
+ */
+import type { FaultKind, Goal, ProgressState, ServiceProgress } from '../../../proto/api/progress.ts';
+import type { Service } from '../../../proto/objects/objects.ts';
+import { isRollingOut } from '../../../proto/objects/service.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
+import { unmetDependencies } from '../services/dependencies.ts';
+import { beganAt, type Present } from '../stored-time.ts';
+import { type Fault, faultFinders, hasExitedRepeatedly } from './faults.ts';
+import { hasExited, hasStarted, isDone, type Replica, type Scene } from './replicas.ts';
+
+/** A deployment is good once its new tasks have lasted this long. They also have this long to open the ports of their routes. */
+export const probationMs = 60_000;
+/** How long a deployment may go on without any task starting. This is Nomad's default too. */
+export const progressDeadlineMs = 10 * 60_000;
+/** How long a service that keeps exiting may take to recover once the others are ready. */
+const recoveryMs = 60_000;
+/** A deploy may change only a route's port. Until the nodes have tested the new port, their reports are about the old one. */
+const portReportMs = 15_000;
+/** The managers may store a task's start before the end of the node's problem that delayed it. */
+const nodeReportMs = 3_000;
+
+/** A client's goal, or what a deployment must meet to be good: `recorded` normally, and `guarded` if it is a rollback or may be rolled back. */
+export type Standard = Exclude<Goal, 'outcome'> | 'recorded' | 'guarded';
+
+interface Rules {
+  /** Whether a replica has come far enough. */
+  readonly isReached: (scene: Scene, replica: Replica) => boolean;
+  readonly awaitsUpdate?: true;
+  /** Whether a service counts as ready whatever its tasks do. By default, those that are stopped or scheduled do. */
+  readonly skips?: (service: Service) => boolean;
+  /** The faults that keep a service from being ready, and that are its failure once they are due. The first one found is reported. */
+  readonly faults: readonly FaultKind[];
+  /** How long a client waits on after all is ready. A crashing container runs briefly, and other nodes need time to learn of a new one. */
+  readonly steadyMs?: number;
+}
+
+/** A deploy that waits and the history share these, so they agree. */
+const faultsOfDeploy: readonly FaultKind[] = [
+  'unhealthy',
+  'rolled-back',
+  'update-failed',
+  'gave-up',
+  'cannot-start',
+  'keeps-exiting',
+  'unreachable',
+];
+
+export const standards: Readonly<Record<Standard, Rules>> = {
+  started: { isReached: hasStarted, faults: ['rolled-back', 'update-failed', 'cannot-start', 'unreachable'] },
+  // A replica that was down before the deploy is not held against the deployment, because `compose up` is about to start it.
+  healthy: {
+    isReached: isDone,
+    awaitsUpdate: true,
+    faults: [...faultsOfDeploy, 'stays-down'],
+    steadyMs: 1_000,
+  },
+  recorded: { isReached: isDone, awaitsUpdate: true, faults: [...faultsOfDeploy, 'closed-port'] },
+  guarded: {
+    isReached: isDone,
+    awaitsUpdate: true,
+    faults: ['unhealthy', 'exited', 'cannot-start', 'update-failed', 'closed-port'],
+  },
+  converged: {
+    isReached: isDone,
+    awaitsUpdate: true,
+    skips: () => false,
+    faults: ['stopped', 'update-paused', 'rolled-back', 'stays-down', 'unreachable'],
+    steadyMs: 1_000,
+  },
+  // A program that refuses its data usually exits within 2 s. Without a health check, its task counts as running until then.
+  restarted: {
+    isReached: (scene, replica) => isDone(scene, replica) || replica.slot?.isFilled === true,
+    skips: ({ IsStopped, JobStatus }) => IsStopped ?? JobStatus !== undefined,
+    faults: ['exited', 'cannot-start', 'blocked'],
+    steadyMs: 2_000,
+  },
+  // The last lines of the logs need time to arrive.
+  exited: { isReached: (_, replica) => hasExited(replica), skips: () => false, faults: [], steadyMs: 2_000 },
+};
+
+export interface Judgement {
+  readonly scene: Scene;
+  readonly state: ProgressState;
+  readonly idle?: ServiceProgress['Idle'];
+  /** The replicas that have not come far enough. */
+  readonly missing: readonly Replica[];
+  readonly fault?: (Fault & { readonly kind: FaultKind }) | undefined;
+}
+
+/** `awaited` names the services that must be healthy or complete because others wait for that. */
+export function judge(
+  scenes: readonly Scene[],
+  standard: Standard,
+  present: Present,
+  awaited: readonly string[] = [],
+): Judgement[] {
+  return scenes.map((scene) => {
+    const isAwaited = awaited.includes(scene.service.Spec.Name);
+    const rules = standards[isAwaited && standard === 'started' ? 'healthy' : standard];
+    const missing = scene.replicas.filter((replica) => !rules.isReached(scene, replica));
+    const idle = idleReason(scene.service);
+    if (rules.skips?.(scene.service) ?? idle) return { scene, missing, idle, state: 'ready' };
+    const faults = rules.faults.flatMap((kind) => {
+      const fault = faultFinders[kind](scene);
+      return fault ? { ...fault, kind } : [];
+    });
+    const failure = faults.find(
+      (fault) => present.now >= dueAt(fault, { scene, scenes, present, isAwaited }),
+    );
+    if (failure) return { scene, missing, fault: failure, state: 'failed' };
+    const isChanging = scene.hasSurplus || (rules.awaitsUpdate && isRollingOut(scene.service));
+    const isReady = missing.length === 0 && faults.length === 0 && !isChanging;
+    return { scene, missing, fault: faults[0], state: isReady ? 'ready' : 'waiting' };
+  });
+}
+
+function idleReason({ IsStopped, Spec }: Service): Judgement['idle'] {
+  if (IsStopped) return 'stopped';
+  return cronOptions(Spec.Labels) && 'scheduled';
+}
+
+/** Returns the names of the services that `dependents` need to be healthy or complete. */
+export function awaitedBy(dependents: readonly Service[]): string[] {
+  return dependents.flatMap(({ Spec }) =>
+    serviceOption(Spec.Labels, 'dependsOn')
+      .filter(({ condition }) => condition !== 'service_started')
+      .flatMap((dependency) => namesOfDependency(Spec.Labels, dependency)),
+  );
+}
+
+interface Circumstances {
+  readonly scene: Scene;
+  /** All services that are judged together. */
+  readonly scenes: readonly Scene[];
+  readonly present: Present;
+  readonly isAwaited: boolean;
+}
+
+/** Returns the time from which a fault is a failure. */
+function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: Circumstances): number {
+  const { scene, present } = circumstances;
+  switch (kind) {
+    case 'closed-port': {
+      const startMs = beganAt(task?.Private.RunningSince ?? present.now, present);
+      return Math.max(startMs + probationMs, scene.sinceMs + portReportMs);
+    }
+    case 'unreachable':
+      return lastStartMs([scene], scene.sinceMs, present) + nodeReportMs;
+    case 'keeps-exiting':
+      return recoveryEndMs(circumstances);
+    default:
+      return 0;
+  }
+}
+
+/** A service may exit because another one isn't up yet, so its time to recover begins when the others are ready. */
+function recoveryEndMs({ scene, scenes, present, isAwaited }: Circumstances): number {
+  const { view, service, sinceMs } = scene;
+  // As with Compose, a job is awaited while it is tried again, but a dependency that crashes fails the deploy.
+  if (service.JobStatus) return sinceMs + progressDeadlineMs;
+  if (isAwaited) return 0;
+  const others = scenes.filter(
+    (other) =>
+      !idleReason(other.service) && !other.replicas.some((replica) => hasExitedRepeatedly(other, replica)),
+  );
+  if (others.some(isRunningJob)) return Number.POSITIVE_INFINITY;
+  const isStarting = (other: Scene) =>
+    other.replicas.some((replica) => !isDone(other, replica)) &&
+    unmetDependencies(view, other.service, 'update').length === 0;
+  const lastProgressMs = Math.max(lastStartMs(others, sinceMs, present), lastJobEndMs(others));
+  return lastProgressMs + (others.some(isStarting) ? progressDeadlineMs : recoveryMs);
+}
+
+export function isRunningJob({ service, replicas }: Scene): boolean {
+  return service.JobStatus !== undefined && replicas.some(({ tasks }) => tasks.some(hasRunningContainer));
+}
+
+function latest(scenes: readonly Scene[], time: 'RunningSince' | 'EndedAt'): number {
+  return scenes
+    .flatMap(({ replicas }) => replicas.flatMap(({ tasks }) => tasks))
+    .reduce((latestMs, { Private }) => Math.max(latestMs, Private[time] ?? 0), 0);
+}
+
+/** Returns when the newest task began to run, or `sinceMs` if that is later. */
+export function lastStartMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
+  return beganAt(Math.max(sinceMs, latest(scenes, 'RunningSince')), present);
+}
+
+export function lastJobEndMs(scenes: readonly Scene[]): number {
+  const jobs = scenes.filter(({ service }) => service.JobStatus);
+  return latest(jobs, 'EndedAt');
+}

@@ -1,0 +1,162 @@
+/** Answers a client that waits for a deploy or for services. In: its query, the store and the time. Out: the progress. Pure. */
+import {
+  type DeploymentProgress,
+  type Progress,
+  type ProgressQuery,
+  type ProgressState,
+  type ServiceProgress,
+  stateOfDeployment,
+} from '../../proto/api/progress.ts';
+import { nameInStack } from '../../proto/api/stacks.ts';
+import { asId, type ServiceId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import type { StackDeployment } from '../../proto/objects/stack.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { deployedStack } from '../model/images/project-images.ts';
+import { awaitedBy, type Judgement, judge, standards } from '../model/judge/judge.ts';
+import { hasExited, type Replica, type Scene, sceneOf, whyMissing } from '../model/judge/replicas.ts';
+import { unmetDependencies } from '../model/services/dependencies.ts';
+import { timestamp } from '../model/stored-time.ts';
+import type { View } from '../model/view.ts';
+import { deploymentsOf } from './deployments.ts';
+import { servicesOfStack, verdictOf } from './verdict.ts';
+
+/** The leader stores a failure within this time, unless it is lost. */
+const storingMs = 5_000;
+
+export interface Wait extends ProgressQuery {
+  /** When the request arrived, in ms since the epoch. */
+  readonly askedAtMs: number;
+  /** A service with more replicas gets only their counts. */
+  readonly mostReplicas: number;
+}
+
+export interface Report {
+  readonly progress: Progress;
+  /** How long the state must last before a waiting client is told. */
+  readonly holdMs: number;
+}
+
+/** Lets a wait depend on a deployment that is still pending, such as the one that a repeated `compose up` finds. */
+export function withPendingDeployment(view: View, wait: Wait): Wait {
+  if (wait.deployment !== undefined || wait.goal !== 'healthy') return wait;
+  const current = deploymentOf(view, wait);
+  return current?.Outcome?.State === 'pending' ? { ...wait, deployment: current.Number } : wait;
+}
+
+export function reportOf(view: View, wait: Wait, now: number): Report {
+  const { goal } = wait;
+  const deployment = deploymentOf(view, wait);
+  const standard = goal === undefined || goal === 'outcome' ? 'healthy' : goal;
+  const scenes = scenesOf(view, wait, deployment, now);
+  const services = scenes.map(({ service }) => service);
+  const named = services.filter((service) =>
+    wait.awaited?.includes(nameInStack(wait.stack ?? '', service.Spec)),
+  );
+  const awaited = [...awaitedBy(services), ...named.map(({ Spec }) => Spec.Name)];
+  const judged = judge(scenes, standard, { now, steadySince: wait.askedAtMs }, awaited);
+
+  const isPending = deployment?.Outcome?.State === 'pending';
+  const hasFailure = judged.some(({ state }) => state === 'failed');
+  const needsVerdict = isPending && (goal === 'outcome' || hasFailure);
+  const verdict = needsVerdict ? verdictOf(view, deployment, { now }).kind : undefined;
+  const Deployment = deployment?.Outcome && {
+    Number: deployment.Number!,
+    Outcome: deployment.Outcome,
+    IsReady: verdict === 'ready' || verdict === 'good' || undefined,
+    ReturnsTo: deployment.ReturnsTo,
+  };
+  const Services = judged.map((judgement) => withOutcome(serviceProgress(judgement, wait), wait, Deployment));
+  const State = goal === 'outcome' ? stateOfDeployment(Deployment) : stateOfServices(Services, wait);
+  const progress = { At: timestamp(now), State, Services, Deployment };
+  if (goal === 'outcome') return { progress, holdMs: 0 };
+  // The history must show a failure by the time that the command reports it.
+  if (State === 'failed') return { progress, holdMs: verdict === 'failed' ? storingMs : 0 };
+  return { progress, holdMs: Services.length > 0 ? (standards[standard].steadyMs ?? 0) : 0 };
+}
+
+function deploymentOf(view: View, { stack: name, deployment: number }: Wait): StackDeployment | undefined {
+  const stack = name === undefined ? undefined : deployedStack(view, name);
+  const deployments = stack ? deploymentsOf(stack) : [];
+  if (number === undefined) return deployments[0];
+  const found = deployments.find((deployment) => deployment.Number === number);
+  if (!found) throw new ShoalError('not-found', `stack ${name} has no deployment ${number}`);
+  return found;
+}
+
+/** Services that don't exist are left out, because they may have been removed a moment ago. */
+function scenesOf(view: View, wait: Wait, deployment: StackDeployment | undefined, now: number): Scene[] {
+  const { stack, services: names, since, goal, askedAtMs } = wait;
+  const isOfDeployment = deployment && (wait.deployment !== undefined || goal === undefined);
+  const starts = [since, isOfDeployment ? deployment.DeployedAt : undefined].flatMap((time) => time ?? []);
+  const sinceMs = starts.length > 0 ? Math.max(...starts.map(Date.parse)) : askedAtMs;
+  if (stack !== undefined)
+    return servicesOfStack(view, stack)
+      .filter((service) => names?.includes(nameInStack(stack, service.Spec)) ?? true)
+      .sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name))
+      .map((service) => sceneOf(view, service, { now, sinceMs }));
+  return (names ?? []).flatMap((name) => {
+    const [id = '', slot] = name.split('/');
+    const service = view.get('service', asId<ServiceId>(id));
+    if (!service) return [];
+    // A quick update may have failed and been rolled back before the request arrived.
+    const changedAt = goal === 'converged' ? service.Private.History?.at(-1)?.At : undefined;
+    const times = { now, sinceMs: changedAt ? Math.min(sinceMs, Date.parse(changedAt)) : sinceMs };
+    return sceneOf(view, service, times, slot === undefined ? undefined : Number(slot));
+  });
+}
+
+function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait: Wait): ServiceProgress {
+  const { service, replicas } = scene;
+  const { ID, Spec, UpdateStatus, PreviousSpec } = service;
+  const explained = missing.find((replica) => whyMissing(scene, replica));
+  // An update that waits for a dependency has no new task yet.
+  const ofUpdate =
+    isRollingOut(service) && unmetDependencies(scene.view, service, 'update').length > 0
+      ? UpdateStatus?.Message
+      : undefined;
+  // Undoing one service of a stack would leave mixed versions.
+  const canUndo = fault?.kind === 'update-paused' && UpdateStatus?.State === 'paused' && PreviousSpec;
+  const undo = canUndo ? [{ Text: 'to undo', Command: `shoal service rollback ${Spec.Name}` }] : [];
+  const replicaProgress = (replica: Replica, isDone: boolean) => ({
+    Name: typeof replica.place === 'number' ? `${replica.place}/${replicas.length}` : nodeName(replica.place),
+    TaskID: replica.task?.ID,
+    State: replica.task?.Status.State,
+    IsDone: isDone,
+    Reason: isDone ? undefined : whyMissing(scene, replica),
+  });
+  const listed = replicas.length <= wait.mostReplicas ? replicas : [];
+  const unfinished = new Set(missing);
+  return {
+    ID,
+    Name: Spec.Name,
+    NameInStack: wait.stack && nameInStack(wait.stack, Spec),
+    State: state,
+    Idle: idle,
+    Fault: fault?.kind,
+    Reason: fault?.reason ?? (explained && whyMissing(scene, explained)) ?? ofUpdate,
+    Advice: [...(fault?.advice ?? []), ...undo],
+    Done: replicas.length - missing.length,
+    Exited: replicas.filter(hasExited).length,
+    Total: replicas.length,
+    IsJob: service.JobStatus !== undefined,
+    IsRollingBack: UpdateStatus?.State === 'rollback_started',
+    Replicas: listed.map((replica) => replicaProgress(replica, !unfinished.has(replica))),
+  };
+}
+
+/** A service that has failed the awaited deployment has failed the wait too, even if it runs at the moment. */
+function withOutcome(service: ServiceProgress, wait: Wait, deployment?: DeploymentProgress): ServiceProgress {
+  const outcome = wait.goal === 'healthy' && wait.deployment !== undefined ? deployment?.Outcome : undefined;
+  const hasFailed = outcome?.State === 'failed' && outcome.Service === service.Name;
+  return hasFailed && service.State !== 'failed'
+    ? { ...service, State: 'failed', Reason: outcome.Reason }
+    : service;
+}
+
+function stateOfServices(services: readonly ServiceProgress[], { goal }: Wait): ProgressState {
+  // An operation on volumes reports on all its services, and a deploy ends at its first failure.
+  const order = goal === 'restarted' ? (['waiting', 'failed'] as const) : (['failed', 'waiting'] as const);
+  return order.find((state) => services.some(({ State }) => State === state)) ?? 'ready';
+}

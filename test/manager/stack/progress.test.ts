@@ -1,0 +1,239 @@
+/** What a waiting client is told, and that the history agrees, with the real orchestrator and tasks that the test controls. */
+import assert from 'node:assert/strict';
+import { planStack } from '../../../manager/stack/plan.ts';
+import { reportOf } from '../../../manager/stack/progress.ts';
+import type { Goal, ServiceProgress } from '../../../proto/api/progress.ts';
+import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
+import { outcomeText } from '../../../proto/objects/stack.ts';
+import { compile } from '../../cli/compose/compiler/files.ts';
+import { makeNode } from '../orchestrator/world/objects.ts';
+import { World } from '../orchestrator/world/world.ts';
+
+const quickRestart = { restart_policy: { delay: '100ms' } };
+
+class App extends World {
+  /** How far the clock of the manager that takes a deploy is ahead of the leader's. */
+  skewMs = 0;
+
+  deploy(web: object = {}, image = 'web:1', more: object = {}): this {
+    const services = { web: { image, deploy: { ...quickRestart, ...web } }, ...more };
+    const compiled = compile(JSON.stringify({ services }));
+    const options = { prune: true, now: this.pass(10).now + this.skewMs, newId: this.newId as never };
+    this.apply(planStack(this.store, 'app', compiled, compiled.source, options).changes);
+    return this.settle().schedule();
+  }
+
+  idOf(name: string): string {
+    return this.store.find('service', 'name', `app_${name}`)[0]!.ID;
+  }
+
+  newest(name = 'web'): Task {
+    return this.active(this.idOf(name)).at(-1)!;
+  }
+
+  /** Sets the status of the service's newest task, and lets its successor get a node. */
+  become(status: Partial<TaskStatus>, name = 'web'): this {
+    const { ID, Status } = this.newest(name);
+    this.apply([{ op: 'merge', kind: 'task', id: ID, fields: { Status: { ...Status, ...status } } }]);
+    return this.settle().pass(200).schedule();
+  }
+
+  crash(name = 'web'): this {
+    return this.become({ State: 'failed', Err: 'exit 7' }, name);
+  }
+
+  progress(goal: Goal = 'healthy') {
+    const { Number: deployment, DeployedAt } = this.store.list('stack')[0]!.Deployment!;
+    const wait = { stack: 'app', deployment, goal, askedAtMs: Date.parse(DeployedAt), mostReplicas: 20 };
+    return reportOf(this.store, wait, this.now).progress;
+  }
+
+  web(goal?: Goal): ServiceProgress {
+    return this.progress(goal).Services.find(({ Name }) => Name === 'app_web')!;
+  }
+
+  get count(): string {
+    return `${this.web().Done}/${this.web().Total}`;
+  }
+
+  /** What `compose up --wait` is told, and what the history says. */
+  get verdicts(): string {
+    const { State, Deployment } = this.progress();
+    return `${State} ${Deployment!.Outcome.State}`;
+  }
+}
+
+const rejected = { State: 'rejected', Err: 'No such image' } as const;
+const unhealthy = {
+  State: 'starting',
+  IsUnhealthy: true,
+  ContainerStatus: { ContainerID: 'c', PID: 7, ExitCode: 0 },
+} as const;
+const noRestart = { restart_policy: { condition: 'none' } };
+const updated = (app: App, web = {}) => app.deploy(web).runFor(70_000, 5_000).deploy(web, 'web:2');
+
+describe('manager/stack: a wait and the history agree', () => {
+  const db = { db: { image: 'db', deploy: quickRestart } };
+  const needsDb = { labels: { 'shoal.depends-on': 'db:service_healthy' } };
+  const cases: [title: string, play: (app: App) => App, verdicts: string][] = [
+    ['a service that runs', (app) => app.deploy().run(), 'ready pending'],
+    ['one exit', (app) => app.deploy().crash(), 'waiting pending'],
+    ['a recovery after exits', (app) => app.deploy().crash().crash().runFor(1_000), 'ready pending'],
+    ['exits for less than a minute', (app) => app.deploy().crash().crash().pass(55_000), 'waiting pending'],
+    ['exits for a minute', (app) => app.deploy().crash().crash().pass(62_000), 'failed failed'],
+    [
+      'exits while another service starts',
+      (app) => app.deploy({}, 'web:1', db).crash().crash().pass(120_000),
+      'waiting pending',
+    ],
+    [
+      'two exits of a dependency that must be healthy',
+      (app) => app.deploy(needsDb, 'web:1', db).crash('db').crash('db'),
+      'failed failed',
+    ],
+    ['an exit that nothing restarts', (app) => app.deploy(noRestart).crash(), 'failed failed'],
+    ['an intended exit', (app) => app.deploy(noRestart).become({ State: 'complete' }), 'ready pending'],
+    ['one rejection', (app) => app.deploy().become(rejected), 'waiting pending'],
+    ['two rejections', (app) => app.deploy().become(rejected).become(rejected), 'failed failed'],
+    ['a failing health check', (app) => app.deploy().become(unhealthy), 'failed failed'],
+    ['a paused update', (app) => updated(app).run().crash().runFor(1_000), 'failed failed'],
+    [
+      'an update that rolls itself back',
+      (app) =>
+        updated(app, { update_config: { failure_action: 'rollback' } })
+          .run()
+          .crash()
+          .runFor(10_000),
+      'failed failed',
+    ],
+    ['no progress for 10 minutes', (app) => app.deploy().pass(11 * 60_000), 'failed failed'],
+    [
+      'a repeated deploy after the service has recovered',
+      (app) => updated(app).run().crash().runFor(1_000).deploy({}, 'web:2'),
+      'ready pending',
+    ],
+  ];
+  for (const [title, play, verdicts] of cases)
+    it(`${title}: ${verdicts}`, () => assert.equal(play(new App()).verdicts, verdicts));
+
+  it('a failure counts although the deploy has a later time than the leader’s', () => {
+    const ahead = () => Object.assign(new App(), { skewMs: 1_500 });
+    assert.equal(updated(ahead()).run().crash().web('started').State, 'failed');
+    assert.equal(ahead().deploy(noRestart).become(rejected).web('started').State, 'failed');
+  });
+
+  it('the history keeps an exit from which the service has recovered', () => {
+    const { Deployment } = new App().deploy().crash().runFor(70_000, 5_000).progress();
+    assert.equal(outcomeText(Deployment?.Outcome), 'good, after a failure: app_web: exit 7');
+  });
+
+  it('a node’s network problem fails both only if it lasts', () => {
+    const app = new App().deploy().run();
+    const { ID, NodeID } = app.newest();
+    const NetworksAttachments = [{ NetworkID: 'n', Addresses: [] }] as never;
+    const Problems = [{ Message: 'it fails', BlocksTasks: true }] as never;
+    app.apply([
+      { op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } },
+      { op: 'merge', kind: 'node', id: NodeID!, fields: { Problems } },
+    ]);
+    assert.equal(app.pass(2_000).verdicts, 'waiting pending');
+    assert.equal(app.pass(3_000).verdicts, 'failed failed');
+    for (const goal of ['started', 'converged'] as const)
+      assert.match(
+        `${app.web(goal).State} ${app.web(goal).Reason}`,
+        /^failed the tasks are running, but on node n\d, it fails/,
+      );
+  });
+});
+
+describe('manager/stack: the progress of a service', () => {
+  it('a replica shows why its last task failed, unless a task has run since or the next one has no node', () => {
+    const app = new App().deploy().become(rejected);
+    assert.equal(
+      app.become({ State: 'preparing', Err: 'waiting for networks' }).web().Reason,
+      'No such image',
+    );
+    app.runFor(1_000).deploy({}, 'web:2');
+    assert.notEqual(app.web().Reason, 'No such image');
+    const crashed = new App().deploy();
+    crashed.report(crashed.newest().ID, 'failed').settle();
+    const { ID, Status } = crashed.newest();
+    const fields = { Status: { ...Status, State: 'pending', Err: 'no suitable node' } } as const;
+    crashed.apply([{ op: 'merge', kind: 'task', id: ID, fields }]);
+    assert.equal(crashed.web().Replicas[0]!.Reason, 'no suitable node');
+  });
+
+  it('outdated tasks and those on a node that is down don’t count, and no replicas are enough', () => {
+    assert.equal(updated(new App()).count, '0/1');
+    assert.equal(new App().deploy({ replicas: 0 }).verdicts, 'ready pending');
+    const app = new App().deploy().run();
+    const node = app.newest().NodeID!;
+    app.setNode(node, { Status: { State: 'down' }, Private: { DownSince: app.now } });
+    assert.deepEqual([app.count, app.web().Reason], ['0/1', `node ${node} is down`]);
+  });
+
+  it('a service that returns to an earlier spec waits for a new task', () => {
+    const app = updated(new App()).runFor(10_000).deploy();
+    assert.deepEqual([app.count, app.web('started').State], ['0/1', 'waiting']);
+  });
+
+  it('a job is done when each of its slots has completed in this run', () => {
+    const job = { mode: 'replicated-job', replicas: 2, ...noRestart };
+    const app = new App().deploy(job).become({ State: 'complete' });
+    assert.deepEqual(
+      app.web().Replicas.map(({ Name, IsDone }) => `${Name} ${IsDone}`),
+      ['1/2 false', '2/2 true'],
+    );
+    app.report(app.active(app.idOf('web'))[0]!.ID, 'failed').settle();
+    assert.match(app.web().Reason!, /^1 of 2 tasks exited and will not be restarted/);
+    assert.equal(app.deploy(job, 'web:2').count, '0/2');
+  });
+
+  it('replicas that nothing restarts fail the service only once no other one is starting', () => {
+    const app = new App().deploy({ replicas: 2, ...noRestart }).crash();
+    assert.equal(app.web('converged').State, 'waiting');
+    assert.match(app.run().web('converged').Reason!, /^1 of 2 tasks exited .*: exit 7$/);
+  });
+
+  it('a global service has a replica on each eligible node, by the role that the node has now', () => {
+    const app = new App([
+      makeNode('a'),
+      makeNode('drained', { Spec: { Availability: 'drain' } }),
+      makeNode('paused', { Spec: { Availability: 'pause' } }),
+      makeNode('down', { Status: { State: 'down' } }),
+      makeNode('manager', { Spec: { Role: 'manager' }, Private: { Role: 'manager' } }),
+      makeNode('promoted', { Spec: { Role: 'manager' } }),
+    ]);
+    app.deploy({ mode: 'global', placement: { constraints: ['node.role==worker'] } }).run();
+    app.setNode('a', { Spec: { Availability: 'pause' } }).settle();
+    assert.deepEqual(
+      app.web().Replicas.map(({ Name, IsDone }) => `${Name} ${IsDone}`),
+      ['a true', 'promoted true'],
+    );
+  });
+
+  it('a single service may be restarted for ever, and its paused update names the way back', () => {
+    assert.equal(new App().deploy().crash().crash().pass(120_000).web('converged').State, 'waiting');
+    const { Reason, Advice } = updated(new App()).run().crash().web('converged');
+    assert.match(Reason!, /^service update paused: /);
+    assert.equal(Advice[0]?.Command, 'shoal service rollback app_web');
+  });
+
+  it('`compose up -d` counts a container that has exited as started, but not one of the old spec', () => {
+    assert.equal(new App().deploy().crash().web('started').State, 'ready');
+    assert.equal(new App().deploy().crash().deploy({}, 'web:2').web('started').State, 'waiting');
+    assert.equal(new App().deploy().become(rejected).become(rejected).web('started').State, 'failed');
+  });
+
+  it('`compose up -d` accepts an update that an unhealthy container has paused, if it has reached every replica', () => {
+    for (const [replicas, status, goal, expected] of [
+      [1, unhealthy, 'started', 'ready'],
+      [1, unhealthy, 'healthy', 'failed'],
+      [2, unhealthy, 'started', 'failed'],
+      [1, { State: 'failed' }, 'started', 'failed'],
+    ] as const) {
+      const app = updated(new App(), { replicas, update_config: { order: 'start-first' } });
+      assert.equal(app.become(status).web(goal).State, expected);
+    }
+  });
+});
