@@ -85,10 +85,6 @@ export function hasOptions(route: Route): boolean {
   return routeTarget(route) !== String(route.port);
 }
 
-export function isWildcardOrSticky({ host, isSticky }: Route): boolean {
-  return isWildcard(host) || isSticky === true;
-}
-
 /** Returns a function that finds the route among `routes` that gets the requests for HOST[/PATH]. */
 export function routeFinder(routes: readonly Route[]): (name: string) => Route | undefined {
   const byName = new Map(routes.map((route) => [routeName(route), route]));

@@ -250,7 +250,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/traits': { seconds: 1800, isCampaign: true, hasFreshSeed: true },
   'lab/setup/two-clusters': { seconds: 550, isCampaign: true, hasFreshSeed: true },
   'lab/setup/upgrade': { seconds: 250 },
-  'lab/upgrade/feature-version': { seconds: 60 },
+  'lab/upgrade/feature-version': { seconds: 40 },
   'lab/upgrade/rolling-upgrade': { seconds: 110, needsQuiet: true, isCampaign: true },
   'lab/volumes/backups': { seconds: 130, campaignTests: ['the dashboard backs up'] },
   'lab/volumes/compose-mounts': { seconds: 90, campaignTests: ['mounts an absolute path'] },

@@ -91,7 +91,7 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
   const silent = survey.hosts.filter(
     ({ node, report }) =>
       // A node's copy of a removed volume is never used again.
-      (node.Status.State === 'down' && !report.Removed?.includes(name)) || !runsShoald(node),
+      (node.Status.State === 'down' && !report.Removed.includes(name)) || !runsShoald(node),
   );
   if (silent.length > 0)
     refuse(

@@ -68,7 +68,7 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   const { Source, Target } = run.operation;
   await requireNoOtherContainer(run, volume, Source, 'writes to');
   const described = await run.request(Source, 'describe-source', sourceOf(volume));
-  const { labels, bytes, diskBytes, files = 0, remap } = described;
+  const { labels, bytes, diskBytes, files, remap } = described;
   sizes.set(volume.Spec.Name, bytes);
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
     if (service.Spec.Mode.Replicated?.Replicas !== 0 && Source !== Target)
