@@ -104,7 +104,7 @@ async function diagnosisOf(client: ApiClient, whyNoCheck: string | undefined): P
   if (!isUpgraded(release))
     return {
       Problems: await client.get<Problem[]>('/swarm/problems'),
-      Failure: `this manager runs Shoal ${release}, whose own client can check them`,
+      Failure: `this manager runs Shoal ${release}; until it is upgraded, use the client on its host`,
     };
   if (!whyNoCheck) return client.get<Diagnosis>('/swarm/diagnosis');
   return { ...(await client.get<Diagnosis>('/swarm/diagnosis', { stored: 'true' })), Failure: whyNoCheck };
@@ -112,7 +112,7 @@ async function diagnosisOf(client: ApiClient, whyNoCheck: string | undefined): P
 
 function uncheckedFinding(reason: string): Finding {
   const what = `ports, clocks, disks and certificates could not be checked: ${reason}`;
-  const again = readOnly('once all managers are up and upgraded, or are marked as down', doctorCommand);
+  const again = readOnly('when that has ended, to try again', doctorCommand);
   return { ...finding('cluster', what, again), kind: 'unchecked' };
 }
 
