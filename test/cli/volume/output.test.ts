@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { MirrorStatus } from '../../../proto/objects/pair.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
 import { TestApi, testTask } from '../../manager/api/host.ts';
+import { healthy } from '../../manager/problems/findings.ts';
 import { testPair, testStatus } from '../../manager/volumes/replication/pair-examples.ts';
 import { runProgram, runShoal, waitFor } from '../clusters/daemon.ts';
 
@@ -94,6 +95,8 @@ describe('output about volumes', function () {
   });
 
   it('doctor reports unusable volumes, and mounts that would spread a service’s data over several nodes', async () => {
+    // No agent would answer the checks.
+    cluster.host.maintenance.measureHosts = async () => healthy;
     const { status, stdout } = await shoal('doctor');
     assert.equal(status, 1);
     assert.match(
