@@ -6,8 +6,6 @@ import { encryptsTraffic } from '../options/cluster-settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { canEncrypt, type DescribedNode, dataPlaneOf } from './data-plane.ts';
 
-export const firstEncryptingVersion = '0.4.0';
-
 /** Whether the network's own option or the cluster's setting encrypts it. */
 export function isEncryptedIn(cluster: Cluster | undefined, network: Pick<Network, 'Spec'>): boolean {
   return encryptsTraffic(cluster) || isEncrypted(network);

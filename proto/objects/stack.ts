@@ -1,8 +1,6 @@
 /** A stack's deployments as they are stored, with their outcomes. */
 import type { RevisionId, TaskId } from './ids.ts';
 
-export const firstReleaseWithOutcomes = '0.6.0';
-
 /** Only the time and the source are known of every stored deployment. */
 export interface StackDeployment {
   DeployedAt: string;

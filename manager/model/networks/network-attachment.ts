@@ -20,7 +20,7 @@ export function isPredefinedNetwork(target: string): boolean {
 /** The part of View that finding a network needs. */
 export type NetworkLookup = Pick<View, 'get' | 'find'>;
 
-/** Returns the network that an attachment's target names. The target is an id or, from older clients, a name. */
+/** Returns the network that an attachment's target names. The target is an id or, from older Docker clients, a name. */
 export function networkOfTarget(view: NetworkLookup, target: string): Network | undefined {
   return view.get('network', asId<NetworkId>(target)) ?? view.find('network', 'name', target)[0];
 }

@@ -12,7 +12,7 @@ export type ReferredKind = (typeof referredKinds)[number];
 
 export interface Reference {
   readonly kind: ReferredKind;
-  /** The object's id. Older clients may send a network's name instead. */
+  /** The object's id. Older Docker clients may send a network's name instead. */
   readonly target: string;
   /** The object's name. */
   readonly name: string;
