@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, normalize, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { packageVersion } from '../proto/runtime/version.ts';
 import { sentenceTests } from './tested-sentences.ts';
 
 const root = findRoot(dirname(fileURLToPath(import.meta.url)));
@@ -19,12 +20,12 @@ function findRoot(start: string): string {
   return existsSync(join(start, 'package.json')) ? start : findRoot(dirname(start));
 }
 
-function filesBelow(folder: string): string[] {
+function filesBelow(folder: string, names = /\.tsx?$/): string[] {
   if (!existsSync(folder)) return [];
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
     const path = join(folder, entry.name);
-    if (entry.isDirectory()) return entry.name === 'generated' ? [] : filesBelow(path);
-    return /\.tsx?$/.test(entry.name) ? [path] : [];
+    if (entry.isDirectory()) return entry.name === 'generated' ? [] : filesBelow(path, names);
+    return names.test(entry.name) ? [path] : [];
   });
 }
 
@@ -379,6 +380,21 @@ describe('architecture rules', () => {
       .filter((file) => /(json|stringify)\(\{ message\b/.test(code(file)))
       .map((file) => file.path);
     assert.deepEqual(wrong, []);
+  });
+
+  it('only the migrations name a release', () => {
+    // Higher versions are those of other programs. The neighbours of a match tell a version from an address, such as 10.0.1.0.
+    const minor = packageVersion().split('.')[1];
+    const release = new RegExp(`(?<![\\d.])0\\.[1-${minor}]\\.\\d+(?!\\.?\\d)`);
+    const wrong = parts
+      .filter((part) => part !== 'test')
+      .flatMap((part) => filesBelow(join(root, part), /\.(tsx?|proto|sh|pl)$/))
+      .map(read)
+      .filter(({ path, text }) => !/^(manager|agent)\/migrations\//.test(path) && release.test(text));
+    assert.deepEqual(
+      wrong.map(({ path, text }) => `${path}: ${release.exec(text)![0]}`),
+      [],
+    );
   });
 
   it('no code matches on the text of our own messages', () => {

@@ -5,21 +5,18 @@ import { isBehindNat } from '../../proto/networks/nat.ts';
 import { hasVote, runsShoald } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
-import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, problemOf, theCluster } from '../model/problem.ts';
 
 export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Problem[] {
-  const [oldest = ''] = nodes
-    .filter(({ node }) => node.Spec.Role === 'manager')
-    .map(versionOf)
-    .sort(compareVersions);
-  // Skip workers that run an older release than all managers, because promoting them may be refused.
+  // Once all managers are upgraded, a worker with the previous release can't be promoted.
+  const needsUpgrade = nodes.every(({ node }) => node.Spec.Role !== 'manager' || isAgentUpgraded(node));
   const ready = nodes
     .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && runsShoald(node))
-    .filter((one) => compareVersions(versionOf(one), oldest) >= 0);
+    .filter(({ node }) => !needsUpgrade || isAgentUpgraded(node));
   // Workers behind NAT come last, because other nodes may not reach them. Workers that share a router are left out.
   const byRouter = groupBy(ready, ({ node }) => (isBehindNat(node) ? node.Status.Addr : ''));
   const alone = [...byRouter].flatMap(([router, some]) => (router && some.length === 1 ? some : []));
@@ -32,7 +29,7 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
 }
 
 function versionOf({ node }: NamedNode): string {
-  return node.Description.Engine.Labels?.[daemonVersionLabel] ?? '0.1.0';
+  return node.Description.Engine.Labels?.[daemonVersionLabel] ?? 'an unknown version';
 }
 
 function isUnreachable({ node }: NamedNode): boolean {

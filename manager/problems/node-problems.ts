@@ -1,8 +1,9 @@
 /** Finds the problems of one node, using only what the managers have stored about the node. Pure. */
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
-import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
+import { hasRegistered, nodeName, runsShoald } from '../../proto/objects/node.ts';
 import type { NetworkCause } from '../../proto/objects/node-labels.ts';
 import {
+  daemonVersionLabel,
   dataPlaneCauseLabel,
   dataPlaneLimitsLabel,
   dataPlaneMissingLabel,
@@ -14,6 +15,7 @@ import {
 } from '../../proto/objects/node-labels.ts';
 import { pendingReboot } from '../../proto/options/reboot.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
+import { refusalOfRelease } from '../../proto/rpc/upgraded.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { diskUseCommand } from '../model/full-disk.ts';
 import { failuresOf } from '../model/impairments.ts';
@@ -92,6 +94,8 @@ function down(named: NamedNode): Found {
       [{ Text: 'to remove it', Command: remove }],
       since,
     ];
+  const refusal = runsShoald(node) && refusalOfRelease(node.Description.Engine.Labels[daemonVersionLabel]);
+  if (refusal) return ['node-down', `it ${refusal}`, [{ Text: 'if it is gone', Command: remove }], since];
   if (Private.Certificate?.NeededReturnWithin) {
     const restart = {
       Text: 'then, to renew the certificate',

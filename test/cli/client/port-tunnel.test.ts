@@ -289,8 +289,6 @@ describe('service forward', function () {
       assert.equal((await cluster.local.post('/tasks/shop_web.1/exec', body)).status, 400);
     const taken = portOf(await startServer(echo));
     assert.match(await refusal(`${taken}:80`), /another program uses.*"shoal service forward shop_web 0:80"/);
-    setEngineLabels({ [engineIdLabel]: 'engine' });
-    assert.match(await refusal('0:80'), /on node m1: that needs Shoal 0.5.0/);
     setEngineLabels({});
     assert.match(await refusal('0:80'), /on node m1: it is a stock Docker Engine/);
     cluster.host.apply([{ op: 'remove', kind: 'task', id: tasks()[0]!.ID }]);

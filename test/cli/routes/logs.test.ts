@@ -1,7 +1,6 @@
 /** Tests `shoal route logs` and its handler, with nodes whose answers the test sets. */
 import assert from 'node:assert/strict';
 import type { NodeRouteLogQuery, RouteRequest } from '../../../proto/api/routes.ts';
-import { shoaldLabels } from '../../shoald-labels.ts';
 import { runProgram } from '../clusters/daemon.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
 
@@ -16,13 +15,11 @@ describe('cli: route logs', function () {
   const nodeNamed = (name: string) =>
     cluster.host.store.list('node').find(({ Description }) => Description.Hostname === name)!;
 
-  /** Connects an up-to-date node, and returns the list of the queries that the node gets. */
+  /** Connects a node, and returns the list of the queries that the node gets. */
   function connect(name: string, answer: (query: NodeRouteLogQuery) => object): NodeRouteLogQuery[] {
     cluster.node(name);
-    const { ID, Description } = nodeNamed(name);
-    const Labels = { ...Description.Engine.Labels, ...shoaldLabels };
-    const Engine = { ...Description.Engine, Labels };
-    cluster.node(name, { RouteServer: serving, Description: { ...Description, Engine } });
+    const { ID } = nodeNamed(name);
+    cluster.node(name, { RouteServer: serving });
     const queries: NodeRouteLogQuery[] = [];
     const stream = cluster.host.maintenance.watch(ID, {
       async send({ id = 0, read_route_log }) {
@@ -35,23 +32,28 @@ describe('cli: route logs', function () {
     return queries;
   }
 
+  function addDownNode(name: string): void {
+    cluster.node(name);
+    cluster.node(name, { Status: { ...nodeNamed(name).Status, State: 'down' } });
+  }
+
   beforeEach(async () => {
     cluster = await RoutedCluster.start();
   });
   afterEach(() => cluster.stacks.close());
 
-  it('merges the requests of all nodes by time, and names the nodes that are down or too old', async () => {
+  it('merges the requests of all nodes by time, and names the nodes that are down', async () => {
     const failed = requestAt(3, { Status: 502, Path: '/\u001b[2J', Reason: 'the task closed' });
     const queries = connect('h2', () => ({ requests: [requestAt(1), failed], position: 3 }));
     connect('h3', () => ({ requests: [requestAt(2)], position: 2 }));
-    cluster.node('h4');
-    cluster.node('h4', { Status: { ...nodeNamed('h4').Status, State: 'down' } });
+    addDownNode('h1');
+    addDownNode('h4');
     const { stdout, stderr, status } = await cluster.shoal('route', 'logs', '-n2', 'https://A.test/');
     assert.deepEqual(stdout.trim().split('\n'), [
       '2026-01-01T00:00:02.000Z  h3  192.0.2.1  GET a.test/2  200  5ms  web.1',
       '2026-01-01T00:00:03.000Z  h2  192.0.2.1  GET a.test/\\u001b[2J  502  5ms  web.1  the task closed',
     ]);
-    assert.match(stderr, /node h1 are missing: .*upgrade it\n.*node h4 are missing: it is down\n$/);
+    assert.match(stderr, /node h1 are missing: it is down\n.*node h4 are missing: it is down\n$/);
     assert.deepEqual([status, queries], [0, [{ host: 'a.test', tail: 2, after: 0 }]]);
     const since = await cluster.shoal(
       'route',
@@ -67,9 +69,10 @@ describe('cli: route logs', function () {
   });
 
   it('follows each node from its own position, and prints each request and note once', async () => {
+    addDownNode('h1');
     connect('h2', ({ after }) => {
       // The note about this node tells the test that two rounds are printed.
-      if (after === 1) cluster.node('last');
+      if (after === 1) addDownNode('last');
       return { requests: after < 2 ? [requestAt(after + 1)] : [], position: Math.min(2, after + 1) };
     });
     connect('h3', ({ after }) => ({ requests: after < 900 ? [requestAt(0)] : [], position: 900 }));

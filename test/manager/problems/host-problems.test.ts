@@ -15,7 +15,7 @@ function node(name: string, role: 'manager' | 'worker', change: Change = (same) 
   const Engine = {
     EngineVersion: '28.5.2',
     Plugins: [],
-    Labels: { 'shoal.engine.id': name, 'shoal.version': '0.2.0' },
+    Labels: { 'shoal.engine.id': name, 'shoal.version': '0.7.0' },
   };
   const ManagerStatus = { Reachability: 'reachable' as const, Addr: '' };
   return change({
@@ -143,8 +143,8 @@ describe('shoal doctor', () => {
         /90 % full → .*, on w1: docker system df/,
       ],
       [
-        withLabel('shoal.version', '0.1.0'),
-        /^cluster: .*0\.2\.0 on m1, m2, m3; 0\.1\.0 on w1 → finish the upgrade/,
+        withLabel('shoal.version', '0.6.0'),
+        /^cluster: .*0\.7\.0 on m1, m2, m3; 0\.6\.0 on w1 → finish the upgrade/,
       ],
       [
         (one) => ({

@@ -8,6 +8,7 @@ import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -164,6 +165,16 @@ describe('the list of problems', () => {
     assert.deepEqual(scene.problems(), []);
     scene.world.run().scale('web', 0).runFor(minute);
     assert.deepEqual(scene.problems(), []);
+  });
+
+  it('says that a node is down because the managers refuse its release', () => {
+    const scene = new Scene(replicas(0));
+    const Engine = { Labels: { ...shoaldLabels, 'shoal.version': '0.5.0' } };
+    scene.world
+      .setNode('n1', { Description: { Hostname: 'n1', Engine }, Status: { State: 'down' } })
+      .runFor(minute);
+    const down = problemsOf(scene.world.store, scene.world.now).find(({ Kind }) => Kind === 'node-down');
+    assert.match(down?.Cause ?? '', /^it runs Shoal 0\.5\.0, which is too old .*: upgrade it/);
   });
 
   it('lists unschedulable replicas with the reason and start time, until they run', () => {
