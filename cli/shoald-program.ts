@@ -2,6 +2,7 @@
  * The main program of shoald. In: flags and signals. Out: the API on its sockets, metrics, a log on standard error. It reads its
  * flags, creates the adapters to the machine and passes them to the daemon. It holds no state of its own.
  */
+
 import { accessSync, constants, mkdirSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
@@ -23,6 +24,7 @@ import { leadsToRoots, readCertificates } from '../proto/pki/certificate.ts';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { readRebuildableJsonFile } from '../proto/runtime/json-file.ts';
 import { delay, type Log } from '../proto/runtime/runtime.ts';
+import { withPlainCommands } from '../proto/syntax/recommended-commands.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientNames } from './daemon/audit/local-client.ts';
 import { pauseProgram, relayProgram } from './daemon/background-programs.ts';
@@ -260,6 +262,6 @@ try {
   else await run(flags);
 } catch (error) {
   if (error instanceof CommanderError) process.exit(error.exitCode === 0 ? 0 : 2);
-  process.stderr.write(formatFailure(messageOf(error), writesToJournal()));
+  process.stderr.write(formatFailure(withPlainCommands(messageOf(error)), writesToJournal()));
   process.exit(error instanceof UsageError ? 2 : 1);
 }

@@ -9,6 +9,7 @@ import { unaryHandler } from '../proto/rpc/grpc-status.ts';
 import { withManagerChannel } from '../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { type ClockAndLog, delay } from '../proto/runtime/runtime.ts';
+import { plainShoal } from '../proto/syntax/recommended-commands.ts';
 import { notLeader } from './dispatcher/session-errors.ts';
 import type { Manager } from './manager.ts';
 
@@ -60,7 +61,7 @@ async function changeAsLeader(
   if (members.length > 1 || manager.store.count('node') === 1) return;
   log.warn(
     {},
-    `the workers don't know the new address of the only manager: within ${awaitWorkersMs / 60_000} minutes, run on each worker the command that \`shoal swarm join-token worker\` prints; their tasks then keep running`,
+    `the workers don't know the new address of the only manager: within ${awaitWorkersMs / 60_000} minutes, run on each worker the command that \`${plainShoal} swarm join-token worker\` prints; their tasks then keep running`,
   );
 }
 

@@ -10,6 +10,7 @@ import { nodeName } from '../proto/objects/node.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { RouteFigures } from '../proto/routes/figures.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
+import { plainShoal } from '../proto/syntax/recommended-commands.ts';
 import { certificateGauges } from './model/routes/certificate-figures.ts';
 import { kinds } from './model/tables.ts';
 import { backupStatuses } from './model/volumes/backup-status.ts';
@@ -224,8 +225,7 @@ function addRaftGauges(registry: Registry, source: MetricsSource): void {
 }
 
 function addProblemGauges(registry: Registry, source: MetricsSource): void {
-  const problems =
-    'Problems that `shoal doctor` lists, excluding problems caused by planned updates and restarts';
+  const problems = `Problems that \`${plainShoal} doctor\` lists, excluding problems caused by planned updates and restarts`;
   addLabelledGauge(registry, 'shoal_problems', problems, ['kind', 'type', 'name'], (gauge) => {
     for (const { Kind, Object: object, IsPlanned } of source.problems?.() ?? [])
       if (!IsPlanned) gauge.inc({ kind: Kind, type: object.Type, name: object.Name });

@@ -206,7 +206,22 @@ const readersOfText = [
   /^manager\/(migrations\/.*|model\/volumes\/last-use)\.ts$/,
 ];
 
+/** The commands that act on a cluster. Messages say where to run the others, which act on one node. */
+const clusterCommand =
+  /(audit|compose|config|dashboard|doctor|image|import|network|node|notify|route|secret|service|stack|task|user|volume)\b|swarm (ca|update|join-token|unlock-key)\b|backup (create|fetch|snapshots|upload)/;
+/** These files write help texts, or recommend only commands for a host's own client. */
+const writersOfPlainCommands =
+  /^(deploy\/|cli\/(commands\/examples|daemon\/|dashboard\/local-server)|agent\/identity\/|manager\/(ca|raft)\/|proto\/pki\/)/;
+
 describe('architecture rules', () => {
+  it('a recommended command begins with a placeholder of proto/syntax/recommended-commands.ts', () => {
+    const plain = new RegExp(`(?<![\\w./-]|sudo )shoal(?: |', ')(?:${clusterCommand.source})`, 'g');
+    const wrong = sources
+      .filter(({ path }) => !writersOfPlainCommands.test(path))
+      .flatMap((file) => [...code(file).matchAll(plain)].map(([command]) => `${file.path}: ${command}`));
+    assert.deepEqual(wrong, []);
+  });
+
   it('folders import only from lower layers', () => {
     const wrong = files.flatMap((file) =>
       file.imports.filter((to) => !mayImport(file.path, to)).map((to) => `${file.path} imports ${to}`),

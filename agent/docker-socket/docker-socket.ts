@@ -9,6 +9,7 @@ import pLimit from 'p-limit';
 import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ClockAndLog, within } from '../../proto/runtime/runtime.ts';
+import { plainShoal } from '../../proto/syntax/recommended-commands.ts';
 import { currentEnginePath } from '../engine/docker/connection.ts';
 import type { WireTask } from '../message-conversion.ts';
 import { relaySockets } from './relay.ts';
@@ -125,7 +126,7 @@ export class DockerSocket {
     const services = [...new Set(this.#users.values())].sort();
     this.#options.log.error(
       { services },
-      'shoal-relay has exited: running tasks of the listed services can no longer use their mounted Docker socket; replace the tasks with "shoal service update --force NAME"',
+      `shoal-relay has exited: running tasks of the listed services can no longer use their mounted Docker socket; replace the tasks with "${plainShoal} service update --force NAME"`,
     );
   }
 

@@ -17,6 +17,7 @@ import { isImageId, registryOf } from '../../proto/images/references.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { PullOccasion, PullResult } from './engine.ts';
 import {
   fallbackWarning,
@@ -164,7 +165,7 @@ export class ImagePuller {
       throw new ShoalError('not-found', rateLimitError(failure, waitMs));
     }
     const waitsLong = (this.#failures.get(pull.key)?.waitMs ?? 0) > longestUnansweredWaitMs;
-    const wait = `. This node now waits up to ${longestAnsweredWaitMinutes} minutes between pulls; \`shoal service update --force SERVICE\` pulls at once`;
+    const wait = `. This node now waits up to ${longestAnsweredWaitMinutes} minutes between pulls; \`${shoal} service update --force SERVICE\` pulls at once`;
     throw new ShoalError('not-found', `${missingImageError(failure)}${waitsLong ? wait : ''}`);
   }
 

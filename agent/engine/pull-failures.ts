@@ -2,6 +2,7 @@
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { isAccessRefused } from '../../proto/images/logins.ts';
 import { dockerHub, fullImageName, registryOf } from '../../proto/images/references.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 
 /** The engine's information about a local image. */
 export interface PresentImage {
@@ -56,16 +57,15 @@ export function missingImageError(failure: PullFailure): string {
 }
 
 function remedyOf({ reference, reason, hasCredentials }: PullFailure): string {
-  const renewal =
-    'If the stored login has expired, run `docker login` and `shoal service update --with-registry-auth SERVICE`';
+  const renewal = `If the stored login has expired, run \`docker login\` and \`${shoal} service update --with-registry-auth SERVICE\``;
   const isLoginRefused = hasCredentials && isAccessRefused(reason);
   if (registryOf(reference) === dockerHub && !reference.includes('@')) {
-    const push = `If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`;
+    const push = `If the image exists only in your local Docker, run \`${shoal} image push ${reference}\` and deploy again with shoal`;
     return isLoginRefused ? `${renewal}. ${push}` : push;
   }
   if (isClusterImage(reference)) return '';
   if (reference.includes('@') && /manifest unknown|not found/.test(reason))
-    return "The registry no longer has this digest: deploy the tag's current image, in a Compose project with `shoal compose up --pull always`";
+    return `The registry no longer has this digest: deploy the tag's current image, in a Compose project with \`${shoal} compose up --pull always\``;
   if (isLoginRefused) return renewal;
   return isAccessRefused(reason)
     ? 'If the image is private, repeat the command with --with-registry-auth'

@@ -2,6 +2,7 @@
 
 import { isRestricted } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
+import { plainShoal } from '../../proto/syntax/recommended-commands.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
 import { logSettings, serviceRule } from './request-log.ts';
 import { routeLookUp } from './route-look-up.ts';
@@ -56,7 +57,7 @@ ${binds.join('\n')}
   acl is_trusted var(txn.trusted) -m found
 ${logSettings(folder)}
 ${relay('!{ fc_rcvd_proxy }')}
-  http-request return status 503 ${plainText('503 Service Unavailable: this node has failed a self-test; see shoal doctor.')} if { path ${healthPath} } { str(impaired),map(${folder}/impaired.map) -m found }
+  http-request return status 503 ${plainText(`503 Service Unavailable: this node has failed a self-test; see ${plainShoal} doctor.`)} if { path ${healthPath} } { str(impaired),map(${folder}/impaired.map) -m found }
   http-request return status 200 ${plainText('OK')} if { path ${healthPath} }
   http-request set-var(txn.answer) path,map(${folder}/challenges.map) if { path_beg ${challengePath} }
   http-request return status 200 content-type text/plain lf-string "%[var(txn.answer)]" if { var(txn.answer) -m found }

@@ -5,6 +5,7 @@ import { availableParallelism } from 'node:os';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import { lacksAddress } from '../network/proxy/port-reservations.ts';
 import type { HostSettings, Listeners } from './haproxy-files.ts';
@@ -12,8 +13,7 @@ import { conflictRemedy, type RouteProblem } from './route-table.ts';
 
 const maxThreads = 8;
 const nobody = 65_534;
-export const otherNodes =
-  'or serve routes on other nodes only: shoal node update --label-add shoal.routes=false NODE';
+export const otherNodes = `or serve routes on other nodes only: ${shoal} node update --label-add shoal.routes=false NODE`;
 
 export interface HaproxyOptions extends Listeners {
   /** The candidate paths of the HAProxy executable. */

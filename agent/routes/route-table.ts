@@ -4,6 +4,7 @@ import { serviceOption } from '../../proto/options/service-options.ts';
 import { passwordsId } from '../../proto/routes/passwords.ts';
 import { formatRoutes, type Route, routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import {
   type DesiredDataPlane,
@@ -27,7 +28,7 @@ export interface RouteProblem {
 
 /** Returns the remedy for a conflict that `shoal service update` can resolve. */
 export function conflictRemedy(update_flags: string) {
-  return { remedy: `shoal service update ${update_flags}`, update_flags };
+  return { remedy: `${shoal} service update ${update_flags}`, update_flags };
 }
 
 export interface Backend {

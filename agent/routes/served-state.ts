@@ -7,6 +7,7 @@ import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.t
 import { parsePasswords } from '../../proto/routes/passwords.ts';
 import { parseRouteHost } from '../../proto/routes/route.ts';
 import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { digestOf } from './digest.ts';
 import type { RouteProblem } from './route-table.ts';
 
@@ -66,7 +67,7 @@ export function withRoutesUpdate(before: ServedState | undefined, update: Routes
 export function certificateProblem(host: string, reason: string): RouteProblem {
   return {
     message: `the certificate of ${host} can't be used (${reason}), so the host is served without HTTPS`,
-    remedy: 'replace the certificate: shoal service update --route-certificate SECRET SERVICE',
+    remedy: `replace the certificate: ${shoal} service update --route-certificate SECRET SERVICE`,
     cause: 'certificate',
     host,
   };

@@ -8,7 +8,7 @@ import { formatRoutes, type Route, type RouteProtocol } from '../../proto/routes
 import { healthPath } from '../../proto/routes/settings.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
-import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import type { Backend, RouteProblem } from './route-table.ts';
 
 const timeoutMs = 2_000;
@@ -69,8 +69,7 @@ export class TaskProbes {
       const { port } = splitHostPort(first);
       const { host, protocol = 'http' } = definition;
       const other = this.#probes.get(first)?.instead.get(protocol);
-      const update = (route: string) =>
-        shellLine(['shoal', 'service', 'update', '--route-add', route, service]);
+      const update = (route: string) => shoalLine(['service', 'update', '--route-add', route, service]);
       const add = (message: string, remedy: string) =>
         problems.has(message) || problems.set(message, { message, remedy, host, service });
       if ([...servers.keys()].every((server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals))

@@ -15,6 +15,7 @@ import { writeJsonFile } from '../../proto/runtime/json-file.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type ClockAndLog, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
 import { directoryName, hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { oldCopyLabel, oldCopyName, stagingLabel, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import type { PathState } from '../../proto/volumes/host-paths.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
@@ -355,7 +356,7 @@ function storedEntries(file: string, log: Log): Map<string, Entry> {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
       log.warn(
         { file, reason: messageOf(error) },
-        'the list of directories is damaged: run "shoal volume assign" for each directory of this node',
+        `the list of directories is damaged: run "${shoal} volume assign" for each directory of this node`,
       );
     return new Map();
   }

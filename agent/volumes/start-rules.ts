@@ -7,6 +7,7 @@ import {
   taskNameLabel,
 } from '../../proto/objects/container-labels.ts';
 import { isSameData, type VolumeMarker } from '../../proto/objects/volume.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
@@ -41,13 +42,13 @@ export function startRefusal(
   if (record.refusal) return record.refusal;
   const { name, id, generation, expected } = record;
   const marker = found?.marker;
-  const inspect = `See its copies with "shoal volume inspect --pretty ${name}"`;
-  const choose = `${inspect}, and choose one with "shoal volume assign ${name} NODE [--empty]"`;
+  const inspect = `See its copies with "${shoal} volume inspect --pretty ${name}"`;
+  const choose = `${inspect}, and choose one with "${shoal} volume assign ${name} NODE [--empty]"`;
   if (marker?.ID === id && marker.Generation > generation) {
     return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;
   }
   if (found?.hostPath && !found.directory) {
-    return `the directory ${found.hostPath} is missing on node ${node}, or its disk is not mounted. Put the directory back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
+    return `the directory ${found.hostPath} is missing on node ${node}, or its disk is not mounted. Put the directory back, restore it with "${shoal} volume restore ${name} --force", or start without data with "${shoal} volume assign ${name} ${node} --empty"`;
   }
   if (!expected) return undefined;
   if (!found || marker?.Generation === 0) {

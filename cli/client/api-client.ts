@@ -9,7 +9,7 @@ import {
 import { request as httpsRequest } from 'node:https';
 import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
-import { clientHeader } from '../../proto/api/client-header.ts';
+import { clientHeader, placeholdersHeader } from '../../proto/api/client-header.ts';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -56,19 +56,26 @@ export class ApiClient {
   /** The end of connection errors, which says where the host came from. */
   readonly #origin: string;
 
+  readonly #ownHeaders: Headers;
+
   #hasFailed = false;
 
   /**
    * `prefix` is the API version at the start of every path. Daemons other than Shoal's may need a different prefix. With
-   * `checksRelease`, the client sends no writes to a daemon that is too old for it.
+   * `checksRelease`, the client sends no writes to a daemon that is too old for it. With `keepsPlaceholders`, the daemon leaves the
+   * commands in its messages for the caller to fill in.
    */
   constructor(
     host: Host,
     prefix = apiPrefix,
     notice?: WaitNotice,
-    { checksRelease = false, origin = '' } = {},
+    { checksRelease = false, origin = '', keepsPlaceholders = false } = {},
   ) {
     this.#origin = origin;
+    this.#ownHeaders = {
+      [clientHeader]: packageVersion(),
+      ...(keepsPlaceholders && { [placeholdersHeader]: '1' }),
+    };
     this.#mustCheckRelease = checksRelease;
     this.#host = host;
     this.#prefix = prefix;
@@ -336,7 +343,7 @@ export class ApiClient {
 
   /** Begins a request that ends with an error if the daemon dies, even if its host can no longer close the connection. */
   #watched(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
-    const headers = { ...options.headers, [clientHeader]: packageVersion() };
+    const headers = { ...options.headers, ...this.#ownHeaders };
     const request = this.#request({ ...options, headers }, (response) => {
       if (response.statusCode === 503) this.#hasFailed = true;
       // Node's own error for a response that ends early is just "aborted".
@@ -436,11 +443,5 @@ function isSuccess({ statusCode = 0 }: IncomingMessage): boolean {
 }
 
 function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): ShoalError {
-  const { code, message, details } = errorOfResponse(statusCode, headers[errorCodeHeader], body);
-  return new ShoalError(code, withShoalCommands(message), { details });
-}
-
-/** Replaces `docker` with `shoal` in the commands that the daemon's messages suggest. */
-export function withShoalCommands(message: string): string {
-  return message.replace(/(?<=["'`])docker (?=(?:swarm|node|service|stack|info|secret|config)\b)/g, 'shoal ');
+  return errorOfResponse(statusCode, headers[errorCodeHeader], body);
 }

@@ -1,4 +1,5 @@
 /** Asks the user before a command does something that can't be undone. */
+
 import { createInterface } from 'node:readline/promises';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { UsageError } from '../usage-error.ts';

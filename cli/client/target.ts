@@ -62,5 +62,9 @@ export function hostOf(url: string, certPath = defaultCertPath(), origin = ''): 
 /** Returns a client for one daemon, which connects as all commands do. */
 export function clientFor(url: string, certPath?: string, origin = ''): ApiClient {
   const notice = { clock: realClock, print: (line: string) => void process.stderr.write(`${line}\n`) };
-  return new ApiClient(hostOf(url, certPath, origin), undefined, notice, { checksRelease: true, origin });
+  return new ApiClient(hostOf(url, certPath, origin), undefined, notice, {
+    checksRelease: true,
+    origin,
+    keepsPlaceholders: true,
+  });
 }

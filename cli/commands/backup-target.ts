@@ -16,6 +16,7 @@ import { isBackupTarget, targetForm, withoutEndSlash } from '../../proto/options
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../client/command-context.ts';
 import { readBytes } from '../client/text-files.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
@@ -48,7 +49,7 @@ export function addTargetCommands(backup: Command, context: Context): void {
         .post<UploadedBackup>('/swarm/backups', undefined, { check: checkOf(flags) });
       print(`The cluster is saved as snapshot ${saved.Snapshot} (${binarySize(saved.Bytes)}).`);
       if (saved.Warning) printNote(`old snapshots were not removed: ${saved.Warning}`);
-      reportCheck({ ...saved, LastSuccess: saved }, flags, 'the cluster', 'shoal backup upload');
+      reportCheck({ ...saved, LastSuccess: saved }, flags, 'the cluster', `${shoal} backup upload`);
     });
   withTarget(backup.command('snapshots'))
     .description("list the cluster's backups in a backup target (no cluster needed)")
@@ -89,13 +90,13 @@ async function fetch(context: Context, file: string, flags: FetchFlags) {
   const [snapshot, another] = snapshotsMatching(await snapshotsIn(restic), flags.snapshot);
   if (!snapshot || another) {
     const fault = another ? 'matches several snapshots' : 'not found';
-    throw new ShoalError('not-found', `snapshot ${flags.snapshot} ${fault}: see "shoal backup snapshots"`);
+    throw new ShoalError('not-found', `snapshot ${flags.snapshot} ${fault}: see "${shoal} backup snapshots"`);
   }
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
     await restic.restore(snapshot.id, directory).catch((cause: unknown) => {
       if (!isShoalError(cause, 'corrupted')) throw cause;
-      const message = `${cause.message}. Choose another snapshot from "shoal backup snapshots" with --snapshot`;
+      const message = `${cause.message}. Choose another snapshot from "${shoal} backup snapshots" with --snapshot`;
       throw new ShoalError('corrupted', message, { cause });
     });
     const bytes = readFileSync(join(directory, clusterEntry));

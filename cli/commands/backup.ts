@@ -21,7 +21,7 @@ import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
-import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { shoal, shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
@@ -118,9 +118,7 @@ export async function createBackup(
       'The backup does not contain the layers of the images stored in the cluster. After a restore on another host, build or push those images again.',
     );
   const keyFlag = flags.keyFile === undefined ? [] : ['--key-file', flags.keyFile];
-  print(
-    `To verify it without changing anything: ${shellLine(['shoal', 'backup', 'verify', ...keyFlag, file])}`,
-  );
+  print(`To verify it without changing anything: ${shoalLine(['backup', 'verify', ...keyFlag, file])}`);
 }
 
 /** Chooses the key for a new backup. The result's `note` tells the user which key that is. */
@@ -136,8 +134,7 @@ async function keyForCreate(
     return { text, note };
   }
   const { UnlockKey } = await client.get<{ UnlockKey: string }>('/swarm/unlockkey');
-  const note =
-    'It is encrypted with the cluster’s unlock key (shoal swarm unlock-key). Keep that key: this backup needs it even after a rotation.';
+  const note = `It is encrypted with the cluster’s unlock key (${shoal} swarm unlock-key). Keep that key: this backup needs it even after a rotation.`;
   return { text: UnlockKey, note, isUnlockKey: true };
 }
 
@@ -262,8 +259,8 @@ Its workers keep their containers. Run this on each worker that does not find th
 
     shoal swarm join --token ${cluster.JoinTokens.Worker} ${address}
 
-They have ${durationText(wait)} before their tasks are rescheduled. Add managers with 'shoal swarm join-token manager',
-and remove the lost ones with 'shoal node rm'.`);
+They have ${durationText(wait)} before their tasks are rescheduled. Add managers with '${shoal} swarm join-token manager',
+and remove the lost ones with '${shoal} node rm'.`);
     });
 }
 

@@ -6,6 +6,7 @@ import type { Command } from 'commander';
 import { unpackTar } from 'modern-tar';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { plainShoal } from '../../proto/syntax/recommended-commands.ts';
 import { clusterIdOf } from '../client/cluster-checks.ts';
 import { forEach, listCommand, removeCommand } from '../client/command-context.ts';
 import {
@@ -38,7 +39,7 @@ export function addContextCommands(program: Command): void {
     });
   context
     .command('import')
-    .description('create or renew a context from a file of "shoal user create"')
+    .description(`create or renew a context from a file of "${plainShoal} user create"`)
     .argument('<name>')
     .argument('<file>')
     .argument('[manager...]', 'further managers, as tcp://HOST:PORT')
@@ -115,7 +116,7 @@ async function importContext(name: string, file: string, further: readonly strin
     const endpoint = await unpack(file, folder).catch((error) => {
       throw new ShoalError(
         'invalid-argument',
-        `can't import ${file}: ${messageOf(error)}. Use a file that "shoal user create" or "shoal user renew" wrote`,
+        `can't import ${file}: ${messageOf(error)}. Use a file that "${plainShoal} user create" or "${plainShoal} user renew" wrote`,
       );
     });
     const kept = further.length > 0 ? further : (findContext(name)?.managers ?? []);

@@ -3,14 +3,15 @@
  * message that names the closest `shoal` command and the `docker` command.
  */
 import type { Command } from 'commander';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { UsageError } from '../usage-error.ts';
 
 /** Maps each docker command to the closest `shoal` command and its description. */
 const nearest: Readonly<Record<string, string>> = {
-  ps: '"shoal service ps SERVICE", "shoal stack ps STACK" and "shoal node ps NODE" list tasks',
-  logs: '"shoal service logs SERVICE" shows the logs of tasks on all nodes',
-  exec: '"shoal task exec TASK COMMAND" runs a command in a task on any node',
-  run: '"shoal service create IMAGE" runs an image in the cluster',
+  ps: `"${shoal} service ps SERVICE", "${shoal} stack ps STACK" and "${shoal} node ps NODE" list tasks`,
+  logs: `"${shoal} service logs SERVICE" shows the logs of tasks on all nodes`,
+  exec: `"${shoal} task exec TASK COMMAND" runs a command in a task on any node`,
+  run: `"${shoal} service create IMAGE" runs an image in the cluster`,
 };
 
 export function addDockerHints(program: Command): void {

@@ -10,6 +10,7 @@ import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { Context } from '../client/command-context.ts';
 import { findingOf, findingText } from '../diagnosis/finding.ts';
@@ -32,7 +33,7 @@ export async function announceEncryption(context: Context, isOn: boolean): Promi
   }
   const ports = isOn ? wireguardPorts.join(' and ') : cluster.DataPathPort;
   print('No container restarts. Connections between nodes stay open, and may pause for a few seconds.');
-  print(`Firewalls between the nodes must allow ${ports}/udp; \`shoal doctor\` checks that afterwards.`);
+  print(`Firewalls between the nodes must allow ${ports}/udp; \`${shoal} doctor\` checks that afterwards.`);
   const hidden = isOn ? [] : nodes.filter(isBehindNat).map(nodeName).sort();
   if (hidden.length > 0)
     printNote(`Warning: networks no longer reach ${shortList(hidden)} unless NAT forwards ${ports}/udp.`);

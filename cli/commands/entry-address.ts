@@ -6,6 +6,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import { parseEntryAddresses } from '../../proto/routes/settings.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { familyOf } from '../../proto/syntax/ip-address.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { print, printNote } from '../output/output.ts';
@@ -54,7 +55,7 @@ export async function printEntryChange(
       const candidate = candidateOf(node);
       if (!candidate && candidates.length >= maxCandidates) return `at most ${maxCandidates} nodes take part`;
       if (!candidate) return whyNoCandidate(node, address);
-      if (!candidate.Entry) return 'could not be checked; see shoal doctor';
+      if (!candidate.Entry) return `could not be checked; see ${shoal} doctor`;
       return candidate.Entry.HasKeepalived ? undefined : 'no keepalived; run apt-get install keepalived';
     };
     for (const [obstacle, group] of groupBy(nodes, obstacleOf))

@@ -19,6 +19,7 @@ import { routeLabel } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { capital } from '../../proto/syntax/wording.ts';
 import {
   type Context,
@@ -199,7 +200,7 @@ function pretty(node: ListedNode, impairments: readonly string[]): string {
     ...(Status.Message ? [` Message:\t\t${capital(Status.Message)}`] : []),
     ` Availability:         \t${capital(Spec.Availability)}`,
     ` Address:\t\t${Status.Addr}`,
-    ...impairments.map((cause) => ` Impaired:\t\t${capital(cause)} (for remedies, run: shoal doctor)`),
+    ...impairments.map((cause) => ` Impaired:\t\t${capital(cause)} (for remedies, run: ${shoal} doctor)`),
     ...managerAndPlatformLines(node),
     'Resources:',
     ` CPUs:\t\t\t${Resources.NanoCPUs / 1e9}`,

@@ -9,6 +9,7 @@ import {
   webhookFormats,
 } from '../../proto/api/notifications.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Context, listCommand, removeCommand } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
@@ -36,7 +37,7 @@ export function addNotifyCommands(program: Command, context: Context): void {
       const body: WebhookRequest = { URL, Name: flags.name, Format: flags.format };
       const { Name, Format } = await context.client().post<ListedWebhook>(path, body);
       print(Name);
-      printNote(`Messages have the format ${Format}. To send one now: shoal notify test ${Name}`);
+      printNote(`Messages have the format ${Format}. To send one now: ${shoal} notify test ${Name}`);
     });
   listCommand(notify, 'list webhooks and their last results', { quiet: 'names' }).action(
     async (flags: ListOptions) => {
@@ -67,7 +68,7 @@ async function test(context: Context, name: string | undefined): Promise<void> {
 /** Refuses a URL as a webhook's name, because the secret URL would appear in the error and in the audit log. */
 function checkedName(name: string): string {
   if (name.includes('/'))
-    throw new UsageError('give the name of the webhook, not its URL: "shoal notify ls" lists the names');
+    throw new UsageError(`give the name of the webhook, not its URL: "${shoal} notify ls" lists the names`);
   return name;
 }
 

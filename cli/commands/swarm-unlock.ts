@@ -1,20 +1,20 @@
 /** The commands of `shoal swarm` for the key that unlocks managers. */
 import type { Command } from 'commander';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { print } from '../output/output.ts';
 import { updateSwarm } from './swarm-spec.ts';
 
-export const formerKeysNote =
-  'The managers’ keys were unencrypted until now, and can still be read from older copies of their disks, or from freed blocks. To replace those keys, run "shoal swarm ca --rotate" and then "shoal swarm unlock-key --rotate".';
+export const formerKeysNote = `The managers’ keys were unencrypted until now, and can still be read from older copies of their disks, or from freed blocks. To replace those keys, run "${shoal} swarm ca --rotate" and then "${shoal} swarm unlock-key --rotate".`;
 
 export async function printUnlockKey(context: Context): Promise<void> {
   const { UnlockKey } = await context.client().get<{ UnlockKey: string }>('/swarm/unlockkey');
   if (UnlockKey === '') {
     throw new ShoalError(
       'failed-precondition',
-      'this swarm has no unlock key: autolock is off (shoal swarm update --autolock true)',
+      `this swarm has no unlock key: autolock is off (${shoal} swarm update --autolock true)`,
     );
   }
   print(

@@ -23,6 +23,7 @@ import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../client/command-context.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
@@ -106,7 +107,7 @@ function addInit(swarm: Command, context: Context): void {
 async function init(context: Context, flags: InitFlags): Promise<void> {
   if (flags.forceNewCluster && flags.encrypt !== undefined)
     throw new UsageError(
-      '--force-new-cluster keeps the settings: run `shoal swarm update --encrypt` afterwards',
+      `--force-new-cluster keeps the settings: run \`${shoal} swarm update --encrypt\` afterwards`,
     );
   const client = context.client();
   const routeSettings = readRouteSettings(flags);
@@ -123,7 +124,7 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   print(`Swarm initialized: current node (${nodeId}) is now a manager.\n`);
   printJoin('worker', cluster.JoinTokens.Worker, address);
   print(
-    "To add a manager to this swarm, run 'shoal swarm join-token manager' and follow the instructions.\n",
+    `To add a manager to this swarm, run '${shoal} swarm join-token manager' and follow the instructions.\n`,
   );
   if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
@@ -234,7 +235,7 @@ function addJoin(swarm: Command, context: Context): void {
     .command('join')
     .description('join a cluster as a worker or manager, depending on the token')
     .argument('<address>', 'address of a manager (HOST:PORT)')
-    .requiredOption('--token <token>', 'join token (shoal swarm join-token worker|manager)')
+    .requiredOption('--token <token>', `join token (${plainShoal} swarm join-token worker|manager)`)
     .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
     .option('--listen-addr <address>', 'listen address, used if the node is a manager')
     .option('--data-path-addr <address>', 'address or interface to use for data path traffic')
@@ -501,6 +502,6 @@ async function waitForRotation(context: Context, quiet: boolean): Promise<void> 
 function warnOfOldKeys(nodes: readonly ClusterNode[]): void {
   if (nodes.length === 0) return;
   printNote(
-    `Warning: these nodes have no new certificate yet, and can still get one with their old keys: ${shortList(nodes.map(nodeName))}. If such a node was stolen, remove it with "shoal node rm --force NODE".`,
+    `Warning: these nodes have no new certificate yet, and can still get one with their old keys: ${shortList(nodes.map(nodeName))}. If such a node was stolen, remove it with "${shoal} node rm --force NODE".`,
   );
 }

@@ -17,7 +17,7 @@ import {
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
-import { clientApiVersion, withShoalCommands } from '../client/api-client.ts';
+import { clientApiVersion } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { parseTemplate } from '../output/go-template.ts';
 import { typed } from '../output/go-value.ts';
@@ -132,7 +132,7 @@ function infoLines(info: Info): string[] {
     ...optional('HTTPS Proxy', info.HttpsProxy),
     ...optional('No Proxy', info.NoProxy),
     `Swarm: ${Swarm.LocalNodeState}`,
-    ...(Swarm.Error ? [` Error: ${withShoalCommands(Swarm.Error)}`] : []),
+    ...(Swarm.Error ? [` Error: ${Swarm.Error}`] : []),
     ...(Swarm.NodeID ? [` NodeID: ${Swarm.NodeID}`, ` Is Manager: ${isManager}`] : []),
     ...(Swarm.Cluster
       ? [` ClusterID: ${Swarm.Cluster.ID}`, ` Feature Version: ${Swarm.Cluster.FeatureVersion ?? 1}`]

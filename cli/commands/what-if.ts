@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import { staysDown, type WhatIf } from '../../proto/api/what-if.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../client/command-context.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 import { whatIfText } from '../output/what-if-text.ts';
@@ -58,7 +59,7 @@ export async function noteWhatIf(context: Context, stack: string, signal?: Abort
       answer = await fetchWhatIf(context, stack);
     }
     if (signal?.aborted) return;
-    printNote(`\n${whatIfText(answer)}\n\nTo check again: shoal node what-if --stack ${stack}`);
+    printNote(`\n${whatIfText(answer)}\n\nTo check again: ${shoal} node what-if --stack ${stack}`);
   } catch (error) {
     printNote(
       `Warning: it is not known whether the project survives the loss of a node: ${messageOf(error)}`,

@@ -10,6 +10,7 @@ import type {
 import { parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { parseDuration } from '../../proto/syntax/duration.ts';
 import { parseBytes, parseCpus } from '../../proto/syntax/quantity.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Gpus } from './gpu-reservation.ts';
 import type { ComposeDeploy, ComposeService } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';
@@ -81,7 +82,7 @@ export function restartOf(scope: Scope, path: Path, service: ComposeService): Re
   if (name === 'no') {
     scope.warn(
       [...path, 'restart'],
-      'ignored: tasks are restarted anyway; set deploy.restart_policy.condition to none, or use `shoal compose up`',
+      `ignored: tasks are restarted anyway; set deploy.restart_policy.condition to none, or use \`${shoal} compose up\``,
     );
     return undefined;
   }

@@ -1,5 +1,6 @@
 /** Checks a compose file against its schema, and reports errors with their lines. */
 import type { z } from 'zod';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import {
   type ComposeFile,
   composeFile,
@@ -100,7 +101,7 @@ function unknownKey(path: Path, key: string): string {
   const isService = path[0] === 'services' && path.length === 2;
   const refused = isService ? refusedServiceKeys : path.length === 0 ? refusedTopKeys : {};
   const replacement = Object.hasOwn(refused, key) ? refused[key] : undefined;
-  const otherwise = projectKeys.has(key) ? ', or use `shoal compose up`' : '';
+  const otherwise = projectKeys.has(key) ? `, or use \`${shoal} compose up\`` : '';
   if (replacement !== undefined) return `is not supported in a stack: ${replacement}${otherwise}`;
   const suggested = suggestion(path, key, isService);
   return suggested === undefined ? 'unknown key' : `unknown key (did you mean ${suggested}?)`;

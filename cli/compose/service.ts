@@ -18,6 +18,7 @@ import {
 } from '../../proto/options/service-options.ts';
 import { splitWords } from '../../proto/syntax/command-line.ts';
 import { parseDuration } from '../../proto/syntax/duration.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { modeOf, placementOf, resourcesOf, restartOf, updateConfigOf } from './deploy.ts';
 import { readEnvFile } from './env-files.ts';
@@ -44,7 +45,7 @@ export function buildServiceSpec(scope: Scope, key: string, service: ComposeServ
     scope.warn([...path, ignored], ignoredMessage(ignored, key, service));
   }
   if (!service.image) {
-    const other = 'build' in service ? ', or use `shoal compose up --build`' : '';
+    const other = 'build' in service ? `, or use \`${shoal} compose up --build\`` : '';
     scope.error(path, `no image: a stack does not build images, so set ${key}.image${other}`);
   }
   const gpus = gpusOf(scope, path, service);
@@ -102,7 +103,7 @@ function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Rec
     if (known === 'service_completed_successfully' && isRepeated(scope.file.services?.[name])) {
       scope.warn(
         [...at, name],
-        `${name} starts again each time it has completed: set its deploy.mode to replicated-job, or use \`shoal compose up\`, which runs it once`,
+        `${name} starts again each time it has completed: set its deploy.mode to replicated-job, or use \`${shoal} compose up\`, which runs it once`,
       );
     }
     const isDefined = scope.file.services?.[name] !== undefined;
@@ -129,20 +130,20 @@ function worksAnyway(key: IgnoredKey, name: string, service: ComposeService): bo
 function networkModeMessage(mode: unknown): string {
   const consequence = "ignored: the service is on the stack's networks and reaches other hosts through them";
   return ['host', 'none', 'bridge'].includes(String(mode))
-    ? `${consequence}; use \`shoal compose up\`, or join an external network with name: ${mode}`
-    : `${consequence}, so its traffic bypasses a VPN in the other container; tasks can't share a network stack, not even with \`shoal compose up\`, so run both programs in one container`;
+    ? `${consequence}; use \`${shoal} compose up\`, or join an external network with name: ${mode}`
+    : `${consequence}, so its traffic bypasses a VPN in the other container; tasks can't share a network stack, not even with \`${shoal} compose up\`, so run both programs in one container`;
 }
 
 function ignoredMessage(key: IgnoredKey, name: string, service: ComposeService): string {
   switch (key) {
     case 'container_name':
-      return `ignored: other services reach this service as ${name}, not by its container name; add an alias under networks, or use \`shoal compose up\``;
+      return `ignored: other services reach this service as ${name}, not by its container name; add an alias under networks, or use \`${shoal} compose up\``;
     case 'links':
-      return 'ignored: links create no aliases and no start order; set aliases under networks and depends_on, or use `shoal compose up`';
+      return `ignored: links create no aliases and no start order; set aliases under networks and depends_on, or use \`${shoal} compose up\``;
     case 'network_mode':
       return networkModeMessage(service.network_mode);
     case 'build':
-      return 'ignored: a stack does not build; push the image first, or use `shoal compose up --build`';
+      return `ignored: a stack does not build; push the image first, or use \`${shoal} compose up --build\``;
     default:
       return 'ignored: not supported for services';
   }

@@ -29,6 +29,7 @@ import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, poll, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { docker } from '../../proto/syntax/recommended-commands.ts';
 import { silentManagerAdvice } from './addresses/join-advice.ts';
 import { withdraw } from './addresses/join-checks.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
@@ -418,7 +419,7 @@ async function waitForSession(agent: Pick<Agent, 'session'>, clock: Clock): Prom
   const reason = session.kind === 'connecting' ? ` The last error: ${session.reason}` : '';
   throw new ShoalError(
     'timeout',
-    `Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.${reason}`,
+    `Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "${docker} info" command to see the current swarm status of your node.${reason}`,
   );
 }
 

@@ -1,6 +1,8 @@
 /** The daemon's log. */
+
 import { pino } from 'pino';
 import type { Log } from '../../proto/runtime/runtime.ts';
+import { withPlainCommands } from '../../proto/syntax/recommended-commands.ts';
 import { formatRecord, type LogFormat } from './log-lines.ts';
 import { writesToJournal } from './service/systemd.ts';
 
@@ -14,7 +16,12 @@ export function realLog(level: LogLevel, wanted: LogFormat): Log {
   const format = wanted === 'auto' ? automatic : wanted;
   const output = pino.destination({ fd: 2, sync: false });
   const formatted = { write: (json: string) => output.write(formatRecord(json, format, isJournal)) };
-  const options = { level, base: {}, timestamp: pino.stdTimeFunctions.isoTime };
+  const options = {
+    level,
+    base: {},
+    timestamp: pino.stdTimeFunctions.isoTime,
+    hooks: { streamWrite: withPlainCommands },
+  };
   const logger = pino(options, format === 'json' && !isJournal ? output : formatted);
   return {
     debug: (fields, message) => logger.debug(fields, message),

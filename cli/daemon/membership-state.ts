@@ -1,4 +1,5 @@
 /** The daemon's cluster membership state, and its representation in the API. */
+
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import type { Membership } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
@@ -9,6 +10,7 @@ import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isDuplicateNode } from '../../proto/rpc/duplicate-node.ts';
 import { assertNever, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import { docker, withPlainCommands } from '../../proto/syntax/recommended-commands.ts';
 import type { Member } from './member/member.ts';
 
 export type MembershipState =
@@ -83,9 +85,9 @@ export function whyNotReady(state: MembershipState): string | undefined {
     case 'pending':
       return 'this node is joining a swarm or leaving one';
     case 'locked':
-      return lockedMessage;
+      return withPlainCommands(lockedMessage);
     case 'error':
-      return state.message;
+      return withPlainCommands(state.message);
     case 'member': {
       if (state.manager && !state.manager.manager.raft.status().leader) {
         return 'the managers have no leader: see "shoal info"';
@@ -119,7 +121,7 @@ export function requireOutside(state: MembershipState): void {
     'already-in-swarm',
     state.kind === 'error'
       ? `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard the node's state for that swarm.`
-      : 'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.',
+      : `This node is already part of a swarm. Use "${docker} swarm leave" to leave this swarm and join another one.`,
   );
 }
 

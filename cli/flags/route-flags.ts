@@ -28,6 +28,7 @@ import {
   trustedProxiesLabel,
   withoutEmptyRouteSettings,
 } from '../../proto/routes/settings.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { collect } from '../client/command-context.ts';
 import { registryAccess } from '../client/image-look-up.ts';
@@ -161,7 +162,7 @@ export async function withPinnedDnsHook<Flags extends RouteSettingFlags>(
   for (const note of notes) printNote(note);
   if (warnings.length > 0)
     printNote(
-      `Warning: ${Image} is neither in the cluster nor in a public registry that answers, so the hook runs only on nodes that have it. To keep it in the cluster, run "shoal image push ${Image}" and repeat this command.`,
+      `Warning: ${Image} is neither in the cluster nor in a public registry that answers, so the hook runs only on nodes that have it. To keep it in the cluster, run "${shoal} image push ${Image}" and repeat this command.`,
     );
   return { ...flags, acmeDnsImage: imageOf(spec) };
 }
@@ -218,5 +219,5 @@ export function agreementNote(flags: RouteSettingFlags, labels: Labels): string 
   )
     return '';
   const state = labels[acmeAgreedLabel] ? 'Orders and renewals have stopped' : 'No certificates are ordered';
-  return `${state} until you accept the terms of ${authority} (${terms}): shoal swarm update --acme-agree`;
+  return `${state} until you accept the terms of ${authority} (${terms}): ${shoal} swarm update --acme-agree`;
 }

@@ -4,7 +4,7 @@ import { throwAll } from '../client/command-context.ts';
 import { UsageError } from '../usage-error.ts';
 import { parseTemplate } from './go-template.ts';
 import { htmlSafeJson, sortedEntries, typed } from './go-value.ts';
-import { printExact, printLines, visible } from './output.ts';
+import { print, printExact, printLines } from './output.ts';
 
 export interface InspectFlags {
   readonly format?: string;
@@ -43,7 +43,7 @@ export async function inspect<T>(
   const found = results.filter((result) => result.status === 'fulfilled').map(({ value }) => value);
   const failures = results.filter((result) => result.status === 'rejected').map(({ reason }) => reason);
   if (flags.format === 'pretty' && summary) printLines(await Promise.all(found.map(summary)));
-  else if (format === 'pretty') printExact(visible(found.map(pretty).join('\n\n')));
+  else if (format === 'pretty') print(found.map(pretty).join('\n\n'));
   else if (template) printLines(found.map((object) => template(typed(type, object))));
   else if (format === 'json') printExact(compactJson(type, found));
   else printExact(JSON.stringify(found, undefined, 4));

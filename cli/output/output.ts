@@ -1,11 +1,12 @@
 /** Prints the client's output: lists as tables, JSON lines, templates or ids, and messages for the terminal. */
+
 import Table from 'cli-table3';
 import colors from 'picocolors';
+import { withCommandsFor, withPlainCommands } from '../../proto/syntax/recommended-commands.ts';
 import { UsageError } from '../usage-error.ts';
 import { alignColumns } from './aligned-columns.ts';
 import { parseTemplate } from './go-template.ts';
 import { escaped, htmlSafeJson, sortedEntries } from './go-value.ts';
-import { withFlags, withProjectFlags } from './recommended-commands.ts';
 import { headingFunctions, ListRow } from './template-functions.ts';
 
 /** A column: its heading, its field in --format, and its value for a row. */
@@ -142,49 +143,46 @@ function renderTable<T>(rows: readonly T[], all: readonly Column<T>[]): string {
     .join('\n');
 }
 
-/** Escapes control characters, such as \u001b, so that labels, names and errors can't send commands to the terminal. */
-export function visible(text: string): string {
-  return text.replace(/(?![\n\t])\p{Cc}/gu, escaped);
-}
-
-/** Like `visible`, for texts that must stay on one line. */
-export function oneLine(text: string): string {
-  return text.replace(/\p{Cc}/gu, (character) => (character === '\n' ? ' ' : escaped(character)));
-}
-
 const recommended = { cluster: '', project: '' };
 
-/** Sets the flags that later messages insert into the commands that they recommend. */
+/** Sets the flags of the commands that later messages recommend. */
 export function recommendWith(flags: Partial<typeof recommended>): void {
   Object.assign(recommended, flags);
 }
 
-function forPeople(text: string): string {
-  return visible(withFlags(withProjectFlags(text, recommended.project), recommended.cluster));
+/**
+ * Prepares text for people. It fills in the recommended commands, and escapes control characters, such as \u001b, so that labels, names and errors
+ * can't send commands to the terminal.
+ */
+export function visible(text: string): string {
+  return withCommandsFor(recommended, text).replace(/(?![\n\t])\p{Cc}/gu, escaped);
+}
+
+/** Like `visible`, for texts that must stay on one line. */
+export function oneLine(text: string): string {
+  return withCommandsFor(recommended, text).replace(/\p{Cc}/gu, (character) =>
+    character === '\n' ? ' ' : escaped(character),
+  );
 }
 
 export function printError(message: string): void {
-  process.stderr.write(`${colors.red('Error:')} ${forPeople(message)}\n`);
+  process.stderr.write(`${colors.red('Error:')} ${visible(message)}\n`);
 }
 
 /** Prints a note on standard error, so that it is not part of the output. */
 export function printNote(text: string): void {
-  process.stderr.write(`${forPeople(text)}\n`);
+  process.stderr.write(`${visible(text)}\n`);
 }
 
 /** Prints text for people, unless it is empty. */
 export function print(text: string): void {
-  if (text !== '') process.stdout.write(`${forPeople(text)}\n`);
+  if (text !== '') process.stdout.write(`${visible(text)}\n`);
 }
 
-/** Like `print`, for users' values and programs' logs. A command in such text is no advice of ours, and gets no flags. */
-export function printQuoted(text: string): void {
-  printExact(visible(text));
-}
-
-/** Prints output for programs unchanged; on a terminal, control characters are escaped. */
+/** Prints output for programs, whose commands get no flags. On a terminal, control characters are escaped. */
 export function printExact(text: string): void {
-  if (text !== '') process.stdout.write(`${process.stdout.isTTY ? visible(text) : text}\n`);
+  const plain = withPlainCommands(text);
+  if (plain !== '') process.stdout.write(`${process.stdout.isTTY ? visible(plain) : plain}\n`);
 }
 
 /** Prints each string as one line of output for programs, including empty strings. */

@@ -4,7 +4,7 @@ import type { PlannedService } from '../../proto/api/services.ts';
 import { boundText } from '../../proto/api/volumes.ts';
 import { lineWithoutVariables } from '../../proto/objects/spec-diff.ts';
 import { counted } from '../../proto/syntax/wording.ts';
-import { print, printQuoted } from './output.ts';
+import { print } from './output.ts';
 
 export const showValuesOption = [
   '--show-values',
@@ -16,7 +16,7 @@ export function printServices(services: readonly PlannedService[], showValues = 
   for (const service of services) {
     print(`${service.Action} service ${service.Name}`);
     const hidden = service.Changes.map(lineWithoutVariables);
-    for (const difference of showValues ? service.Differences : hidden) printQuoted(`    ${difference}`);
+    for (const difference of showValues ? service.Differences : hidden) print(`    ${difference}`);
     for (const { Task, From, Node, Reason, Volumes } of service.Replaced) {
       const where = Reason === '' ? `${From} → ${Node}` : `from ${From}, then waits: ${Reason}`;
       print(`    restarts ${Task}: ${where}${volumesNote(Volumes)}`);

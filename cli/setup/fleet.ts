@@ -9,6 +9,7 @@ import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.
 import { type Clock, delay, poll, within } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { throwAll } from '../client/command-context.ts';
@@ -254,7 +255,7 @@ export class Fleet {
       const { api } = Swarm.ControlAvailable ? host : manager;
       if (Swarm.Error || !Swarm.NodeID) return Swarm.Error || 'it is in no cluster';
       const node = await api.getWithin<ListedNode>(answerTimeoutMs, `/nodes/${Swarm.NodeID}`, {});
-      if (!isHealthy(node)) return 'it is not Ready or not Reachable; "shoal doctor" may say why';
+      if (!isHealthy(node)) return `it is not Ready or not Reachable; "${shoal} doctor" may say why`;
       return versionOf(node) === version
         ? undefined
         : `it runs Shoal ${versionOf(node)}; try "systemctl restart shoald"`;
@@ -277,7 +278,7 @@ export class Fleet {
 
   /** Prints what `shoal doctor` finds, and returns whether all is well. */
   async doctor(manager: string, hasChanged: boolean): Promise<boolean> {
-    print(`${manager}: running shoal doctor`);
+    print(`${manager}: running ${plainShoal} doctor`);
     for (let attempt = 1; ; attempt++) {
       const { findings, scope } = await this.#examine(this.host(manager));
       const isWell = !findings.some(needsAttention);

@@ -4,6 +4,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
 import {
   clusterPort,
@@ -206,7 +207,7 @@ function clashes(host: HostFacts, facts: Facts): Faults {
   const node = isMember(host)
     ? undefined
     : unnamedNodes(facts).find((one) => nodeName(one) === host.hostname);
-  const demote = node?.Spec.Role === 'manager' ? `shoal node demote ${node.ID} && ` : '';
+  const demote = node?.Spec.Role === 'manager' ? `${shoalLine(['node', 'demote', node.ID])} && ` : '';
   const synchronize = host.has.includes('time-service')
     ? 'timedatectl set-ntp true'
     : 'apt-get install systemd-timesyncd';
@@ -216,7 +217,7 @@ function clashes(host: HostFacts, facts: Facts): Faults {
     clone && `it has the machine ID of ${clone.name}: on the copy, ${renew}`,
     namesake && `it has the host name of ${namesake.name}, ${host.hostname}: ${rename}`,
     node &&
-      `the cluster already has a node ${host.hostname}: ${rename}, or remove a former node with "${demote}shoal node rm ${node.ID}"`,
+      `the cluster already has a node ${host.hostname}: ${rename}, or remove a former node with "${demote}${shoalLine(['node', 'rm', node.ID])}"`,
     differenceMs > maxClockDifferenceMs &&
       `its clock differs from that of ${best.name} by ${formatDurationMs(differenceMs)}: run "${synchronize}" on it`,
   ];

@@ -6,6 +6,7 @@ import { tunnelPorts } from '../../proto/options/ports.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
 import { counted, shortList } from '../../proto/syntax/wording.ts';
 import { kernelFaultText, kernelRemedy } from '../../proto/volumes/drbd-kernel.ts';
@@ -176,6 +177,8 @@ export function preparationOf(
   };
 }
 
+const encryptCommand = shoalLine(['swarm', 'update', '--encrypt']);
+
 function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[] {
   const added = hosts.filter((host) => !isMember(host));
   const other = cluster?.nodes.find((node) => node.ManagerStatus && (versionOf(node) ?? version) !== version);
@@ -269,7 +272,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
   if (possible > 0 && (managers > possible + promotable.length || managers < present))
     faults.push(
       managers < present
-        ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup demotes none: use "shoal node demote"`
+        ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup demotes none: use "${shoalLine(['node', 'demote'])}"`
         : `--managers ${managers}: at most ${possible + promotable.length} can be managers, because the command must name each new manager, and all other hosts must reach it`,
     );
   const unnamed = unnamedNodes(facts);
@@ -282,7 +285,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
       `a provider’s firewall must let ${ports} through between the hosts${encrypts ? '' : dataPathAdvice(facts)}`,
     isExposed &&
       cluster?.isEncrypted === false &&
-      'traffic between the nodes leaves private networks unencrypted: "shoal swarm update --encrypt" changes that',
+      `traffic between the nodes leaves private networks unencrypted: "${encryptCommand}" changes that`,
     managers === 1 &&
       promotions.length === 0 &&
       (added.length > 0 || (cluster?.nodes.length ?? 0) >= usualManagers) &&
@@ -325,7 +328,7 @@ function hiddenFaults(
   if (apart)
     return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN${dataPathAdvice(facts)}`;
   return facts.cluster?.isEncrypted === false
-    ? `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: first run "shoal swarm update --encrypt", or open its ports`
+    ? `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: first run "${encryptCommand}", or open its ports`
     : [];
 }
 

@@ -66,7 +66,12 @@ export class RemoteHost {
     this.url = url;
     this.#ssh = ssh;
     this.#socket = socket;
-    this.api = new ApiClient({ ...ssh, startRelay: () => this.#start('api', `exec shoal ${relayCommand}`) });
+    this.api = new ApiClient(
+      { ...ssh, startRelay: () => this.#start('api', `exec shoal ${relayCommand}`) },
+      undefined,
+      undefined,
+      { keepsPlaceholders: true },
+    );
     this.engine = new ApiClient(
       { ...ssh, isEngine: true, startRelay: () => this.#start('engine', `exec ${engineRelay}`) },
       enginePrefix,

@@ -1,6 +1,7 @@
 /** Decides which hosts `shoal setup --upgrade` upgrades, and in which order. Pure. */
 
 import { nodeName } from '../../proto/objects/node.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { compareVersions, isSupportedBy } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, unnamedNodes, versionOf } from './facts.ts';
@@ -46,7 +47,7 @@ export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
     faults.push(
       ...unwell.map(
         (node) =>
-          `${nodeName(node)}: it is not Ready or not Reachable, so the upgrade is not safe: see "shoal doctor"`,
+          `${nodeName(node)}: it is not Ready or not Reachable, so the upgrade is not safe: see "${shoalLine(['doctor'])}"`,
       ),
     );
   return {

@@ -1,6 +1,8 @@
 /** Upgrades a cluster over ssh, one host at a time. Containers keep running, so no node is drained. */
+
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
@@ -115,7 +117,7 @@ async function checkUnlockKey({ api }: RemoteHost, key: string): Promise<void> {
   if ((await api.get<{ UnlockKey: string }>('/swarm/unlockkey')).UnlockKey === key) return;
   throw new ShoalError(
     'invalid-argument',
-    'no host was upgraded: that is not the key that "shoal swarm unlock-key" prints',
+    `no host was upgraded: that is not the key that "${shoalLine(['swarm', 'unlock-key'])}" prints`,
   );
 }
 

@@ -16,7 +16,7 @@ import express, {
   type Response,
   Router,
 } from 'express';
-import { clientHeader } from '../../proto/api/client-header.ts';
+import { clientHeader, textFor } from '../../proto/api/client-header.ts';
 import { errorResponse } from '../../proto/api/http-errors.ts';
 import { EngineClient } from '../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
@@ -297,7 +297,7 @@ const refuseAnnouncedSize: RequestHandler = (request, _response, next) => {
  * append a charset.
  */
 function plainJson(this: Response, body: unknown): Response {
-  const text = `${JSON.stringify(body)}\n`;
+  const text = textFor(this.req.headers, `${JSON.stringify(body)}\n`);
   this.setHeader('Content-Type', 'application/json');
   this.setHeader('Content-Length', Buffer.byteLength(text));
   this.end(this.req.method === 'HEAD' ? undefined : text);
@@ -380,7 +380,7 @@ function sendError(host: ApiHost): ErrorRequestHandler {
       return;
     }
     const known = withCode(error);
-    const { status, headers, body } = errorResponse(known, 'internal');
+    const { status, headers, body } = errorResponse(known, 'internal', request.headers);
     if (status === 403) scopeOf(request).record({ Result: 'refused', Reason: messageOf(error) });
     if (!isShoalError(known)) {
       host.log.error(

@@ -2,6 +2,7 @@
 import { isPublicAddress, ownAddresses } from '../../proto/networks/nat.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { HookFailure, Method, OrderFailure } from '../model/kinds/certificates.ts';
@@ -32,7 +33,7 @@ export interface Findings {
 }
 
 const longestDetail = 240;
-const ownCertificate = 'bring your own certificate with "shoal service update --route-certificate SECRET"';
+const ownCertificate = `bring your own certificate with "${shoal} service update --route-certificate SECRET"`;
 
 /** Reduces text to one short line without control characters, because it is sent to terminals and webhooks. */
 export function printable(text: string): string {
@@ -56,7 +57,7 @@ export const unknownName: Fault = {
 export const noServingNode: Fault = {
   kind: 'nodes',
   Message: "no node serves routes, so none can answer the certificate authority's challenge",
-  Remedy: 'run "shoal doctor" to see why; the order continues when a node serves routes',
+  Remedy: `run "${shoal} doctor" to see why; the order continues when a node serves routes`,
   isGeneral: true,
 };
 
@@ -67,8 +68,7 @@ export function hookFault(action: string, { Message, Output }: HookFailure): Fau
   return {
     ...ofHook,
     Message: `the DNS hook can't ${action}: ${Message}`,
-    Remedy:
-      'admins see its output, and can correct it with "shoal secret update" or "shoal swarm update" (docs/certificates.md); the order is then retried at once',
+    Remedy: `admins see its output, and can correct it with "${shoal} secret update" or "${shoal} swarm update" (docs/certificates.md); the order is then retried at once`,
     HookOutput: Output,
   };
 }
@@ -104,27 +104,33 @@ export function authorityFault({ type, detail, retryAfterMs }: Problem, director
   const authority = `the certificate authority ${new URL(directory).host}`;
   const badEmail = [
     'rejects the email address',
-    'set another address with "shoal swarm update --acme-email ADDRESS"',
+    `set another address with "${shoal} swarm update --acme-email ADDRESS"`,
   ];
   const texts: Record<string, string[]> = {
     unreachable: [
       "can't be reached",
       'check the URL (--acme-directory) and that the managers can connect to it; behind a proxy, set HTTPS_PROXY for shoald',
     ],
-    untrusted: ["can't be verified", 'specify its root certificate with "shoal swarm update --acme-ca FILE"'],
+    untrusted: [
+      "can't be verified",
+      `specify its root certificate with "${shoal} swarm update --acme-ca FILE"`,
+    ],
     invalidContact: badEmail,
     invalidEmail: badEmail,
     unsupportedContact: badEmail,
     externalAccountRequired: [
       'needs an external account, which Shoal does not support',
-      'choose another certificate authority with "shoal swarm update --acme-directory URL --acme-agree"',
+      `choose another certificate authority with "${shoal} swarm update --acme-directory URL --acme-agree"`,
     ],
     // A new account would only evade the authority's decision, so none is registered.
     accountRevoked: [
       "has revoked the cluster's account",
-      'ask its operator why, or choose another certificate authority with "shoal swarm update --acme-directory URL --acme-agree"',
+      `ask its operator why, or choose another certificate authority with "${shoal} swarm update --acme-directory URL --acme-agree"`,
     ],
-    late: ['is slow', 'wait: the order is given up after an hour; "shoal route retry" replaces it at once'],
+    late: [
+      'is slow',
+      `wait: the order is given up after an hour; "${shoal} route retry" replaces it at once`,
+    ],
     rateLimited: ['is rate-limiting this cluster', 'wait: the order is retried when the limit allows it'],
   };
   const [what, Remedy] = Object.hasOwn(texts, type)
@@ -141,7 +147,7 @@ export function isTemporary({ type, status = 0 }: Problem): boolean {
 
 /** Describes the fault when the authority has refused the name or its validation has failed. */
 export function refusal({ type, detail, retryAfterMs }: Problem, host: string, findings: Findings): Fault {
-  const retry = `then run "shoal route retry ${shellLine([host])}"`;
+  const retry = `then run "${shoal} route retry ${shellLine([host])}"`;
   const isOfMethod = ['connection', 'unauthorized', 'incorrectResponse', 'tls', 'dns'].includes(type);
   const fault = (what: string, Remedy: string, finding?: string): Fault => ({
     kind: 'refused',

@@ -12,6 +12,7 @@ import type { ImageBlob } from '../../proto/objects/image.ts';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { flushDirectory, replaceFile, temporarySuffix } from '../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type DiskSpace, lackOfSpace } from './disk-reserve.ts';
 
 const pieceBytes = 256 * 1024;
@@ -136,7 +137,7 @@ export class BlobFiles {
     if (lack === undefined) return;
     throw new ShoalError(
       'disk-full',
-      `the disk of ${dirname(this.#directory)} ${lack}: free some space there, or remove images with \`shoal image rm\``,
+      `the disk of ${dirname(this.#directory)} ${lack}: free some space there, or remove images with \`${shoal} image rm\``,
     );
   }
 

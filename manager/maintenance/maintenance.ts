@@ -16,6 +16,7 @@ import { pendingReboot, rebootRefusal } from '../../proto/options/reboot.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { type ErrorCode, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { RequestStreams } from '../node-streams/request-streams.ts';
@@ -122,7 +123,7 @@ export class Maintenance {
     // Docker Engine workers don't support cleanup policies.
     if (!canBeChecked(node)) return { Items: [] };
     const response = await this.#ask(nodeId, { plan_cleanup: policy }, planTimeoutMs);
-    if (!response.cleanup_plan_json) throw refusal('has sent a plan in a wrong form: see "shoal doctor"');
+    if (!response.cleanup_plan_json) throw refusal(`has sent a plan in a wrong form: see "${shoal} doctor"`);
     return JSON.parse(response.cleanup_plan_json);
   }
 
@@ -134,7 +135,7 @@ export class Maintenance {
     if (!pending)
       throw new ShoalError(
         'failed-precondition',
-        `node ${name} is not drained for a reboot: use "shoal node reboot ${name}"`,
+        `node ${name} is not drained for a reboot: use "${shoal} node reboot ${name}"`,
       );
     const refusal = rebootRefusal(node, this.#store.list('node'), force);
     // A repeated request finds the node down, and the client then waits.

@@ -3,6 +3,7 @@ import type { Remedy } from '../../proto/api/problems.ts';
 import { nodeName, nodeReference, runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 
 export interface NamedNode {
   readonly node: ClusterNode;
@@ -28,7 +29,7 @@ export function startRemedy(node: ClusterNode): Remedy {
   if (needed)
     return {
       Text: `unless ${Host} was stolen, allow its late return, and then restart its shoald`,
-      Command: `shoal swarm update --return-within ${needed}`,
+      Command: `${shoal} swarm update --return-within ${needed}`,
     };
   return {
     Text: `start the host ${Host} or, if only its daemon is stopped`,

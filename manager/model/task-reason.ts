@@ -13,6 +13,7 @@ import {
   taskStates,
 } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { finishesOnDrain } from './services/drained-jobs.ts';
@@ -149,7 +150,7 @@ export function explainLimit(view: View, { Spec: { Mode } }: Service): string | 
   const wanted = Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions ?? 1;
   const limit = maxReplicasOf(view.cluster()?.Spec);
   if (wanted <= limit) return undefined;
-  return `it asks for ${wanted} tasks, and the cluster allows ${limit} per service: no more are created (scale it down, or raise the limit with "shoal swarm update --max-replicas <count>")`;
+  return `it asks for ${wanted} tasks, and the cluster allows ${limit} per service: no more are created (scale it down, or raise the limit with "${shoal} swarm update --max-replicas <count>")`;
 }
 
 /** Attaches explainLimit's text to the task in the last allowed slot, because a task list has no row for tasks that were never created. */
@@ -222,7 +223,7 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
   if (!service) return undefined;
   const drained = `node ${nodeNameById(view, task.NodeID)} is drained`;
   if (finishesOnDrain(view, task))
-    return `${drained}; the job finishes there first, unless you run "shoal node drain --now ${nodeNameById(view, task.NodeID)}"`;
+    return `${drained}; the job finishes there first, unless you run "${shoal} node drain --now ${nodeNameById(view, task.NodeID)}"`;
   const slot = view.find('task', 'slot', slotKey(task));
   const later = slot.slice(slot.findIndex((other) => other.ID === task.ID) + 1);
   const next = later.findLast(isLive);

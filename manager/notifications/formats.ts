@@ -1,7 +1,9 @@
 /** Writes a notification as the headers and body of a request: as JSON, for Slack or for ntfy. Pure. */
+
 import type { Notification, WebhookFormat } from '../../proto/api/notifications.ts';
 import { objectText, type Problem } from '../../proto/api/problems.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
+import { plainShoal, withPlainCommands } from '../../proto/syntax/recommended-commands.ts';
 import { cut } from './plan.ts';
 
 export interface Payload {
@@ -20,7 +22,7 @@ const lastLineBytes = 100;
 const json = { 'Content-Type': 'application/json' };
 
 export function formatPayload(format: WebhookFormat, message: Notification): Payload {
-  if (format === 'json') return { headers: json, body: JSON.stringify(message) };
+  if (format === 'json') return { headers: json, body: withPlainCommands(JSON.stringify(message)) };
   return format === 'slack' ? forSlack(message) : forNtfy(message);
 }
 
@@ -86,7 +88,7 @@ function fitted(message: Notification, maxBytes: number, escaped: (text: string)
     shown.push(paragraph);
   }
   const more = Began.length + Ended.length + Omitted - shown.length;
-  const rest = more > 0 ? [`${more} more not shown. "shoal doctor" lists the current problems.`] : [];
+  const rest = more > 0 ? [`${more} more not shown. "${plainShoal} doctor" lists the current problems.`] : [];
   return [...shown, ...rest, sender].join('\n\n');
 }
 
@@ -108,7 +110,14 @@ function timeText(time: string): string {
 
 /** Removes line breaks, so that text from users can't pose as a remedy or another problem on a line of its own. */
 function line(text: string, length: number): string {
-  return cut(withoutLinks(text.replace(/[\s\p{Cc}\p{Cf}]+/gu, ' ').trim()), length);
+  return cut(
+    withoutLinks(
+      withPlainCommands(text)
+        .replace(/[\s\p{Cc}\p{Cf}]+/gu, ' ')
+        .trim(),
+    ),
+    length,
+  );
 }
 
 /** Alters URLs so that they aren't clickable, because the Slack and ntfy apps show them as links even in plain text. */

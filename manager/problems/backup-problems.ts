@@ -6,6 +6,7 @@ import { clusterKeyVariable } from '../../proto/backup/backup-secret.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { hasShortClusterKey } from '../model/volumes/backup-credentials.ts';
@@ -22,11 +23,11 @@ export function backupKeyProblems(view: View, sinceMs: number): Problem[] {
     { Text: 'put a new key into that variable; to make one', Command: 'openssl rand -hex 24' },
     {
       Text: 'then, with the path of your file as FILE',
-      Command: `shoal secret update ${settings.secret} FILE`,
+      Command: `${shoal} secret update ${settings.secret} FILE`,
     },
     {
       Text: 'then make a backup; the existing backups keep the old key until the retention removes them',
-      Command: 'shoal backup upload',
+      Command: `${shoal} backup upload`,
     },
   ];
   return [
@@ -56,7 +57,10 @@ export function scheduleProblems(view: View, service: Service, sinceMs: number):
       Cause: `it has a backup schedule, but ${Message}`,
       Advice: [
         { Text },
-        { Text: 'to remove the schedule', Command: `shoal service update --backup '' ${service.Spec.Name}` },
+        {
+          Text: 'to remove the schedule',
+          Command: `${shoal} service update --backup '' ${service.Spec.Name}`,
+        },
       ],
       sinceMs,
     }),
@@ -70,7 +74,7 @@ function reporterFor(volume: BackupStatus['Volume'], topic: string) {
   const found = (Cause: string, since: string, ...Advice: Remedy[]) => [
     problemOf(object, 'backup', { topic, Cause, Advice, sinceMs: Date.parse(since) }),
   ];
-  return { found, Command: volume ? `shoal volume backup ${volume}` : 'shoal backup upload' };
+  return { found, Command: volume ? `${shoal} volume backup ${volume}` : `${shoal} backup upload` };
 }
 
 export function backupProblems(status: BackupStatus): Problem[] {
@@ -84,7 +88,7 @@ export function backupProblems(status: BackupStatus): Problem[] {
   }
   if (IsOverdue && Schedule) {
     const cause = `its backup was due at ${Schedule.DueAt} and has not run; ${lastGood}`;
-    const look = Volume ? [readOnly('see what delays it', `shoal volume inspect --pretty ${Volume}`)] : [];
+    const look = Volume ? [readOnly('see what delays it', `${shoal} volume inspect --pretty ${Volume}`)] : [];
     return found(cause, Schedule.DueAt, ...look, { Text: 'to run the backup now', Command });
   }
   if (FormerTarget) {

@@ -7,6 +7,7 @@ import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
 import { changedAtMs, problemOf, theCluster } from '../model/problem.ts';
@@ -49,11 +50,11 @@ function quorumProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]
     : spare[0]
       ? {
           Text: `to replace ${first.name}`,
-          Command: `shoal node promote ${spare[0].reference} --demote ${first.reference}`,
+          Command: `${shoal} node promote ${spare[0].reference} --demote ${first.reference}`,
         }
       : {
           Text: `if ${first.name} is gone, demote it and then add another manager`,
-          Command: `shoal node demote ${first.reference}`,
+          Command: `${shoal} node demote ${first.reference}`,
         };
   return [
     problemOf(theCluster, 'quorum-at-risk', {
@@ -85,7 +86,7 @@ function managerCountProblems(
       : `there are ${managers.length} managers: they tolerate the loss of ${managers.length / 2 - 1}, the same as ${managers.length - 1} would`;
   const demote = (Text: string, { reference }: NamedNode) => ({
     Text,
-    Command: `shoal node demote ${reference}`,
+    Command: `${shoal} node demote ${reference}`,
   });
   const lost = managers.find(isUnreachable);
   if (lost) return found(cause, demote(`to demote ${lost.name}, which can’t be reached`, lost));
@@ -101,9 +102,9 @@ function managerCountProblems(
 
 function moreManagers(what: string, count: number, spare: readonly NamedNode[]): Remedy {
   if (spare.length < count)
-    return readOnly(`add ${what}; to see how a new host joins`, 'shoal swarm join-token manager');
+    return readOnly(`add ${what}; to see how a new host joins`, `${shoal} swarm join-token manager`);
   const names = spare.slice(0, count).map(({ reference }) => reference);
-  return { Text: `add ${what}`, Command: `shoal node promote ${names.join(' ')}` };
+  return { Text: `add ${what}`, Command: `${shoal} node promote ${names.join(' ')}` };
 }
 
 function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {

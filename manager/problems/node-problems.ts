@@ -17,6 +17,7 @@ import { pendingReboot } from '../../proto/options/reboot.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { refusalOfRelease } from '../../proto/rpc/upgraded.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { diskUseCommand } from '../model/full-disk.ts';
 import { failuresOf } from '../model/impairments.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
@@ -79,7 +80,7 @@ export function unregisteredProblems(named: NamedNode, nowMs: number): Problem[]
 }
 
 function removalCommand({ node, reference }: NamedNode): string {
-  return `${node.Spec.Role === 'manager' ? `shoal node demote ${reference} && ` : ''}shoal node rm ${reference}`;
+  return `${node.Spec.Role === 'manager' ? `${shoal} node demote ${reference} && ` : ''}${shoal} node rm ${reference}`;
 }
 
 function down(named: NamedNode): Found {
@@ -204,7 +205,8 @@ function host({ node, reference }: NamedNode): Found[] {
       ? `its container engine is ${unsupported}, which Shoal does not support`
       : `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
     const step = unsupported ? `move its volumes to other nodes, replace ${unsupported} with` : 'upgrade';
-    const update = (availability: string) => `shoal node update --availability ${availability} ${reference}`;
+    const update = (availability: string) =>
+      `${shoal} node update --availability ${availability} ${reference}`;
     const remedies = [
       { Text: `${step} the package docker-ce or docker.io on ${Host}` },
       { Text: 'before that, to move its tasks away', Command: update('drain') },
@@ -219,12 +221,17 @@ function host({ node, reference }: NamedNode): Found[] {
 function stalledReboot({ node, reference }: NamedNode, nowMs: number): Found[] {
   if (node.Spec.Availability !== 'drain' || !pendingReboot(node.Spec)) return [];
   const remedies = [
-    { Text: 'unless that command still runs, continue it', Command: `shoal node reboot ${reference}` },
-    { Text: 'or end the drain', Command: `shoal node update --availability active ${reference}` },
+    { Text: 'unless that command still runs, continue it', Command: `${shoal} node reboot ${reference}` },
+    { Text: 'or end the drain', Command: `${shoal} node update --availability active ${reference}` },
   ];
   const details = { topic: 'reboot', isPlanned: nowMs - changedAtMs(node) < plannedRebootMs };
   return [
-    ['configuration', '"shoal node reboot" has drained it, and has not rebooted it yet', remedies, details],
+    [
+      'configuration',
+      `"${shoal} node reboot" has drained it, and has not rebooted it yet`,
+      remedies,
+      details,
+    ],
   ];
 }
 
@@ -251,7 +258,10 @@ function networks({ node, reference }: NamedNode): Found[] {
     ...lacking('encryption', unencrypted && `no encrypted networks: ${unencrypted}`, encryptionCauseLabel),
     ...(node.Problems ?? []).map(({ Message, NetworkID, ServiceID, Port, Since }): Found => {
       const topic = ['network', NetworkID, ServiceID, Port].filter(Boolean).join('/');
-      const remedy = readOnly('to see the state of its networks', `shoal node inspect --pretty ${reference}`);
+      const remedy = readOnly(
+        'to see the state of its networks',
+        `${shoal} node inspect --pretty ${reference}`,
+      );
       return ['network', Message, [remedy], { topic, sinceMs: Date.parse(Since) }];
     }),
   ];

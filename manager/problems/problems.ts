@@ -8,6 +8,7 @@ import type { VolumeState } from '../../proto/api/volumes.ts';
 import { type Service, stackLabel, type Volume } from '../../proto/objects/objects.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { listUsers } from '../model/access/users.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import { problemOf, serviceObject, withUniqueIds } from '../model/problem.ts';
@@ -103,8 +104,8 @@ function userProblems(Name: string, expiresAt: string, nowMs: number): Problem[]
     problemOf({ Type: 'user', ID: '', Name }, 'certificate', {
       Cause: `its certificate ${expiryOf(expiresMs - nowMs)}`,
       Advice: [
-        { Text: 'to issue a new certificate and revoke the old one', Command: `shoal user renew ${Name}` },
-        { Text: 'if it is no longer needed', Command: `shoal user rm ${Name}` },
+        { Text: 'to issue a new certificate and revoke the old one', Command: `${shoal} user renew ${Name}` },
+        { Text: 'if it is no longer needed', Command: `${shoal} user rm ${Name}` },
       ],
       sinceMs: expiresMs - userWarningMs,
     }),
@@ -137,12 +138,12 @@ function laterCopyProblems(
       topic: 'later-copy',
       Cause: `node ${name} reports later data than the managers know, so its copy is not used`,
       Advice: [
-        readOnly('to compare the copies', `shoal volume inspect --pretty ${Name}`),
+        readOnly('to compare the copies', `${shoal} volume inspect --pretty ${Name}`),
         {
           Text: 'to use that copy instead of the present data',
-          Command: `shoal volume assign ${Name} ${reference}`,
+          Command: `${shoal} volume assign ${Name} ${reference}`,
         },
-        { Text: 'to delete that copy', Command: `shoal volume rm --node ${reference} ${Name}` },
+        { Text: 'to delete that copy', Command: `${shoal} volume rm --node ${reference} ${Name}` },
         {
           Text: `if the cluster was neither restored nor forced, the report is false: treat ${name} as stolen (SECURITY.md)`,
         },
@@ -167,7 +168,7 @@ function constraintRemedy({ Spec }: Service, constraint: string): Remedy {
   const until = stackLabel in Spec.Labels ? ' until the next deploy of its stack' : '';
   return {
     Text: `to add the constraint${until}`,
-    Command: `shoal service update --constraint-add ${constraint} ${Spec.Name}`,
+    Command: `${shoal} service update --constraint-add ${constraint} ${Spec.Name}`,
   };
 }
 

@@ -7,6 +7,7 @@ import { readOnly } from '../../proto/problems/remedies.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type HostCertificate, quietRemovals } from '../model/kinds/certificates.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
@@ -100,12 +101,12 @@ function unservedProblems(
     problemOf(theCluster, 'route', {
       Cause: `no node serves routes (${reason})`,
       Advice: [
-        ...(first ? [readOnly('to see the reason for each node', 'shoal route ls')] : []),
+        ...(first ? [readOnly('to see the reason for each node', `${shoal} route ls`)] : []),
         ...(other
           ? [
               {
                 Text: `to serve the routes on ${other.name} (their host names must then point to that node)`,
-                Command: `shoal node update --label-add ${servesRoutesLabel}=true ${other.reference}`,
+                Command: `${shoal} node update --label-add ${servesRoutesLabel}=true ${other.reference}`,
               },
             ]
           : []),
@@ -128,7 +129,7 @@ function reportedAdvice(
   host?: string,
 ): Remedy[] {
   if (/^[\w ./=*-]+$/.test(UpdateFlags))
-    return [{ Text: 'to resolve the conflict', Command: `shoal service update ${UpdateFlags}` }];
+    return [{ Text: 'to resolve the conflict', Command: `${shoal} service update ${UpdateFlags}` }];
   if (host && Cause === 'not-installed')
     return [{ Text: 'to install it', Command: 'apt-get install haproxy', Host: host }];
   const text = hostRemedies.get(Cause) ?? Remedy;
@@ -143,7 +144,7 @@ function serverProblems(
     problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Advice, sinceMs: startMs });
   const exclude = {
     Text: 'if it does not need to serve routes',
-    Command: `shoal node update --label-add ${servesRoutesLabel}=false ${reference}`,
+    Command: `${shoal} node update --label-add ${servesRoutesLabel}=false ${reference}`,
   };
   // A down node is already listed as a separate problem.
   if (node.Status.State !== 'ready' || isNew) return [];
@@ -297,7 +298,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
       topic: 'expiry',
       cause: (hosts) =>
         `${isOwn ? 'its own' : 'the'} certificate for ${hosts} ${expiryOf(endMs - now)}${why}`,
-      Advice: [Text ? { Text } : readOnly('to see the state of its order', 'shoal route ls')],
+      Advice: [Text ? { Text } : readOnly('to see the state of its order', `${shoal} route ls`)],
       sinceMs: warnsFromMs(record),
     },
   ];

@@ -8,6 +8,7 @@ import { isLive } from '../../proto/objects/task-state.ts';
 import { healsItself } from '../../proto/options/cluster-settings.ts';
 import { doctorCommand, hungNamesRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
 import {
@@ -34,7 +35,7 @@ interface Finding {
 
 const selfHealingRemedy: Remedy = {
   Text: 'self-healing is off; to let Shoal repair or avoid such a node',
-  Command: 'shoal swarm update --self-healing=true',
+  Command: `${shoal} swarm update --self-healing=true`,
 };
 /** The text comes from a node, and goes into a command. */
 const settingForm = /^net\.[\w.-]+=\d+$/;
@@ -187,7 +188,7 @@ function pathFindings(
       readOnly('to find the blocked port or the firewall rule', doctorCommand),
       readOnly(
         'to compare its network configuration with the desired state',
-        `shoal network diff ${reference}`,
+        `${shoal} network diff ${reference}`,
       ),
     ];
     return [{ topic: 'paths', cause: `its overlay networks have no connection to ${names}`, advice, since }];
@@ -242,7 +243,10 @@ function taskProblem(
       ? `${subject} runs, but no packet reaches it`
       : `${subject} runs, but has stopped answering the requests that ${name} sends it`;
   const Advice = [
-    { Text: 'to replace the service’s tasks', Command: `shoal service update --force ${service.Spec.Name}` },
+    {
+      Text: 'to replace the service’s tasks',
+      Command: `${shoal} service update --force ${service.Spec.Name}`,
+    },
     { Text: 'give the service a health check, so that such a task is replaced automatically' },
   ];
   const details = { topic: 'silent-task', Cause, Advice, sinceMs: Date.parse(Since), TaskID: task.ID };

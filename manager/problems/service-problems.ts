@@ -8,6 +8,7 @@ import type { TaskState } from '../../proto/objects/task-state.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { plural } from '../../proto/syntax/wording.ts';
 import { isDnsHookJob } from '../model/dns-hook.ts';
 import { taggedImages } from '../model/images/image-use.ts';
@@ -175,7 +176,7 @@ function takeoverCopy({ view, service, name }: Scene, lastEnd: TaskState | undef
   if (lastEnd !== 'rejected' || !copy || taggedImages(view, copy).length === 0) return [];
   const Text =
     'if its image is gone from the nodes, to use the takeover’s copy, which the stack’s file must then name too';
-  return [{ Text, Command: `shoal service update --image ${clusterHost}/${copy} ${name}` }];
+  return [{ Text, Command: `${shoal} service update --image ${clusterHost}/${copy} ${name}` }];
 }
 
 function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
@@ -189,7 +190,12 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
   );
   return [
     ...(rotated
-      ? [{ Text: 'if its new config is the cause', Command: `shoal config rollback ${rotated.ConfigName}` }]
+      ? [
+          {
+            Text: 'if its new config is the cause',
+            Command: `${shoal} config rollback ${rotated.ConfigName}`,
+          },
+        ]
       : []),
     { Text: 'if its last update is the cause', Command },
   ];
@@ -211,7 +217,7 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
   return {
     kind: 'job-failed',
     Cause: `its ${which} failed${reason ? `: ${reason}` : ''}`,
-    Advice: [logRemedy(name), readOnly('to list its runs', `shoal service runs ${name}`)],
+    Advice: [logRemedy(name), readOnly('to list its runs', `${shoal} service runs ${name}`)],
     sinceMs: first.EndedAt ?? first.ScheduledAt,
     TaskID: task?.ID,
   };
@@ -244,10 +250,10 @@ function noRestart(scene: Scene): Found | undefined {
     ...found,
     Advice: [
       ...takeoverCopy(scene, failures?.Last.State),
-      { Text: again, Command: `shoal service update --force ${name}` },
+      { Text: again, Command: `${shoal} service update --force ${name}` },
       ...(service.JobStatus || endedByItself(task) ? [] : [restartRemedy(service)]),
       logRemedy(name),
-      { Text: 'if it is no longer needed', Command: `shoal service ${remove}` },
+      { Text: 'if it is no longer needed', Command: `${shoal} service ${remove}` },
     ],
   };
 }
@@ -373,7 +379,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
 }
 
 function whyRemedy(service: string, Text = 'to see the history of its tasks'): Remedy {
-  return readOnly(Text, `shoal service why ${service}`);
+  return readOnly(Text, `${shoal} service why ${service}`);
 }
 
 function failedUpdate(scene: Scene): Problem | undefined {

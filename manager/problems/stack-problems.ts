@@ -2,6 +2,7 @@
 import type { Problem } from '../../proto/api/problems.ts';
 import type { Stack } from '../../proto/objects/objects.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { problemOf, serviceObject } from '../model/problem.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -29,7 +30,7 @@ export function stackProblems(
       Advice: [
         readOnly(
           'to see the deployments, and the commands that restore their backups',
-          `shoal stack history ${Name}`,
+          `${shoal} stack history ${Name}`,
         ),
         { Text: 'correct the stack and deploy it again; otherwise this problem is cleared after an hour' },
       ],

@@ -9,6 +9,7 @@ import { optionLabel, routeSecretsOf, serviceOption } from '../../proto/options/
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../model/change.ts';
 import { routeSecrets } from '../model/routes/route-secrets.ts';
 import { publishedRoutePorts } from '../model/routes/route-servers.ts';
@@ -70,7 +71,7 @@ function checkPorts(after: View, present: Service | undefined, { Spec }: Service
   if (port === undefined || after.find('service', 'routes', 'true').length === 0) return;
   throw new ShoalError(
     'invalid-argument',
-    `service ${Spec.Name} can't publish port ${port}, because the nodes serve routes on it ("shoal route ls" lists them): use a route in place of the port, or publish it in mode=host on nodes with the label ${servesRoutesLabel}=false`,
+    `service ${Spec.Name} can't publish port ${port}, because the nodes serve routes on it ("${shoal} route ls" lists them): use a route in place of the port, or publish it in mode=host on nodes with the label ${servesRoutesLabel}=false`,
   );
 }
 

@@ -3,6 +3,7 @@ import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import type { Labels } from '../../proto/objects/objects.ts';
 import { dnsHookLabels, dnsHookOf } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../model/change.ts';
 import { isUsedByDnsHook } from '../model/dns-hook.ts';
 import { imagesFor, referenceOf } from '../model/images/image-use.ts';
@@ -18,7 +19,7 @@ export function checkDnsHookChanges(view: View, changes: readonly Change[]): voi
     if (name && isUsedByDnsHook(view, change.kind, name))
       throw new ShoalError(
         'in-use',
-        `the DNS hook needs ${change.kind} ${name}: change or remove the hook with "shoal swarm update --acme-dns-${change.kind}", and wait until it has removed its TXT records`,
+        `the DNS hook needs ${change.kind} ${name}: change or remove the hook with "${shoal} swarm update --acme-dns-${change.kind}", and wait until it has removed its TXT records`,
       );
   }
 }
@@ -35,10 +36,10 @@ function checkSettings(view: View, labels: Labels): void {
     );
   const { image, secret: name } = hook;
   if (isClusterImage(image) && imagesFor(view, image).length === 0)
-    throw refuse(`the cluster keeps no image ${image} for the DNS hook: push it with "shoal image push"`);
+    throw refuse(`the cluster keeps no image ${image} for the DNS hook: push it with "${shoal} image push"`);
   const [secret] = view.find('secret', 'name', name);
   if (!secret)
     throw refuse(
-      `the secret ${name} for the DNS hook does not exist: create it with "shoal secret create ${name} FILE"`,
+      `the secret ${name} for the DNS hook does not exist: create it with "${shoal} secret create ${name} FILE"`,
     );
 }

@@ -6,6 +6,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
 import { type Route, routesOf, wildcardOf } from '../../proto/routes/route.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { type CertificateFacts, certificateFactsOf } from '../model/kinds/certificates.ts';
 import { certificateSecrets } from '../model/routes/route-secrets.ts';
@@ -114,7 +115,10 @@ export function ownCertificatesOf(
   const named = certificateSecrets(view, Labels);
   const missing = named.find(({ secret }) => secret === undefined);
   if (missing)
-    return { secrets: [], fault: `secret ${missing.name} not found: create it with "shoal secret create"` };
+    return {
+      secrets: [],
+      fault: `secret ${missing.name} not found: create it with "${shoal} secret create"`,
+    };
   const secrets = named.map(({ secret }) => secret!);
   const { pairs, fault } = certificatesIn(secrets);
   const where = nounWithNames(

@@ -2,6 +2,7 @@
 import { type Labels, type Secret, type Service, stackLabel } from '../../proto/objects/objects.ts';
 import { parsePasswords, passwordsId } from '../../proto/routes/passwords.ts';
 import { routesOf } from '../../proto/routes/route.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { routeSecrets } from '../model/routes/route-secrets.ts';
 import type { View } from '../model/view.ts';
 
@@ -16,7 +17,7 @@ export function passwordsOf(
   return routeSecrets(view, labels, [...names]).map(({ name, secret }) => {
     const id = passwordsId(labels[stackLabel], name);
     if (secret === undefined) {
-      const fault = `secret ${name} not found: create it with "htpasswd -nB USER | shoal secret create ${name} -"`;
+      const fault = `secret ${name} not found: create it with "htpasswd -nB USER | ${shoal} secret create ${name} -"`;
       return { id, users: [], fault };
     }
     const users =

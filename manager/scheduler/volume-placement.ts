@@ -10,6 +10,7 @@ import { matchesConstraints, parseConstraints } from '../../proto/options/placem
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import type { View } from '../model/view.ts';
@@ -92,7 +93,7 @@ export function removedData({ view, task, spec }: PlacementRequest): NodeFilter 
 function removedDataOn(view: View, node: ClusterNode, name: string): string | undefined {
   const host = nodeName(node);
   if (isRemovedCopy(view, node, name))
-    return `node ${host} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${host} ${name}", or use it again with "shoal volume assign ${name} ${host}"`;
+    return `node ${host} still has data of the removed volume ${name}: delete it with "${shoal} volume rm --node ${host} ${name}", or use it again with "${shoal} volume assign ${name} ${host}"`;
   if (node.Volumes || !runsShoald(node)) return undefined;
   // A machine that rejoins as a new node may hold the removed volume, and becomes ready before it reports its volumes.
   const isNew = view.find('removedVolume', 'name', name).some(({ CreatedAt }) => CreatedAt < node.CreatedAt);
@@ -122,6 +123,6 @@ export function sameStorage({ view, task, spec }: PlacementRequest): NodeFilter 
     'dynamic',
     ({ id }) => rules.find(({ plainIds, usesPlain }) => plainIds.includes(id) !== usesPlain)?.name,
     (name) =>
-      `volume ${name} lacks its options on some nodes, so its data is not the same everywhere: "shoal doctor" shows how to move it`,
+      `volume ${name} lacks its options on some nodes, so its data is not the same everywhere: "${shoal} doctor" shows how to move it`,
   );
 }

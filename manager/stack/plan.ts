@@ -22,6 +22,7 @@ import {
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { blockedUpdateWarning } from '../model/services/blocked-replacement.ts';
@@ -389,11 +390,11 @@ class Plan {
     if (kind === 'network' && engineNetworks.has(name)) return name;
     const { limitedUser } = this.#options;
     const grant = limitedUser
-      ? `. If it exists outside of your stacks, an admin can allow it: shoal user update ${limitedUser} --grant-add ${kind}:${name}`
+      ? `. If it exists outside of your stacks, an admin can allow it: ${plainShoal} user update ${limitedUser} --grant-add ${kind}:${name}`
       : '';
     const message =
       kind === 'network'
-        ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed: shoal network create --driver overlay --attachable ${name}`
+        ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed: ${shoal} network create --driver overlay --attachable ${name}`
         : `${kind} not found: ${name}: create it before the stack is deployed${grant}`;
     this.#problem('invalid-argument', kind, name, message);
     return kind === 'network' ? name : '';

@@ -13,6 +13,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { deployedStack } from '../model/images/project-images.ts';
 import { awaitedBy, type Judgement, judge, standards } from '../model/judge/judge.ts';
 import { hasExited, type Replica, type Scene, sceneOf, whyMissing } from '../model/judge/replicas.ts';
@@ -118,7 +119,7 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
       : undefined;
   // Undoing one service of a stack would leave mixed versions.
   const canUndo = fault?.kind === 'update-paused' && UpdateStatus?.State === 'paused' && PreviousSpec;
-  const undo = canUndo ? [{ Text: 'to undo', Command: `shoal service rollback ${Spec.Name}` }] : [];
+  const undo = canUndo ? [{ Text: 'to undo', Command: `${shoal} service rollback ${Spec.Name}` }] : [];
   const replicaProgress = (replica: Replica, isDone: boolean) => ({
     Name: typeof replica.place === 'number' ? `${replica.place}/${replicas.length}` : nodeName(replica.place),
     TaskID: replica.task?.ID,

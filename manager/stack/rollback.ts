@@ -16,6 +16,7 @@ import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack } from '../model/images/project-images.ts';
@@ -109,7 +110,7 @@ export function planRollback(
   }
   if (rerun.length > 0)
     summary.warnings.push(
-      `the earlier version of ${shortList(rerun)} runs again. If it fails on the present data, or holds up other services, run: shoal stack rollback --skip-jobs --to ${target.Number} ${stack.Spec.Name}`,
+      `the earlier version of ${shortList(rerun)} runs again. If it fails on the present data, or holds up other services, run: ${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack.Spec.Name}`,
     );
   if (changes.length > 0 || options.isAutomatic) {
     const deployment = { ...options, what, revisions, returnsTo: target.Number };

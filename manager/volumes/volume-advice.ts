@@ -10,6 +10,7 @@ import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { namedNodes, startRemedy } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
@@ -91,26 +92,26 @@ function choices(view: View, name: string, reference: Scene['reference']): Remed
       .sort()
       .map((node) => ({
         Text: `to use the copy on ${node}, without the data of the other copies`,
-        Command: `shoal volume assign ${name} ${node}`,
+        Command: `${shoal} volume assign ${name} ${node}`,
       })),
   ];
 }
 
 function assignment({ name, reference }: Scene, Text: string, { ID }: ClusterNode, flags = ''): Remedy {
-  return { Text, Command: `shoal volume assign ${name} ${reference(ID)}${flags}` };
+  return { Text, Command: `${shoal} volume assign ${name} ${reference(ID)}${flags}` };
 }
 
 function comparison(name: string): Remedy {
   return readOnly(
     'to compare the sizes and last changes of its copies',
-    `shoal volume inspect --pretty ${name}`,
+    `${shoal} volume inspect --pretty ${name}`,
   );
 }
 
 function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   const activate = {
     Text: 'to make the node active again',
-    Command: `shoal node update --availability active ${reference(volume.NodeID)}`,
+    Command: `${shoal} node update --availability active ${reference(volume.NodeID)}`,
   };
   const volumes = volumesMovedWith(view, volume);
   if (volumes.some((one) => one.Operation || (hasData(one) && refusalOfSource(view, one)))) return [activate];
@@ -121,7 +122,7 @@ function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   const nodes = targets.map(({ node }) => node);
   const [target] = byPreference(view, volume, nodes);
   if (!target) return [activate];
-  const Command = `shoal volume move ${name} ${reference(target.ID)}${directoryFlags(name, volumes)}`;
+  const Command = `${shoal} volume move ${name} ${reference(target.ID)}${directoryFlags(name, volumes)}`;
   return [activate, { Text: `to run its services on ${nodeName(target)}`, Command }];
 }
 
@@ -170,11 +171,11 @@ function removal({ name, volume }: Scene, state: VolumeState): Remedy {
   if (!hasData(volume))
     return {
       Text: 'no service needs this pin, and it has no data; to remove it',
-      Command: `shoal volume rm --force ${name}`,
+      Command: `${shoal} volume rm --force ${name}`,
     };
   return state === 'node-down' || state === 'node-removed'
-    ? { Text: 'if its data is no longer needed, remove it', Command: `shoal volume rm --force ${name}` }
-    : { Text: 'if it is no longer needed, delete what is left of it', Command: `shoal volume rm ${name}` };
+    ? { Text: 'if its data is no longer needed, remove it', Command: `${shoal} volume rm --force ${name}` }
+    : { Text: 'if it is no longer needed, delete what is left of it', Command: `${shoal} volume rm ${name}` };
 }
 
 /**
@@ -212,7 +213,7 @@ function withoutCopy(scene: Scene): Remedy[] {
   const copies = holders
     .filter((node) => node !== second)
     .map((node) => {
-      const Command = `shoal volume assign ${name} ${reference(node.ID)}`;
+      const Command = `${shoal} volume assign ${name} ${reference(node.ID)}`;
       return copyRemedy(volume, copyOn(node, name)?.Marker, `the copy on ${nodeName(node)}`, Command);
     });
   const remedies = bestFirst(name, backup(scene, receivers), [...oldCopy(scene, receivers), ...copies]);
@@ -241,11 +242,11 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const mayHaveLater = view
     .find('node', 'role', 'manager')
     .every(({ CreatedAt }) => Date.parse(CreatedAt) > knownUntil);
-  const snapshots = (Text: string) => readOnly(Text, `shoal volume snapshots ${name}`);
+  const snapshots = (Text: string) => readOnly(Text, `${shoal} volume snapshots ${name}`);
   const former = volume.Backup?.FormerTarget;
   if (former) {
     const Text = `its last backup, of ${timeText(former.LastSuccess.At)}, went to the former target ${former.Name}. Set that target again, unless the present one has its snapshots; to restore the latest and discard all later changes`;
-    return [{ Text, Command: `shoal volume restore ${name} --node ${reference(node.ID)} --force` }];
+    return [{ Text, Command: `${shoal} volume restore ${name} --node ${reference(node.ID)} --force` }];
   }
   if (!last) return mayHaveLater ? [snapshots('to look for its backups')] : [];
   if (volume.Backup?.Check?.Damage)
@@ -264,16 +265,16 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const flags = `--node ${reference(node.ID)} --force${isAlone ? ' --alone' : directoryFlags(name, together)}`;
   if (mayHaveLater) {
     const Text = `${condition}restore its latest backup (${timeText(last.At)} or later) and ${loss}`;
-    return [{ Text, Command: `shoal volume restore ${name} ${flags}` }];
+    return [{ Text, Command: `${shoal} volume restore ${name} ${flags}` }];
   }
   const restore = {
     Text: `${condition}restore the backup of ${timeText(last.At)} and ${loss}`,
-    Command: `shoal volume restore ${name} ${shortId(last.Snapshot)} ${flags}`,
+    Command: `${shoal} volume restore ${name} ${shortId(last.Snapshot)} ${flags}`,
     DataFrom: last.At,
   };
   if (!mayLackEarlierData(volume)) return [restore];
   // The last backup may be of an empty volume, so the user must review the other snapshots.
-  const Text = `its last backup may lack data from before "shoal volume assign"; to choose a backup`;
+  const Text = `its last backup may lack data from before "${shoal} volume assign"; to choose a backup`;
   return [snapshots(Text), { ...restore, Text: `${restore.Text}, if it has the right data` }];
 }
 
@@ -298,9 +299,9 @@ function oldCopy({ view, volume, name, reference }: Scene, [receiver]: readonly 
   const remedies = readable.map(({ Name, Node, NodeID }) => {
     const copy = copyOn(view.get('node', NodeID as NodeId), Name);
     const steps = [
-      `shoal volume assign ${Name} ${reference(NodeID as NodeId)}`,
-      `shoal volume export ${Name} - | shoal volume import --force --node ${reference(receiver.ID)} ${name} -`,
-      `shoal volume rm ${Name}`,
+      `${shoal} volume assign ${Name} ${reference(NodeID as NodeId)}`,
+      `${shoal} volume export ${Name} - | ${shoal} volume import --force --node ${reference(receiver.ID)} ${name} -`,
+      `${shoal} volume rm ${Name}`,
     ];
     // An old copy with its own marker once had a record, so tasks may have changed it. Its former marker is then meaningless.
     const marker = copy?.Marker ? undefined : copy?.FormerMarker;
@@ -317,7 +318,7 @@ function copyRemedy(
 ): CopyRemedy {
   const use = lastUseOfCopy(volume, marker);
   const replaced = use?.isReplaced
-    ? ' and was replaced by a restore, an import or "shoal volume assign"'
+    ? ` and was replaced by a restore, an import or "${shoal} volume assign"`
     : '';
   const age = use ? `which was in use until ${timeText(use.until)}${replaced}` : 'whose age is unknown';
   const Text = `go back to ${copy}, ${age}, and discard all later changes`;

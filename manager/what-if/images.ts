@@ -6,7 +6,7 @@ import { registryOf } from '../../proto/images/references.ts';
 import { withoutDigest } from '../../proto/images/resolution.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
-import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import type { View } from '../model/view.ts';
 import { imageOn } from '../model/volumes/member-images.ts';
@@ -43,15 +43,15 @@ export async function imageVerdict(
     ? { refusal: failure, doubt: undefined }
     : await askAsNode(probes, Image, login);
   if (refusal && isPresent === false) {
-    const push = shellLine(['shoal', 'image', 'push', name]);
-    const update = shellLine(['shoal', 'service', 'update', '--image', name, service.Spec.Name]);
+    const push = shoalLine(['image', 'push', name]);
+    const update = shoalLine(['service', 'update', '--image', name, service.Spec.Name]);
     const Text = 'to keep the image in the cluster, run where Docker has it';
     const Reason = `the node that would run it lacks image ${name}, and can't pull it: ${refusal}`;
     const Advice = [{ Text, Command: `${push} && ${update}` }];
     if (hasLogin(login) && isAccessRefused(refusal))
       Advice.unshift({
         Text: 'if the stored login has expired, log in to the registry again and run',
-        Command: shellLine(['shoal', 'service', 'update', '--with-registry-auth', service.Spec.Name]),
+        Command: shoalLine(['service', 'update', '--with-registry-auth', service.Spec.Name]),
       });
     return { obstacle: { Cause: 'image', Reason, Advice } };
   }
@@ -82,7 +82,7 @@ function lostLayers(image: string): Obstacle {
   return {
     Cause: 'image',
     Reason: `no other manager has all layers of image ${name}`,
-    Advice: [{ Text, Command: shellLine(['shoal', 'image', 'push', name]) }],
+    Advice: [{ Text, Command: shoalLine(['image', 'push', name]) }],
   };
 }
 

@@ -17,6 +17,7 @@ import { pinOf } from '../../proto/options/placement-constraint.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { mayRunElsewhere } from '../model/pinned-tasks.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
@@ -44,7 +45,10 @@ import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/p
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
 
-const moreManagers = readOnly('add hosts until there are three managers', 'shoal swarm join-token manager');
+const moreManagers = readOnly(
+  'add hosts until there are three managers',
+  `${shoal} swarm join-token manager`,
+);
 
 export interface Scene {
   readonly before: View;
@@ -105,7 +109,7 @@ function proxyObstacle(view: View, { Spec }: Service): Obstacle | undefined {
   if (!pin || !proxy) return undefined;
   const Reason = `a proxy's services stay on the node whose Docker socket ${proxy.Spec.Name} reads`;
   const text = "replace the proxy with routes; to see them, run in the project's directory";
-  return { Cause: 'placement', Reason, Advice: [readOnly(text, 'shoal compose up --dry-run')] };
+  return { Cause: 'placement', Reason, Advice: [readOnly(text, `${shoal} compose up --dry-run`)] };
 }
 
 function policyObstacles(context: ServiceContext, slot: readonly Task[], task: Task): Obstacle[] {
@@ -163,7 +167,7 @@ function directoryObstacle(view: View, directory: Volume): Obstacle {
 /** If no other node may run the service, that must change before the volume can get a second copy. */
 function unpairedObstacle({ before, after, table }: Scene, service: Service, volume: Volume): Obstacle {
   const Reason = `volume ${volume.Spec.Name} has only one copy`;
-  const copy = `shoal volume update ${volume.Spec.Name} --copies 2`;
+  const copy = `${shoal} volume update ${volume.Spec.Name} --copies 2`;
   const fixes = placementAdvice(after, table(), service).filter(({ IsReadOnly }) => !IsReadOnly);
   if (fixes.length > 0) {
     const Advice = fixes.map(({ Text, Command }) => ({ Text, Command: `${Command} && ${copy}` }));
@@ -180,7 +184,7 @@ function unpairedObstacle({ before, after, table }: Scene, service: Service, vol
 export function copyObstacle(scene: Scene, service: Service, volume: Volume): Obstacle {
   const { before, after } = scene;
   const { Name } = volume.Spec;
-  const inspect = `shoal volume inspect --pretty ${Name}`;
+  const inspect = `${shoal} volume inspect --pretty ${Name}`;
   const [, second] = listedMirrors(before, volume);
   const lack = volume.Pair && lackOfProtection(before, volume);
   if (isBeingFilled(before, volume)) {

@@ -10,7 +10,7 @@ import {
 } from '../../proto/objects/objects.ts';
 import { parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { shoal, shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { placedSpec } from '../model/volumes/directories.ts';
@@ -25,11 +25,11 @@ interface Requirement {
 }
 
 export function updateCommand({ Spec }: Service, ...flags: string[]): string {
-  return shellLine(['shoal', 'service', 'update', ...flags, Spec.Name]);
+  return shoalLine(['service', 'update', ...flags, Spec.Name]);
 }
 
 export function whyRemedy({ Spec }: Service): Remedy {
-  return readOnly('to see why', `shoal service why ${Spec.Name}`);
+  return readOnly('to see why', `${shoal} service why ${Spec.Name}`);
 }
 
 /** With `only`, the service's volumes allow no other node. Returns nothing if that node is suitable already. */
@@ -44,7 +44,7 @@ export function placementAdvice(view: View, table: NodeTable, service: Service, 
   };
   const updateNode = ({ ID }: ClusterNode, ...flags: string[]) => {
     const { reference } = namedNodes(view.list('node')).find(({ node }) => node.ID === ID)!;
-    return shellLine(['shoal', 'node', 'update', ...flags, reference]);
+    return shoalLine(['node', 'update', ...flags, reference]);
   };
   if (nodeWithout([])) return only ? [] : [whyRemedy(service)];
   const resting = nodeWithout([], entries.map(activated));
@@ -52,7 +52,7 @@ export function placementAdvice(view: View, table: NodeTable, service: Service, 
     return [{ Text: 'to use that node', Command: updateNode(resting, '--availability', 'active') }];
   let dropped = requirementsOf(spec.TaskTemplate);
   if (!nodeWithout(dropped))
-    return only ? [] : [readOnly('add a node that can run it', 'shoal swarm join-token worker')];
+    return only ? [] : [readOnly('add a node that can run it', `${shoal} swarm join-token worker`)];
   for (const kept of dropped) {
     const fewer = dropped.filter((one) => one !== kept);
     if (nodeWithout(fewer)) dropped = fewer;

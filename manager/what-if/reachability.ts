@@ -8,6 +8,7 @@ import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { entryAddressesOf, servesRoutesLabel } from '../../proto/routes/settings.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type NamedNode, namedNodes, startRemedy } from '../model/named-nodes.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
 import { chosenRouteServers, isRouteServer, whyCannotServeRoutes } from '../model/routes/route-servers.ts';
@@ -19,8 +20,7 @@ export interface Reachability {
   readonly notes: readonly string[];
 }
 
-const noEntryAddress =
-  "clients that use the lost node's own address get no answer. Unless a load balancer checks the nodes, choose an unused address of their LAN: shoal swarm update --entry-address ADDRESS";
+const noEntryAddress = `clients that use the lost node's own address get no answer. Unless a load balancer checks the nodes, choose an unused address of their LAN: ${shoal} swarm update --entry-address ADDRESS`;
 
 /** Returns a function that tests a service. `view` is the store before the loss. */
 export async function reachabilityWithout(
@@ -62,7 +62,7 @@ async function entryWithout(
     return {
       obstacles: [],
       notes: [
-        `the nodes that could take over ${address} have not said whether they have keepalived: ask again, or run "shoal doctor"`,
+        `the nodes that could take over ${address} have not said whether they have keepalived: ask again, or run "${shoal} doctor"`,
       ],
     };
   const install = ({ name }: NamedNode): Remedy => ({
@@ -84,13 +84,13 @@ async function entryWithout(
     ? [best]
     : [
         ...obstaclesOf(excluded, address).map((Text) => ({ Text })),
-        readOnly('to add a node on its LAN', 'shoal swarm join-token worker'),
+        readOnly('to add a node on its LAN', `${shoal} swarm join-token worker`),
       ];
   return { obstacles: [{ Cause: 'entry-address', Reason, Advice }], notes: [] };
 }
 
 function routeObstacle(view: View, others: readonly NamedNode[]): Obstacle {
-  const [best = readOnly('to see what the other nodes lack', 'shoal doctor')] = serverAdvice(view, others);
+  const [best = readOnly('to see what the other nodes lack', `${shoal} doctor`)] = serverAdvice(view, others);
   return { Cause: 'routes', Reason: 'no other node serves routes', Advice: [best] };
 }
 
@@ -104,6 +104,6 @@ function serverAdvice(view: View, nodes: readonly NamedNode[]): Remedy[] {
     .filter(({ node }) => isUp(node) && !chosen.has(node.ID) && !whyCannotServeRoutes(view, node))
     .map(({ name, reference }) => ({
       Text: `to let ${name} serve too`,
-      Command: `shoal node update ${flag} ${reference}`,
+      Command: `${shoal} node update ${flag} ${reference}`,
     }));
 }

@@ -2,7 +2,9 @@
  * Converts between ShoalError and HTTP responses. Status and body are those of the Docker Engine. The code is in a
  * header, which Docker's clients ignore.
  */
+
 import { type ErrorCode, isErrorCode, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
+import { type RequestHeaders, textFor } from './client-header.ts';
 
 /** The header with the error code. A response that fails after it has begun sends a trailer of the same name. */
 export const errorCodeHeader = 'shoal-error-code';
@@ -29,12 +31,12 @@ export function asSwarmError(error: unknown): unknown {
 }
 
 /** Builds the HTTP response for `error`. An error other than a ShoalError gets the code `otherwise`. */
-export function errorResponse(error: unknown, otherwise: ErrorCode) {
+export function errorResponse(error: unknown, otherwise: ErrorCode, requestHeaders: RequestHeaders = {}) {
   const { code, message, details, httpStatus } = isShoalError(error)
     ? error
     : new ShoalError(otherwise, messageOf(error));
   const prefix = details.swarmkit ? `rpc error: code = ${details.swarmkit} desc = ` : '';
-  const body = `${JSON.stringify({ message: prefix + message })}\n`;
+  const body = `${JSON.stringify({ message: prefix + textFor(requestHeaders, message) })}\n`;
   const headers = {
     'Content-Type': 'application/json',
     'Content-Length': Buffer.byteLength(body),

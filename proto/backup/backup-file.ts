@@ -15,6 +15,7 @@ import { promisify } from 'node:util';
 import { createGzip, gunzip } from 'node:zlib';
 import { isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 import type { Random } from '../runtime/runtime.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 
 const magic = Buffer.from('SHOALBK1', 'latin1');
 const saltBytes = 16;
@@ -166,7 +167,10 @@ export function whichKey({ sealedUnder, createdAt }: BackupHead): string {
 function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; headEnd: number } {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);
   if (!bytes.subarray(0, magic.length).equals(magic)) {
-    throw new ShoalError('invalid-argument', 'this is not a backup of a Shoal cluster (shoal backup create)');
+    throw new ShoalError(
+      'invalid-argument',
+      `this is not a backup of a Shoal cluster (${shoal} backup create)`,
+    );
   }
   const start = magic.length + lengthBytes;
   const headEnd = bytes.length < start ? start : start + bytes.readUInt32BE(magic.length);

@@ -8,6 +8,7 @@ import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import { withTimeout } from '../runtime/runtime.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { findDamage, removeDamagedData, showsDamage } from './restic-checks.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
@@ -54,7 +55,7 @@ export function volumeRepository(name: string): string {
   if (/^[a-zA-Z0-9][\w.-]{0,254}$/.test(name)) return `volumes/${name}`;
   throw new ShoalError(
     'invalid-argument',
-    `${JSON.stringify(name)} is not the name of a volume: "shoal volume ls" lists the names of volumes and host directories`,
+    `${JSON.stringify(name)} is not the name of a volume: "${shoal} volume ls" lists the names of volumes and host directories`,
   );
 }
 

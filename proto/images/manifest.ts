@@ -1,5 +1,6 @@
 /** The manifest of an image that the cluster keeps. Pure. Its bytes must never change, because specs name their digest. */
 import type { Image, ImageBlob } from '../objects/image.ts';
+import { plainShoal, shoal } from '../syntax/recommended-commands.ts';
 
 export const manifestType = 'application/vnd.oci.image.manifest.v1+json';
 
@@ -26,5 +27,5 @@ export function blobsOf({ Config, Layers }: ImageContent): ImageBlob[] {
 
 /** Returns the remedy for an image whose blobs no manager has. */
 export function pushAgain(name: string): string {
-  return `run \`shoal compose up --build\` in the image's project, or \`shoal image push ${name}\` on a machine that has the image`;
+  return `run \`${shoal} compose up --build\` in the image's project, or \`${plainShoal} image push ${name}\` on a machine that has the image`;
 }

@@ -4,6 +4,7 @@ import { dataPlaneMissingLabel, encryptionMissingLabel } from '../objects/node-l
 import { type Cluster, isEncrypted, type Network } from '../objects/objects.ts';
 import { encryptsTraffic } from '../options/cluster-settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { canEncrypt, type DescribedNode, dataPlaneOf } from './data-plane.ts';
 
 /** Whether the network's own option or the cluster's setting encrypts it. */
@@ -18,7 +19,7 @@ export function whyCannotEncrypt(node: DescribedNode): string | undefined {
   if (plane.kind === 'local') return undefined;
   if (plane.kind === 'docker') return 'it is a stock Docker Engine; install Shoal on it';
   if (plane.kind === 'proxy')
-    return `it has no overlay networks (${Labels[dataPlaneMissingLabel]}); see shoal doctor`;
+    return `it has no overlay networks (${Labels[dataPlaneMissingLabel]}); see ${shoal} doctor`;
   return canEncrypt(node, plane)
     ? undefined
     : `${Labels[encryptionMissingLabel]}; install what is missing, and restart shoald`;

@@ -5,6 +5,7 @@ import { servesRoutesLabel } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { groupBy } from '../runtime/grouping.ts';
 import { contains, hostOf, lastOf, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { shortList } from '../syntax/wording.ts';
 import { dataPlaneOf } from './data-plane.ts';
 
@@ -35,7 +36,7 @@ export function lanOf({ HostNetworks = [], Status }: Node, address: string) {
 export function whyCannotHold(node: Node, address: string): string | undefined {
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'a stock Docker Engine; install Shoal';
-  if (kind !== 'vxlan') return 'no overlay networks; see shoal doctor';
+  if (kind !== 'vxlan') return `no overlay networks; see ${shoal} doctor`;
   return lanOf(node, address) ? undefined : 'no own address in a subnet that contains it';
 }
 
@@ -79,7 +80,7 @@ export function whyNoCandidate(node: Node, address: string): string {
     node.Spec.Labels[servesRoutesLabel] === 'false'
       ? `--label-rm ${servesRoutesLabel}`
       : `--label-add ${servesRoutesLabel}=true`;
-  return whyCannotHold(node, address) ?? `not chosen to serve routes; run shoal node update ${flag} NODE`;
+  return whyCannotHold(node, address) ?? `not chosen to serve routes; run ${shoal} node update ${flag} NODE`;
 }
 
 /** Says why these nodes are not candidates for `address`, with one line for each reason. */

@@ -5,6 +5,7 @@
 
 import { engineBridge, type HostNetwork } from '../objects/host-networks.ts';
 import { contains, hostOf, overlaps, parseAddress, parseSubnet, type Subnet } from '../syntax/ip-address.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 
 /** Another node that the host must reach. */
 export interface ReachedNode {
@@ -86,5 +87,5 @@ export function overlapWithHost(
 /** Returns advice on how to give a network a different subnet. */
 export function subnetRemedy(name: string, isIngress: boolean): string {
   const [users, flag] = isIngress ? ['publish ports or have routes', ' --ingress'] : ['use the network', ''];
-  return `remove the services that ${users}, then run "shoal network rm ${name}" and "shoal network create -d overlay${flag} --subnet FREE_SUBNET ${name}"`;
+  return `remove the services that ${users}, then run "${shoal} network rm ${name}" and "${shoal} network create -d overlay${flag} --subnet FREE_SUBNET ${name}"`;
 }

@@ -8,6 +8,7 @@ import { messageOf, ShoalError } from '../runtime/errors.ts';
 import { groupBy } from '../runtime/grouping.ts';
 import { isIpv6 } from '../syntax/ip-address.ts';
 import { type AddressedPort, parsePorts } from '../syntax/port-syntax.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { isIngressPort, mostPorts, portKey } from './published-ports.ts';
 
 export const portAddressesLabel = 'shoal.publish-addresses';
@@ -122,7 +123,7 @@ export function checkPortAddresses(spec: Spec): void {
   const stray = entriesOf(spec).find((entry) => !keys.has(entryKey(entry)));
   if (stray === undefined) return;
   throw invalid(
-    `the label ${portAddressesLabel} names ${addressedPortText(stray)}, which is not a port of the service: change the label together with the ports, as "shoal service update --publish-add" and "--publish-rm" do`,
+    `the label ${portAddressesLabel} names ${addressedPortText(stray)}, which is not a port of the service: change the label together with the ports, as "${shoal} service update --publish-add" and "--publish-rm" do`,
   );
 }
 

@@ -147,7 +147,3 @@ export function isPaused(service: Service): boolean {
 }
 
 export type NextImage = 'build' | 'pull';
-
-export function stoppedText({ Spec }: Service): string {
-  return `the service is stopped. To start it, run: shoal service start ${Spec.Name}`;
-}

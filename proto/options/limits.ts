@@ -5,6 +5,7 @@
  * Only new requests are checked. Code that reads stored specs must accept any size, because they may predate a limit.
  */
 import { ShoalError } from '../runtime/errors.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { highestMaxReplicas } from './cluster-settings.ts';
 
 /** `entries` are those of a list or a map, and `items` are the parts of a text between commas. */
@@ -154,7 +155,7 @@ export function boundOf({ most, name }: Limit, admin: AdminLimits | undefined): 
 }
 
 export const raiseAdvice = (name: string, size: number | 'NUMBER') =>
-  `, or run "shoal swarm update --limit ${name}=${size}"`;
+  `, or run "${shoal} swarm update --limit ${name}=${size}"`;
 
 interface Exceptions {
   readonly admin?: AdminLimits | undefined;

@@ -4,6 +4,7 @@
  */
 import type { Labels, SwarmSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 import { hasDeviceRequests, type Privileges } from './privileges.ts';
 import { optionLabel, type ServiceOptions, serviceOption } from './service-options.ts';
 
@@ -88,7 +89,7 @@ export function requireGrants(cluster: SwarmSpec | undefined, labels: Labels): v
   const all = grants.filter((grant) => allowed.includes(grant) || missing.includes(grant));
   throw new ShoalError(
     'permission-denied',
-    `this cluster does not let services have ${missing.join(', ')}: these privileges give access to the host. To allow them: shoal swarm update --allow-privileges ${all.join(',')}`,
+    `this cluster does not let services have ${missing.join(', ')}: these privileges give access to the host. To allow them: ${shoal} swarm update --allow-privileges ${all.join(',')}`,
   );
 }
 

@@ -13,6 +13,7 @@ import {
   runsShoald,
 } from '../objects/node.ts';
 import { bootIdLabel } from '../objects/node-labels.ts';
+import { shoal } from '../syntax/recommended-commands.ts';
 
 /** The label of a node that is drained for a reboot. Its value is `AVAILABILITY:BOOT_ID`, both from before the drain. */
 export const rebootLabel = 'shoal.reboot';
@@ -52,7 +53,7 @@ export function rebootRefusal(node: Node, nodes: readonly Node[], force: boolean
 }
 
 function hostReason(node: Node): string | undefined {
-  const byHand = `Run "shoal node drain --wait ${nodeName(node)}", and reboot its host yourself`;
+  const byHand = `Run "${shoal} node drain --wait ${nodeName(node)}", and reboot its host yourself`;
   if (node.Status.State !== 'ready')
     return `it is ${node.Status.State}. Start it, or name only the other nodes`;
   if (!runsShoald(node)) return `it is a Docker Engine without shoald. ${byHand}`;
@@ -65,7 +66,7 @@ function quorumReason(node: Node, nodes: readonly Node[]): string | undefined {
   if (!absent) return undefined;
   const ways = absent.map((other) =>
     other.ManagerStatus?.Reachability === 'reachable'
-      ? `Wait for the reboot of ${nodeName(other)}, or continue it with "shoal node reboot ${nodeName(other)}"`
+      ? `Wait for the reboot of ${nodeName(other)}, or continue it with "${shoal} node reboot ${nodeName(other)}"`
       : `Bring back manager ${nodeName(other)}`,
   );
   const [way = 'Promote nodes until there are three managers'] = ways;

@@ -2,9 +2,11 @@
  * The formats of a node's credentials: roles in certificates, join tokens and unlock keys. The formats are SwarmKit's, so a stock
  * Docker Engine reads them too. Error messages never quote invalid credentials, because they are secrets.
  */
+
 import type { NodeRole } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import type { Random } from '../runtime/runtime.ts';
+import { docker } from '../syntax/recommended-commands.ts';
 
 /** The gRPC metadata key in which Shoal's nodes send their version. A stock Docker Engine does not send it. */
 export const versionMetadataKey = 'shoal-version';
@@ -17,8 +19,7 @@ export function reEnrolmentStatement(certificatePem: string, requestPem: string)
 }
 
 /** Docker's message when a manager is locked; its clients search for this text. */
-export const lockedMessage =
-  'Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.';
+export const lockedMessage = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "${docker} swarm unlock" to unlock it.`;
 
 /** The common name of the cluster's certificate authority. Clients also use it as the TLS server name when they call the authority. */
 export const authorityName = 'swarm-ca';

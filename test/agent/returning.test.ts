@@ -18,6 +18,7 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { TestAuthority } from '../manager/ca/authority.ts';
+import { plain } from '../plain.ts';
 import { settle } from '../simulation/effects/clock.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
 
@@ -151,9 +152,11 @@ describe('a node whose certificate TLS rejects', () => {
     };
     assert.match(problem().Cause, /refused to renew its certificate/);
     assert.deepEqual(
-      problem()
-        .Advice.slice(0, 2)
-        .map(({ Command }) => Command),
+      plain(
+        problem()
+          .Advice.slice(0, 2)
+          .map(({ Command }) => Command),
+      ),
       ['shoal swarm update --return-within 1440h', 'systemctl restart shoald'],
     );
     await within('1440h');
@@ -172,7 +175,7 @@ describe('a node whose certificate TLS rejects', () => {
     identity.startRenewing();
     await authority.clock.run(1);
     await waitFor(() => shutOut.length > 0, 'the refusal');
-    assert.match(shutOut[0]!.message, /was removed from the cluster: .*`shoal swarm join`/);
+    assert.match(plain(shutOut[0]!.message), /was removed from the cluster: .*`shoal swarm join`/);
   });
 
   it('re-enrols when the root certificate was replaced more than once while the node was offline', async () => {

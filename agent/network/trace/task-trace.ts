@@ -5,6 +5,7 @@
  */
 import type { TraceTarget } from '../../../proto/generated/shoal/v1/TraceTarget.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import {
   bridgeName,
   type DesiredDataPlane,
@@ -96,7 +97,11 @@ export function difference({ desired, actual, options, proxied }: TraceContext):
 /** Returns a warning step when the actual state differs from the desired state. */
 export function driftWarning(context: TraceContext): Step[] {
   return difference(context).length > 0
-    ? [passingStep('the kernel differs from the desired state: "shoal network diff" shows what is missing')]
+    ? [
+        passingStep(
+          `the kernel differs from the desired state: "${shoal} network diff" shows what is missing`,
+        ),
+      ]
     : [];
 }
 

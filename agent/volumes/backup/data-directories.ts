@@ -3,6 +3,7 @@
 import { statfs } from 'node:fs/promises';
 import { isSameData } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
 import type { LocalVolumes } from '../local-volumes.ts';
@@ -42,7 +43,7 @@ export async function recordedData(
       mirrorFolder: volume.mirrorFolder,
     };
   }
-  const message = `volume ${name} is missing or was replaced: see "shoal volume inspect --pretty ${name}"`;
+  const message = `volume ${name} is missing or was replaced: see "${shoal} volume inspect --pretty ${name}"`;
   throw new ShoalError('failed-precondition', message);
 }
 

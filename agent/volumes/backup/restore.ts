@@ -5,6 +5,7 @@ import type { Restic } from '../../../proto/backup/restic.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import { isEmpty, stagingDirectory } from '../transfer/data-swap.ts';
 import { flushFileSystem } from '../transfer/programs.ts';
@@ -26,7 +27,7 @@ export async function restoreSnapshot(
     const entry = others.length === 0 ? first : dataEntry;
     const found = await lstat(join(temporary, entry)).catch(() => undefined);
     if (!found?.isDirectory() && !found?.isFile()) {
-      const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not create it: restore it with restic, and use "shoal volume import"`;
+      const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not create it: restore it with restic, and use "${shoal} volume import"`;
       throw new ShoalError('failed-precondition', message);
     }
     await context.volumes.directories?.setStagedKind(staging, found.isFile() ? 'file' : 'directory');

@@ -10,6 +10,7 @@ import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts'
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, poll, type Runtime, within } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
 import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
 import type { TaskVolume } from '../../../proto/volumes/task-volumes.ts';
@@ -164,7 +165,7 @@ export class Mirrors {
     const ofPrimary = diskObstacles[mirror.status?.Disk ?? 'unproven'] ?? 'its copies are being compared';
     const ofRole = isPrimary ? ofPrimary : 'this node does not have its primary copy';
     const reason = isStale ? 'its copy on this node has lost writes' : ofRole;
-    return `waiting for volume ${name}: ${mirror.error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
+    return `waiting for volume ${name}: ${mirror.error ?? reason}. See "${shoal} volume inspect --pretty ${name}"`;
   }
 
   /** Runs `start`, and ensures that the container gets the data of the mirrors among the volumes `names`. */

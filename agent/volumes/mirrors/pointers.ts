@@ -6,6 +6,7 @@ import type { UnreplicatedData } from '../../../proto/objects/pair.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Engine } from '../../engine/engine.ts';
 import { removeEngineVolume } from '../../engine/volume-removal.ts';
 import { dataDirectoryOf, type MirrorEntry } from './devices.ts';
@@ -170,6 +171,6 @@ function requireNoBareUser(name: string, [container]: readonly string[]): void {
   if (!container) return;
   throw new ShoalError(
     'in-use',
-    `container ${container} runs without the data of volume ${name}, and its writes are not in the volume: "shoal doctor" shows what to do`,
+    `container ${container} runs without the data of volume ${name}, and its writes are not in the volume: "${shoal} doctor" shows what to do`,
   );
 }

@@ -8,6 +8,7 @@ import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { oldCopyLabels, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext } from '../handler-types.ts';
@@ -21,7 +22,7 @@ export function directoryOf({ name, directory, hostPath, isFile, mirrorFolder }:
   if (hostPath)
     throw new ShoalError(
       'failed-precondition',
-      `the ${isFile ? 'file' : 'directory'} ${hostPath} is missing: put it back, or run "shoal volume restore ${name} --force"`,
+      `the ${isFile ? 'file' : 'directory'} ${hostPath} is missing: put it back, or run "${shoal} volume restore ${name} --force"`,
     );
   throw new ShoalError(
     'not-supported',

@@ -4,7 +4,7 @@ import { type AuditRecord, auditResults } from '../../../proto/objects/access.ts
 import type { Context } from '../../client/command-context.ts';
 import { parseCount, parseTime } from '../../flags/value-parsers.ts';
 import { parseTemplate } from '../../output/go-template.ts';
-import { oneLine, printExact, printQuoted } from '../../output/output.ts';
+import { oneLine, print, printExact } from '../../output/output.ts';
 
 type Flags = { tail: string } & Partial<
   Record<'since' | 'until' | 'user' | 'object' | 'result' | 'format', string>
@@ -31,7 +31,7 @@ export function addAudit(program: Command, context: Context): void {
         until: until && parseTime(until, '--until', nowMs),
         limit: tail === 'all' ? undefined : String(parseCount(tail, '--tail')),
       });
-      if (format === undefined) return printQuoted(records.flatMap(linesOf).map(oneLine).join('\n'));
+      if (format === undefined) return print(records.flatMap(linesOf).map(oneLine).join('\n'));
       const render = format === 'json' ? JSON.stringify : parseTemplate(format);
       printExact(records.map((record) => render(record)).join('\n'));
     });

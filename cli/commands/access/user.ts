@@ -14,6 +14,7 @@ import { dockerContext } from '../../../proto/pki/docker-context.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { withoutBrackets } from '../../../proto/syntax/host-port.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, collect, listCommand } from '../../client/command-context.ts';
 import { parseDuration } from '../../flags/value-parsers.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -121,7 +122,7 @@ async function issue(
   }
   if (!flags.endpoint && isPrivateAddress(withoutBrackets(issued.Endpoint.replace(/:\d+$/, ''))))
     printNote(
-      `Note: ${issued.Endpoint} is a private address. For a user on another network, such as a hosted CI job, delete ${output} and run "shoal user renew ${name} --endpoint PUBLIC-ADDRESS:PORT", so that the managers' certificates include that address.`,
+      `Note: ${issued.Endpoint} is a private address. For a user on another network, such as a hosted CI job, delete ${output} and run "${shoal} user renew ${name} --endpoint PUBLIC-ADDRESS:PORT", so that the managers' certificates include that address.`,
     );
   for (const warning of issued.Warnings) printNote(`Warning: ${warning}`);
 }
@@ -162,7 +163,7 @@ async function update(context: Context, name: string, flags: UpdateFlags): Promi
   const edited = (what: string, present: readonly string[], added: string[] = [], removed: string[] = []) => {
     const missing = removed.find((one) => !present.includes(one));
     if (missing !== undefined)
-      throw new UsageError(`--${what}-rm: user ${name} has no ${what} ${missing}; see "shoal user ls"`);
+      throw new UsageError(`--${what}-rm: user ${name} has no ${what} ${missing}; see "${shoal} user ls"`);
     return [...present.filter((one) => !removed.includes(one)), ...added];
   };
   const Role = flags.role ?? user.Role;
@@ -174,7 +175,7 @@ async function update(context: Context, name: string, flags: UpdateFlags): Promi
   );
   if (flags.stackRm && Stacks.length === 0) {
     throw new UsageError(
-      `--stack-rm: without any stack, user ${name} would have access to all stacks. Use "shoal user rm ${name}", or --all-stacks`,
+      `--stack-rm: without any stack, user ${name} would have access to all stacks. Use "${shoal} user rm ${name}", or --all-stacks`,
     );
   }
   const Grants = edited('grant', Role === 'deploy' ? user.Grants : [], flags.grantAdd, flags.grantRm);

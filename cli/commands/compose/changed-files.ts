@@ -2,6 +2,7 @@
 import { type DeployAnswer, deployBody } from '../../../proto/api/stacks.ts';
 import type { Config, Secret, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { originLabel } from '../../../proto/volumes/host-paths.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printWarnings } from '../service/service-edit.ts';
@@ -61,7 +62,7 @@ export async function warnOfChangedFiles(
     }
     if (names.length > 0)
       printWarnings([
-        `the mounted files of ${names.join(', ')} have changed, but the containers get them only with: shoal compose up -d ${names.join(' ')}`,
+        `the mounted files of ${names.join(', ')} have changed, but the containers get them only with: ${shoal} compose up -d ${names.join(' ')}`,
       ]);
   } catch (error) {
     // The deployed services can be started even if the project can't be read or deployed now, or not by this user.

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { withOptionsUnderDeploy } from '../../compose/option-labels.ts';
 import {
@@ -263,7 +264,7 @@ function findCompose(): readonly string[] {
   if (found) return found;
   throw new ShoalError(
     'failed-precondition',
-    "shoal compose needs Docker Compose 2 or newer on this machine to read the project. Install the package docker-compose-plugin from Docker's repository, docker-compose on Debian 13, or docker-compose-v2 on Ubuntu; see https://docs.docker.com/compose/install/",
+    `${plainShoal} compose needs Docker Compose 2 or newer on this machine to read the project. Install the package docker-compose-plugin from Docker's repository, docker-compose on Debian 13, or docker-compose-v2 on Ubuntu; see https://docs.docker.com/compose/install/`,
   );
 }
 

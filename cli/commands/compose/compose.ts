@@ -1,6 +1,7 @@
 /** shoal compose: runs a Docker Compose project as a stack. */
 
 import type { Command } from 'commander';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { recommendWith } from '../../output/output.ts';
@@ -49,8 +50,8 @@ export function addComposeCommands(program: Command, context: Context): void {
   addBuildAndPull(compose, context);
   addHints(
     compose,
-    { rollback: '"shoal stack rollback --to NUMBER PROJECT" returns to an earlier deploy' },
-    () => '"shoal stack history PROJECT" lists the numbers',
+    { rollback: `"${shoal} stack rollback --to NUMBER PROJECT" returns to an earlier deploy` },
+    () => `"${shoal} stack history PROJECT" lists the numbers`,
   );
 }
 

@@ -7,6 +7,7 @@ import { stackLabel } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { isAnonymousVolumeOf, type Project } from '../../compose/project/project.ts';
@@ -253,7 +254,7 @@ async function removeServices(
     await untilStopped(withStack);
   } else if (names.length === 0) {
     printNote(
-      `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, run \`shoal compose --profile '*' down --remove-orphans\`.`,
+      `Services that are in an inactive profile or no longer in the project keep running: ${kept.map(({ name }) => name).join(', ')}. To remove them, run \`${shoal} compose --profile '*' down --remove-orphans\`.`,
     );
   }
 }

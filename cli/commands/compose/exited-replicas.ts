@@ -2,6 +2,7 @@
 
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
@@ -76,6 +77,6 @@ export async function startExited(
   );
   for (const { name, service } of left)
     printNote(
-      `${name} was not started again. To replace all replicas, run: shoal compose up --force-recreate ${service}`,
+      `${name} was not started again. To replace all replicas, run: ${shoal} compose up --force-recreate ${service}`,
     );
 }

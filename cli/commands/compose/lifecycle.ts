@@ -7,6 +7,7 @@ import {
   serviceOption,
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { type Project, scaleOf } from '../../compose/project/project.ts';
 import { withForcedUpdate } from '../../flags/service-flags.ts';
@@ -89,7 +90,7 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
 
 function start(context: Context, selection: Selection, goal: ProjectGoal): Promise<void> {
   const { project, stack, named } = selection;
-  const nothing = `stack ${stack.name} has no such service to start: deploy it with \`shoal compose up\``;
+  const nothing = `stack ${stack.name} has no such service to start: deploy it with \`${shoal} compose up\``;
   // Compose fails only if the project has no container at all.
   if (stack.services.length === 0) throw new ShoalError('not-found', nothing);
   const needsReplica =
@@ -97,7 +98,7 @@ function start(context: Context, selection: Selection, goal: ProjectGoal): Promi
   if (needsReplica && stack.services.every(({ service }) => service.Spec.Mode.Replicated?.Replicas === 0))
     throw new ShoalError(
       'not-found',
-      `all services of stack ${stack.name} have 0 replicas, so there is no container to start: run \`shoal compose up -d\``,
+      `all services of stack ${stack.name} have 0 replicas, so there is no container to start: run \`${shoal} compose up -d\``,
     );
   if (named.length === 0) printWarnings([nothing]);
   const started = withDependencies(stack, named);
@@ -167,7 +168,7 @@ async function requireDependencies(context: Context, services: readonly ServiceS
     if (missing)
       throw new ShoalError(
         'failed-precondition',
-        `service ${name} depends on ${missing.service}, which is not deployed: run \`shoal compose up -d ${name}\``,
+        `service ${name} depends on ${missing.service}, which is not deployed: run \`${shoal} compose up -d ${name}\``,
       );
   }
 }

@@ -10,6 +10,7 @@ import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { buildsOf, imageNameOf } from '../../compose/project/builds.ts';
 import { reusableSpecs } from '../../compose/project/known-images.ts';
@@ -331,7 +332,7 @@ async function checkExternalVolumes(
     const found = await findVolume(context.client(), name);
     if (found?.ID || found?.Copies.some(({ Status }) => Status !== 'removed')) continue;
     refusals.push(
-      `volumes.${key}: no node has the external volume ${name}: copy its data with \`shoal volume import\`, or start without data with \`shoal volume assign ${name} NODE --empty\``,
+      `volumes.${key}: no node has the external volume ${name}: copy its data with \`${shoal} volume import\`, or start without data with \`${shoal} volume assign ${name} NODE --empty\``,
     );
   }
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));

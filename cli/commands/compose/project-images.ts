@@ -8,7 +8,6 @@ import {
   stackImageLabel,
 } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import type { NextImage } from '../../../proto/objects/service.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
@@ -71,16 +70,8 @@ export async function rememberImages(
     await context.client().post(`${stackPath(stack.name)}/images`, tagged.map(pinnedImageOf));
 }
 
-/** Sets the services' NextImage, or removes it. */
-export async function markImages(
-  context: Context,
-  services: readonly ServiceState[],
-  step: NextImage | undefined,
-): Promise<void> {
+export async function removeNextImages(context: Context, services: readonly ServiceState[]): Promise<void> {
   // `up -V` may have replaced the service.
   for (const { service } of services)
-    await context
-      .client()
-      .post(`/services/${service.ID}/next-image`, undefined, { step })
-      .catch(ignoring('not-found'));
+    await context.client().post(`/services/${service.ID}/next-image`).catch(ignoring('not-found'));
 }

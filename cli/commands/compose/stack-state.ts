@@ -8,6 +8,7 @@ import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/obj
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import type { Project } from '../../compose/project/project.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
@@ -75,7 +76,7 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
   if (missing !== undefined) {
     throw new ShoalError(
       'not-found',
-      `stack ${stack.name} has no service ${missing}: \`shoal compose ps --all\` lists its services`,
+      `stack ${stack.name} has no service ${missing}: \`${shoal} compose ps --all\` lists its services`,
     );
   }
   return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
@@ -177,14 +178,14 @@ export function replicaAt(state: ServiceState, index: number): Replica {
   if (replica) return replica;
   throw new ShoalError(
     'not-found',
-    `service ${state.name} has no replica ${index}: \`shoal compose ps --all\` lists its replicas`,
+    `service ${state.name} has no replica ${index}: \`${shoal} compose ps --all\` lists its replicas`,
   );
 }
 
 export function notRunning({ name, service }: ServiceState): ShoalError {
   const advice = service.IsStopped
-    ? `it is stopped. To start it, run: shoal compose start ${name}`
-    : `see \`shoal service why ${service.Spec.Name}\``;
+    ? `it is stopped. To start it, run: ${shoal} compose start ${name}`
+    : `see \`${shoal} service why ${service.Spec.Name}\``;
   return new ShoalError('conflict', `service ${name} is not running: ${advice}`);
 }
 

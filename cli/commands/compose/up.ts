@@ -5,6 +5,7 @@ import type { Safeguards } from '../../../proto/api/stacks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { safeguardsOf } from '../../compose/safeguards.ts';
 import { printNote } from '../../output/output.ts';
@@ -22,7 +23,7 @@ import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
-import { markImages } from './project-images.ts';
+import { removeNextImages } from './project-images.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 import { type ProjectGoal, type Waiting, waitUntil } from './waiting.ts';
 
@@ -114,14 +115,14 @@ export function deployOptions(command: Command): Command {
 function refuseUnsupported(command: Command): void {
   const refuse = (flags: string[], instead: string) =>
     refuseFlags(command, flags, `is not supported: ${instead}`);
-  refuse(['-w, --watch'], 'run `shoal compose up --build` after a change');
+  refuse(['-w, --watch'], `run \`${shoal} compose up --build\` after a change`);
   refuse(
     ['--abort-on-container-exit', '--abort-on-container-failure', '--exit-code-from <service>'],
-    'use --wait, which fails when a service fails, then `shoal compose down`',
+    `use --wait, which fails when a service fails, then \`${shoal} compose down\``,
   );
   refuse(
     ['--attach <service>', '--no-attach <service>', '--attach-dependencies'],
-    'use -d, then `shoal compose logs -f SERVICE`',
+    `use -d, then \`${shoal} compose logs -f SERVICE\``,
   );
   refuse(['--always-recreate-deps'], 'name the dependencies too, and use --force-recreate');
   refuse(['--no-start'], 'use --dry-run, or --scale SERVICE=0');
@@ -170,12 +171,11 @@ async function up(
   // After a failed look-up the service keeps its old image, so the next `up` must look again.
   const isDone = ({ NextImage, Spec }: Service) =>
     NextImage === 'pull' ? prepared.resolved.includes(Spec.Name) : NextImage !== undefined;
-  await markImages(
+  await removeNextImages(
     context,
     (await fetchStack(context, before.name)).services.filter(
       ({ name, service }) => selected.includes(name) && isDone(service) && flags.recreate,
     ),
-    undefined,
   );
   await startExited(context, before, selected);
   const isGuarded = safeguards.rollbackOnFailure === true && deployment !== undefined;
@@ -183,8 +183,8 @@ async function up(
   const onInterrupt = () => {
     printNote(
       isGuarded
-        ? `The managers keep watching the deploy. To see its outcome, run: shoal stack history ${before.name}`
-        : 'The services keep running. To remove them, run: shoal compose down',
+        ? `The managers keep watching the deploy. To see its outcome, run: ${shoal} stack history ${before.name}`
+        : `The services keep running. To remove them, run: ${shoal} compose down`,
     );
     process.exitCode = 130;
     interrupt.abort();

@@ -6,6 +6,7 @@ import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { platformName, platformsOfNodes, runsOn } from '../../../proto/options/platforms.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
+import { plainShoal, shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach, listCommand, removeCommand } from '../../client/command-context.ts';
 import { inspectImage, inspectPlatform, type LocalImage } from '../../client/local-docker.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -16,9 +17,8 @@ import { pushImage } from './push.ts';
 import { PushedBlobs } from './pushed-blobs.ts';
 
 const dockerVerbs: Readonly<Record<string, string>> = {
-  build: '"shoal compose up --build" builds and deploys, and "shoal image push" sends an existing image',
-  prune:
-    'the cluster removes untagged images once no service revision needs them, and "shoal image rm" removes a tag',
+  build: `"${shoal} compose up --build" builds and deploys, and "${shoal} image push" sends an existing image`,
+  prune: `the cluster removes untagged images once no service revision needs them, and "${shoal} image rm" removes a tag`,
   pull: 'nodes pull the images of their tasks',
 };
 
@@ -37,7 +37,7 @@ export function addImageCommands(program: Command, context: Context): void {
     (flags: ListOptions) => printImages(context, flags),
   );
   removeCommand(image, 'remove images from the cluster')
-    .argument('<name...>', 'NAME[:TAG], or a digest as "shoal image ls" shows it')
+    .argument('<name...>', `NAME[:TAG], or a digest as "${plainShoal} image ls" shows it`)
     .action((names: string[]) => forEach(names, (name) => remove(context, name)));
   addHints(image, dockerVerbs, (verb) => `"docker image ${verb}" is for this machine's engine`);
 }

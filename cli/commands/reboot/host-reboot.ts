@@ -13,6 +13,7 @@ import {
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
@@ -102,7 +103,7 @@ export class HostReboot {
       ...awaitedCopies(await this.#reread(replicated)),
     ];
     await this.#waitFor('its services', awaited, steadyMs).catch((error) => {
-      const state = `${name} has rebooted. "shoal doctor" shows what its services lack.`;
+      const state = `${name} has rebooted. "${shoal} doctor" shows what its services lack.`;
       throw new ShoalError('failed-precondition', `${name}: ${messageOf(error)}\n${state}`);
     });
   }
@@ -161,7 +162,7 @@ export class HostReboot {
   /** Undoes the drain unless the host may be rebooting. Returns the node's state, and what to do about it. */
   async #giveUp(): Promise<string> {
     const name = this.#name;
-    const undo = `To end the drain yourself, run "shoal node update --availability active ${name}".`;
+    const undo = `To end the drain yourself, run "${shoal} node update --availability active ${name}".`;
     if (this.#isRequested)
       return `${name} stays drained until it is back from its reboot. If it stays away, check its console and "systemctl status shoald" there. ${undo}`;
     return this.#changeSpec(({ Spec }) => specAfterReboot(Spec)).then(

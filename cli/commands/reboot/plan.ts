@@ -7,6 +7,7 @@ import type { Service, Task, TaskSpec } from '../../../proto/objects/objects.ts'
 import { compareTaskStates, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { absentManagers, bootIdOf, pendingReboot } from '../../../proto/options/reboot.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 
 type CountedService = Pick<Service, 'ID' | 'Spec' | 'JobStatus'> & { readonly ServiceStatus: ServiceStatus };
@@ -56,7 +57,7 @@ function serviceWarning(
   if (service.JobStatus) return `the reboot of ${name} waits until job ${Name} has finished there`;
   if (!Mode.Replicated) return undefined;
   if (tasksOnNode(scene, service).some(runsOnce))
-    return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "shoal service update --force ${Name}"`;
+    return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "${shoal} service update --force ${Name}"`;
   if (bound.has(service.ID)) return undefined;
   const constraints = parseConstraints(TaskTemplate.Placement?.Constraints);
   const canRunIt = (other: ListedNode) =>

@@ -6,6 +6,7 @@ import type { Cluster } from '../../../proto/objects/objects.ts';
 import { bootIdOf, rebootRefusal } from '../../../proto/options/reboot.ts';
 import { readBootId } from '../../../proto/runtime/boot-id.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, throwAll } from '../../client/command-context.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { parseDuration } from '../../flags/value-parsers.ts';
@@ -109,7 +110,7 @@ async function rebootInTurn(
     }
   } catch (error) {
     if (left.length === 0) throw error;
-    const rest = `The hosts after it were not rebooted. For those, run "shoal node reboot ${left.map(nodeName).join(' ')}".`;
+    const rest = `The hosts after it were not rebooted. For those, run "${shoal} node reboot ${left.map(nodeName).join(' ')}".`;
     throw new ShoalError('failed-precondition', `${messageOf(error)}\n${rest}`);
   } finally {
     for (const name of signals) process.off(name, interrupt);

@@ -6,6 +6,7 @@ import { optionLabel } from '../../../proto/options/service-options.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
@@ -47,11 +48,11 @@ export async function printNewRoutes(
       printNote(note);
     const ordering = orderingHosts({ Routes, Nodes });
     if (ordering)
-      printNote(`${ordering}: no certificate yet. To follow the certificate order: shoal route ls`);
+      printNote(`${ordering}: no certificate yet. To follow the certificate order: ${shoal} route ls`);
     if (!flags.quiet) for (const { URL } of Routes) printNote(URL);
     return Routes;
   } catch (error) {
-    printNote(`The state of the routes can’t be read: ${messageOf(error)}. See: shoal route ls`);
+    printNote(`The state of the routes can’t be read: ${messageOf(error)}. See: ${shoal} route ls`);
     return [];
   }
 }

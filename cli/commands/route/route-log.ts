@@ -4,6 +4,7 @@ import type { RouteList, RouteLog, RouteRequest } from '../../../proto/api/route
 import { wildcardOf } from '../../../proto/routes/route.ts';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseCount, parseTime } from '../../flags/value-parsers.ts';
 import { parseTemplate } from '../../output/go-template.ts';
@@ -48,7 +49,7 @@ export async function printRouteLog(
   if (host && first.Requests.length === 0) {
     const { Routes } = await client.get<RouteList>('/swarm/routes');
     if (!Routes.some(({ Host }) => Host === host || Host === wildcardOf(host)))
-      printNote(`No service has a route for ${host}: see "shoal route ls".`);
+      printNote(`No service has a route for ${host}: see "${shoal} route ls".`);
   }
   while (follow) {
     await delay(context.clock, pollMs);

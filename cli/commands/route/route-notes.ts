@@ -4,6 +4,7 @@ import type { ListedRoute, RouteNode } from '../../../proto/api/routes.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { oneLine } from '../../output/output.ts';
 
@@ -45,7 +46,7 @@ export function nodeNotes(nodes: readonly RouteNode[], routes: readonly ListedRo
   return [
     note(
       `no node serves routes: all have the label ${servesRoutesLabel}=false`,
-      `shoal node update --label-add ${servesRoutesLabel}=true NODE`,
+      `${shoal} node update --label-add ${servesRoutesLabel}=true NODE`,
     ),
   ];
 }

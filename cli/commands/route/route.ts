@@ -5,6 +5,7 @@ import { certificateText, type ListedRoute, type RouteList, targetText } from '.
 import { parseRouteName } from '../../../proto/routes/route.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -44,8 +45,8 @@ export function addRouteCommands(program: Command, context: Context): void {
     .argument('[host...]')
     .option('-a, --all', 'renew all certificates that the cluster has ordered')
     .action((hosts: string[], flags: { all?: boolean }) => renew(context, hosts, flags));
-  const adding = '"shoal service update --route-add HOST=PORT SERVICE" adds one';
-  const removing = '"shoal service update --route-rm HOST SERVICE" removes one';
+  const adding = `"${shoal} service update --route-add HOST=PORT SERVICE" adds one`;
+  const removing = `"${shoal} service update --route-rm HOST SERVICE" removes one`;
   addHints(route, { create: adding, add: adding, rm: removing }, () => 'routes belong to their service');
 }
 
@@ -77,7 +78,7 @@ async function renew(
   for (const host of Hosts) print(host);
   printNote(
     Hosts.length > 0
-      ? '"shoal route ls" shows when the new certificates are in use.'
+      ? `"${shoal} route ls" shows when the new certificates are in use.`
       : 'The cluster has no ordered certificates.',
   );
 }
@@ -86,7 +87,8 @@ async function retry(context: Context, text: string, flags: { detach?: boolean }
   const host = hostIn(text);
   const routes = (await readRoutes(context)).Routes.filter(({ Host }) => Host === host);
   const [route] = routes;
-  if (!route) throw new ShoalError('not-found', `no service has a route for ${host}: see "shoal route ls"`);
+  if (!route)
+    throw new ShoalError('not-found', `no service has a route for ${host}: see "${shoal} route ls"`);
   await context.client().post(`/services/${route.ServiceID}/routes/retry`, undefined, { host });
   print(host);
   if (route.Certificate.State === 'ready') printNote(`${host} has a certificate, and no order has failed`);

@@ -2,6 +2,7 @@
 import type { Progress, ProgressQuery, ServiceProgress } from '../../../proto/api/progress.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { Screen } from '../../output/service-progress.ts';
@@ -15,7 +16,7 @@ export async function waitForConvergence(context: Context, id: string, flags: Wa
   const end = await showProgress(context, { services: [id], goal: 'converged' }, flags);
   if (!end)
     return printNote(
-      `Operation continuing in background.\nUse \`shoal service ps ${id}\` to check progress.`,
+      `Operation continuing in background.\nUse \`${shoal} service ps ${id}\` to check progress.`,
     );
   const [service] = end.Services;
   if (!service) throw new ShoalError('not-found', `service ${id} not found`);
@@ -25,8 +26,8 @@ export async function waitForConvergence(context: Context, id: string, flags: Wa
 function noteIdle(name: string, idle: NonNullable<ServiceProgress['Idle']>): void {
   printNote(
     idle === 'stopped'
-      ? `${name}: the service is stopped. To start it, run: shoal service start ${name}`
-      : `The job runs on its schedule: see \`shoal service runs ${name}\`.`,
+      ? `${name}: the service is stopped. To start it, run: ${shoal} service start ${name}`
+      : `The job runs on its schedule: see \`${shoal} service runs ${name}\`.`,
   );
 }
 

@@ -8,6 +8,7 @@ import { compareTaskStates, hasRunningContainer, isActive } from '../../../proto
 import { joinConnection } from '../../../proto/rpc/port-forwarding.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { PortTunnel } from '../../client/port-tunnel.ts';
@@ -33,7 +34,7 @@ async function forward(context: Context, name: string, ports: string): Promise<v
   const server = createServer({ allowHalfOpen: true, noDelay: true });
   const forwarder = new Forwarder(context.client(), context.clock, name, port);
   server.on('connection', (socket) => void forwarder.serve(socket));
-  await listen(server, localPort, `shoal service forward ${name} 0:${port}`);
+  await listen(server, localPort, `${shoal} service forward ${name} 0:${port}`);
   try {
     const { taskName } = (await forwarder.findTunnel()).target;
     const address = `${loopback}:${(server.address() as AddressInfo).port}`;
@@ -133,7 +134,7 @@ class Forwarder {
     if (tunnel?.isOpen && tasks.some((task) => task.ID === tunnel.target.taskId)) return tunnel;
     const [task] = tasks;
     if (!task) {
-      const advice = `see "shoal service why ${Spec.Name}"`;
+      const advice = `see "${shoal} service why ${Spec.Name}"`;
       throw new ShoalError('conflict', `service ${Spec.Name} has no running task: ${advice}`);
     }
     // The previous tunnel keeps its connections until its task has ended.

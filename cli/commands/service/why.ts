@@ -5,6 +5,7 @@ import type { Problem } from '../../../proto/api/problems.ts';
 import type { ListedRoute } from '../../../proto/api/routes.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { findingOf, findingText, remedies } from '../../diagnosis/finding.ts';
 import { parseCount } from '../../flags/value-parsers.ts';
@@ -16,7 +17,6 @@ import {
   printExact,
   printList,
   printNote,
-  printQuoted,
 } from '../../output/output.ts';
 import { routeColumns } from '../route/route.ts';
 import { certificateNotes } from '../route/route-notes.ts';
@@ -107,7 +107,7 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
 function withoutWhy(problem: Problem, service: string): Problem {
   return {
     ...problem,
-    Advice: problem.Advice.filter(({ Command }) => Command !== `shoal service why ${service}`),
+    Advice: problem.Advice.filter(({ Command }) => Command !== `${shoal} service why ${service}`),
   };
 }
 
@@ -117,7 +117,7 @@ async function printLastLines(context: Context, taskId: string): Promise<void> {
   process.stdout.write('\n');
   if (!Array.isArray(lines)) print(`The log of ${task} can’t be read: ${lines}`);
   else if (lines.length === 0) print(`The log of ${task} is empty.`);
-  else printQuoted([`The last log lines of ${task}:`, ...lines.map(oneLine)].join('\n    '));
+  else print([`The last log lines of ${task}:`, ...lines.map(oneLine)].join('\n    '));
 }
 
 type WhyFlags = Pick<ListOptions, 'format'> & { readonly tail: number };

@@ -4,6 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { collect } from '../../client/command-context.ts';
 import { readEnvFile, readTextFile } from '../../client/text-files.ts';
 import { unreadVariables, withDotEnv } from '../../compose/project/dot-env.ts';
@@ -78,7 +79,7 @@ function warnOfDotEnv(
   const names = unreadVariables(dotEnv, composeTexts, shell);
   if (names.length === 0) return;
   printNote(
-    `${path} is not read, so its values of ${names.join(', ')} are not used: add --env-file ${path}, or use \`shoal compose up\``,
+    `${path} is not read, so its values of ${names.join(', ')} are not used: add --env-file ${path}, or use \`${shoal} compose up\``,
   );
 }
 

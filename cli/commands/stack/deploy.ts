@@ -11,6 +11,7 @@ import {
 } from '../../../proto/api/stacks.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
@@ -129,7 +130,7 @@ export async function printPlan(
   compiled: CompiledStack,
   flags: PlanFlags,
   howToApply: ((flag: string) => string) | null = (flag) =>
-    `run shoal stack deploy ${flag} with the same arguments`,
+    `run ${shoal} stack deploy ${flag} with the same arguments`,
 ): Promise<void> {
   const plan = await fetchPlan(context, name, compiled, flags);
   if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
@@ -194,7 +195,7 @@ export async function waitForStack(
   if (flags.detach) return;
   const end = await showProgress(context, { stack, deployment, goal: 'healthy' }, flags);
   if (!end)
-    printNote(`Operation continuing in background.\nUse \`shoal stack ps ${stack}\` to check progress.`);
+    printNote(`Operation continuing in background.\nUse \`${shoal} stack ps ${stack}\` to check progress.`);
   else if (end.State === 'failed') throw failedWait(end);
 }
 

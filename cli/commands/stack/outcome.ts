@@ -9,7 +9,7 @@ import { readOnly } from '../../../proto/problems/remedies.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
-import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { afterElection, waitError, waitFor } from '../progress/wait.ts';
@@ -68,7 +68,7 @@ export async function awaitOutcome(
     if (State === 'waiting' && timeoutMs && clock.monotonicMs() - startMs >= timeoutMs)
       throw new ShoalError(
         'unavailable',
-        `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "shoal stack history ${stack}"`,
+        `deployment ${number} has no outcome after ${timeoutMs / 1000} s, and the managers keep watching it: see "${shoal} stack history ${stack}"`,
       );
   };
   const history = await historyAfterElection(context, stack);
@@ -99,7 +99,7 @@ export async function awaitOutcome(
   const restores = restoreLines(await historyAfterElection(context, stack));
   const { Outcome: second } = rollback;
   const advice =
-    second.State === 'failed' ? [readOnly('to see why', `shoal service why ${second.Service}`)] : [];
+    second.State === 'failed' ? [readOnly('to see why', `${shoal} service why ${second.Service}`)] : [];
   throw waitError([failure, rollbackText(stack, rollback), ...restores].join('\n'), advice);
 }
 
@@ -141,7 +141,7 @@ function restoreLinesOf({ Number: number, Backups = [] }: HistoryEntry): string[
     const directories = others
       .filter(({ Volume }) => isDirectoryName(Volume))
       .flatMap(({ Volume }) => ['--with', Volume]);
-    return `  ${shellLine(['shoal', 'volume', 'restore', '--force', ...directories, volume!.Volume, volume!.Snapshot])}`;
+    return `  ${shoalLine(['volume', 'restore', '--force', ...directories, volume!.Volume, volume!.Snapshot])}`;
   };
   const groups = groupBy(Backups, ({ At }) => At);
   const since = [...groups.keys()].sort()[0]!.replace(/\.\d+/, '');
@@ -167,9 +167,9 @@ async function undoCommands(context: Context, stack: string): Promise<string[]> 
   const [newest, ...earlier] = await fetchHistory(context, stack);
   if (!newest || newest.Outcome?.State === 'good') return [];
   const target = earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
-  if (target) return [`shoal stack rollback --skip-jobs --to ${target.Number} ${stack}`];
+  if (target) return [`${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack}`];
   const services = await context.client().get<Service[]>('/services', { filters: servicesFilter(stack) });
   const wasUpdated = ({ PreviousSpec, UpdateStatus }: Service) =>
     PreviousSpec && Date.parse(UpdateStatus?.StartedAt ?? '') >= Date.parse(newest.At);
-  return services.filter(wasUpdated).map(({ Spec }) => `shoal service rollback ${Spec.Name}`);
+  return services.filter(wasUpdated).map(({ Spec }) => `${shoal} service rollback ${Spec.Name}`);
 }

@@ -4,6 +4,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { addHistory } from '../service/history.ts';
@@ -51,7 +52,7 @@ async function rollBack(context: Context, name: string, flags: RollbackFlags): P
   await waitForStack(context, name, hasChanged ? number : undefined, flags).catch(async (cause) => {
     const { Outcome } = (await fetchHistory(context, name))[0]!;
     if (!isShoalError(cause) || Outcome?.State !== 'failed' || !Outcome.IsJob) throw cause;
-    const advice = `To go back without running jobs, run: shoal stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;
+    const advice = `To go back without running jobs, run: ${shoal} stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;
     throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
   });
 }

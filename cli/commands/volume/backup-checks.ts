@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { print, printNote } from '../../output/output.ts';
 
 export interface CheckFlags {
@@ -46,7 +47,7 @@ export function reportCheck(
   if (isNew && Check.Error) fault = `${subject} could not be checked: ${Check.Error}`;
   else if (isRequested && !isNew) fault = `${subject} was not checked: try again`;
   else if (Check?.Damage) {
-    const remedy = flags.repair ? 'See "shoal doctor"' : `Repair it with "${command} --repair"`;
+    const remedy = flags.repair ? `See "${shoal} doctor"` : `Repair it with "${command} --repair"`;
     fault = `${subject} is damaged, so restores can fail: ${Check.Damage.Message}. ${remedy}`;
   }
   if (fault && isRequested) throw new ShoalError('failed-precondition', fault);

@@ -1,6 +1,7 @@
 /** Builds the section of `shoal volume ls` for unused data, with a removal command for each item. Pure. */
 import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { projectOf } from '../../compose/project/other-volumes.ts';
 import { quoted } from '../../compose/project-mounts/survey.ts';
 import { type Column, renderList } from '../../output/output.ts';
@@ -36,7 +37,7 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
       ...one,
       what: `not mounted by stack ${one.Stack}`,
       // For a host directory, `volume rm` removes only the cluster's record, so the user must delete the files.
-      removal: `shoal volume rm ${one.Name}${one.Path ? ` # and delete ${one.Path} there` : ''}`,
+      removal: `${shoal} volume rm ${one.Name}${one.Path ? ` # and delete ${one.Path} there` : ''}`,
     })),
     ...copies
       .filter(({ Status }) => Status !== 'in-use')
@@ -64,9 +65,9 @@ function removalOf({
   Status,
 }: OtherCopy): string {
   if (IsNodeDown) return `(node ${Node} is down)`;
-  if (IsRejoined) return `(keep it; to use it: shoal volume assign ${Name} ${NodeID})`;
+  if (IsRejoined) return `(keep it; to use it: ${shoal} volume assign ${Name} ${NodeID})`;
   if (IsLastResort) return '(keep it: the current data is not available)';
-  if (!Path) return `shoal volume rm --node ${Node} ${Name}`;
+  if (!Path) return `${shoal} volume rm --node ${Node} ${Name}`;
   // If the nodes share this path, the apparent copy is really the current data.
   return Status === 'old'
     ? `rm -rf ${quoted(Path)} # on node ${Node}`

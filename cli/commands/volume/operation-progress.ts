@@ -2,6 +2,7 @@
 import type { VolumeOutcome } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import type { ProgressLine } from '../../output/progress-line.ts';
 import { afterElection } from '../progress/wait.ts';
@@ -26,7 +27,7 @@ export async function waitForOutcome(
     if (Operation?.ID !== id)
       throw new ShoalError(
         'conflict',
-        `the operation has ended, but its outcome is no longer stored: see "shoal volume inspect --pretty ${name}"`,
+        `the operation has ended, but its outcome is no longer stored: see "${shoal} volume inspect --pretty ${name}"`,
       );
     if (Operation.Progress) line.show(Operation.Progress);
     return undefined;

@@ -2,6 +2,7 @@
 import type { Progress, ProgressQuery, ServiceProgress } from '../../../proto/api/progress.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
@@ -95,5 +96,5 @@ function sentenceOf({ Name, State, Reason }: ServiceProgress): string {
 }
 
 function whyRemedy({ Name }: ServiceProgress) {
-  return readOnly('to see why', `shoal service why ${Name}`);
+  return readOnly('to see why', `${shoal} service why ${Name}`);
 }

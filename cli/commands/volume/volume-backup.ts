@@ -11,6 +11,7 @@ import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import {
@@ -110,7 +111,7 @@ export async function backUpVolume(
     const pause = PausedMs ? `; its tasks were paused for ${(PausedMs / 1000).toFixed(1)} s` : '';
     say(`Volume ${saved} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
     if (Warning) printNote(`old snapshots of ${saved} were not removed: ${Warning}`);
-    reportCheck(Backup, flags, `volume ${saved}`, `shoal volume backup ${saved}`);
+    reportCheck(Backup, flags, `volume ${saved}`, `${shoal} volume backup ${saved}`);
   }
   return {
     Volumes,

@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { AssignRequest, AssignResponse, RemoveResponse } from '../../../proto/api/volumes.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach, removeCommand } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
@@ -26,7 +27,7 @@ export function addAssign(volume: Command, context: Context): void {
       print(`Volume ${Name} is ${IsChanged ? 'now' : 'already'} on node ${Node}.`);
       for (const copy of GivenUp) {
         printNote(
-          `The copy on node ${copy.Node} (${contentText(copy, context.clock.now())}) stays there and is not used. To use it instead: shoal volume assign ${Name} ${copy.Node}`,
+          `The copy on node ${copy.Node} (${contentText(copy, context.clock.now())}) stays there and is not used. To use it instead: ${shoal} volume assign ${Name} ${copy.Node}`,
         );
       }
       for (const warning of Warnings) printNote(`Warning: ${warning}`);

@@ -10,6 +10,7 @@ import {
   userName,
 } from '../../../proto/api/volumes.ts';
 import { remedyLine } from '../../../proto/problems/remedies.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
@@ -40,7 +41,7 @@ export function addList(volume: Command, context: Context): void {
     for (const { Name, Problem } of volumes)
       if (Problem)
         printNote(
-          `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
+          `Warning: volume ${Name}: ${Problem.Message}. See \`${shoal} volume inspect --pretty ${Name}\``,
         );
     volumes.forEach(warnOfDamage);
     // Keep standard output to a single table, because programs parse it.
@@ -99,7 +100,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
   const Schedule = volume.Backup?.Schedule;
   // Omit the remedy that suggests this same command. The remedies include it because `doctor` shows them too.
   const remedies = (Problem?.Advice ?? [])
-    .filter(({ Command }) => Command !== `shoal volume inspect --pretty ${Name}`)
+    .filter(({ Command }) => Command !== `${shoal} volume inspect --pretty ${Name}`)
     .map((one) => remedyLine(one, nowMs));
   const fields = {
     Name,

@@ -5,6 +5,7 @@ import type { MovePlan } from '../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { MoveRequest, StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
@@ -95,7 +96,7 @@ async function follow(
   const line = progressLine(context, flags);
   const leave = (): void => {
     line.clear();
-    printNote(`The move continues in the background. To cancel it: shoal volume cancel ${name}`);
+    printNote(`The move continues in the background. To cancel it: ${shoal} volume cancel ${name}`);
     process.kill(process.pid, 'SIGINT');
   };
   process.once('SIGINT', leave);

@@ -13,6 +13,7 @@ import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
@@ -74,7 +75,7 @@ export async function warnOfWaitingServices(
   const others = pinned.filter(({ ID }) => !users.some(({ ServiceID }) => ServiceID === ID));
   if (others.length > 0)
     printNote(
-      `Warning: a constraint on node.id ties ${others.map(({ Spec }) => Spec.Name).join(', ')} to this node, and no other node takes over. If \`compose up\` added it for a proxy, \`shoal compose up -d\` in the project's directory chooses another node, or says how to.`,
+      `Warning: a constraint on node.id ties ${others.map(({ Spec }) => Spec.Name).join(', ')} to this node, and no other node takes over. If \`compose up\` added it for a proxy, \`${shoal} compose up -d\` in the project's directory chooses another node, or says how to.`,
     );
   for (const user of users) {
     const { Node } = user.volumes[0]!;
@@ -111,12 +112,12 @@ async function waysToLeave(
     const named = others.map((other) => ` --with ${other}`).join('');
     const target = plan?.Targets.find(({ ID }) => ID === plan.NodeID)?.Name ?? 'NODE';
     const isPinned = Users.some(({ ServiceID }) => pinned.some(({ ID }) => ID === ServiceID));
-    if (!plan?.Stays) ways.add(isPinned ? leavingPinnedNode : `shoal node drain ${Node} --move-volumes`);
+    if (!plan?.Stays) ways.add(isPinned ? leavingPinnedNode : `${shoal} node drain ${Node} --move-volumes`);
     else if (plan.Stays.HasFile)
       ways.add(
         `back up ${first} once its tasks have stopped, and restore it with --node (docs/directories.md)`,
       );
-    else if (first) ways.add(`shoal volume move ${first} ${target}${named}`);
+    else if (first) ways.add(`${shoal} volume move ${first} ${target}${named}`);
   }
   return ways;
 }
@@ -151,8 +152,8 @@ export async function noteVolumesLeft(client: ApiClient, nodeId: string): Promis
   printNote(
     [
       `Warning: these volumes stay recorded on node ${volumes[0]!.Node}, and tasks that use them can't start: ${volumes.map(describe).join(', ')}`,
-      'Join that machine to the cluster again. If it is lost or stolen, "shoal doctor" shows the ways to continue,',
-      'and "shoal volume rm --force NAME" forgets a volume that no service mounts.',
+      `Join that machine to the cluster again. If it is lost or stolen, "${shoal} doctor" shows the ways to continue,`,
+      `and "${shoal} volume rm --force NAME" forgets a volume that no service mounts.`,
     ].join('\n'),
   );
 }

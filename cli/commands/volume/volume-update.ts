@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import { type InspectedVolume, mirrorText, mirrorWarnings } from '../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
@@ -56,7 +57,7 @@ function warningsOf(volume: InspectedVolume): string[] {
   const { Name, Unprotected } = volume;
   return [
     ...(Unprotected
-      ? [`volume ${Name} is not protected: ${Unprotected}. "shoal doctor" shows what to do`]
+      ? [`volume ${Name} is not protected: ${Unprotected}. "${shoal} doctor" shows what to do`]
       : []),
     ...mirrorWarnings(volume).map((warning) => `volume ${Name}: ${warning}`),
   ];
@@ -75,7 +76,7 @@ async function waitForSecondCopy(context: Context, name: string, flags: WaitFlag
     if (second?.Error || clock.monotonicMs() - movedMs > patienceMs)
       throw new ShoalError(
         'failed-precondition',
-        `volume ${name} has only one copy so far (${second ? Text : (Unprotected ?? Text)}). The cluster keeps trying, and "shoal doctor" shows what to do`,
+        `volume ${name} has only one copy so far (${second ? Text : (Unprotected ?? Text)}). The cluster keeps trying, and "${shoal} doctor" shows what to do`,
       );
     line.show({ Text });
     return false;

@@ -1,6 +1,7 @@
 /** shoal volume: manages the cluster's volumes. In: command lines. Out: requests to /swarm/volumes. */
 
 import type { Command } from 'commander';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { addHints } from '../docker-command-hints.ts';
 import { addExport, addImport } from './volume-archive.ts';
@@ -12,10 +13,8 @@ import { addUpdate } from './volume-update.ts';
 
 /** Docker's volume subcommands that Shoal lacks, and what to use instead. */
 const dockerVerbs: Readonly<Record<string, string>> = {
-  create:
-    'a volume is created when the first task that mounts it starts. "shoal volume assign NAME NODE --empty" chooses its node in advance',
-  prune:
-    '"shoal volume rm $(shoal volume ls -q --filter dangling=true)" removes the volumes that no service mounts',
+  create: `a volume is created when the first task that mounts it starts. "${shoal} volume assign NAME NODE --empty" chooses its node in advance`,
+  prune: `"${shoal} volume rm $(${shoal} volume ls -q --filter dangling=true)" removes the volumes that no service mounts`,
 };
 
 /** Shell completion recognizes the arguments named `volume` and `node`. */

@@ -1,5 +1,7 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
+
 import { directoryName, isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { chooseNode, findHolders, hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import { runsAnywhere } from '../project/project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
@@ -92,7 +94,7 @@ function requireRecordedNode(
   const bring =
     State === 'ready' ? `volume move ${Name} ${node}` : `volume restore ${Name} --node ${node} --force`;
   refuse(
-    `had its data on node ${Node}, but is needed on ${hostNames(hosts)}. If you have copied it there, confirm that with \`shoal volume assign ${Name} ${node}\`. Otherwise transfer the data with \`shoal ${bring}\``,
+    `had its data on node ${Node}, but is needed on ${hostNames(hosts)}. If you have copied it there, confirm that with \`${shoal} volume assign ${Name} ${node}\`. Otherwise transfer the data with \`${shoal} ${bring}\``,
   );
 }
 
@@ -167,7 +169,7 @@ function requireNoOtherData(search: Search, host: Host | undefined): void {
   if (isDeployed) return;
   if (hasData(survey.local.get(source.path)))
     refuse(
-      `holds data on this machine, but not on any node. Mount a volume instead and fill it with \`shoal volume import NAME ${quoted(source.path)}\`, or copy the data to the same path on ${node}, ${empty}`,
+      `holds data on this machine, but not on any node. Mount a volume instead and fill it with \`${shoal} volume import NAME ${quoted(source.path)}\`, or copy the data to the same path on ${node}, ${empty}`,
     );
   if (!isWritten) return;
   const former = deployedMounts(survey, source.uses).find(

@@ -2,6 +2,8 @@
  * Chooses owners for a Mac's files. Docker Desktop shows a mounted file as owned by the container's user. On the disk, it belongs to 501:20,
  * which means nothing on a node.
  */
+
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Source } from './sources.ts';
 import { quoted, type Survey, serviceOf } from './survey.ts';
 
@@ -19,5 +21,5 @@ export function macOwner(survey: Survey, source: Source): string | undefined {
 }
 
 export function ownerAdvice(volume: string, path: string, first = ''): string {
-  return `If a service that doesn’t run as root can’t write there, replace the data with \`${first}shoal volume import --force --owner UID:GID ${volume} ${quoted(path)}\``;
+  return `If a service that doesn’t run as root can’t write there, replace the data with \`${first}${shoal} volume import --force --owner UID:GID ${volume} ${quoted(path)}\``;
 }

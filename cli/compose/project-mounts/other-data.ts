@@ -1,5 +1,6 @@
 /** Detects two conflicts over a project's data. The data may exist under another name after a rename, or another project may use the same volume name. */
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { copyCommand, isOfRelativePath, type KnownVolume } from '../project/other-volumes.ts';
 import { isAnonymousVolumeOf, isNamedAfter, runsAnywhere } from '../project/project.ts';
 import { localVolumesOf, nameFor, type Source } from './sources.ts';
@@ -68,7 +69,7 @@ export function requireNotRenamed(survey: Survey, source: Source): void {
   if (others.length === 0) return;
   const allowed = allowedHosts(survey, servicesOf(source.uses)).filter(({ report }) => !report.Problem);
   const host = allowed.find(({ name }) => name === others[0]!.node) ?? allowed[0];
-  const empty = `shoal volume assign ${nameFor(survey.stackName, source.relative)} ${host?.name ?? 'NODE'} --empty`;
+  const empty = `${shoal} volume assign ${nameFor(survey.stackName, source.relative)} ${host?.name ?? 'NODE'} --empty`;
   refuse(
     `would start empty, but this path or the project’s directory seems to have been renamed: ${others.map((one) => waysTo(survey, source, one)).join('. Also, ')}. To start without data, run \`${empty}\``,
   );

@@ -3,6 +3,7 @@
 import { runsShoald } from '../../../proto/objects/node.ts';
 import { cdiName, missingDevice, type Privileges } from '../../../proto/options/privileges.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { describeUnaskedHosts, hostNames } from '../../../proto/volumes/path-holders.ts';
 import {
   anonymousVolumePrefix,
@@ -95,7 +96,7 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
   );
   if (silent.length > 0)
     refuse(
-      `may exist on a node: ${describeUnaskedHosts(silent)}. Try again when all nodes can be queried, name the node that has it with \`shoal volume assign ${name} NODE\`, or add --empty to that command to start without data`,
+      `may exist on a node: ${describeUnaskedHosts(silent)}. Try again when all nodes can be queried, name the node that has it with \`${shoal} volume assign ${name} NODE\`, or add --empty to that command to start without data`,
     );
 }
 
@@ -116,7 +117,7 @@ export function requireNoAnonymousData(survey: Survey, key: string): void {
     if (mount && recordOf(survey, name)) continue;
     const copy = `ssh ${host.name} ${quoted(`docker cp ${container}:${quoted(`${target}/.`)} -`)}`;
     refuse(
-      `${target} holds data in an anonymous volume that docker compose has left on node ${host.name}. Stop container ${container} there, ${mount ? '' : `add ${target} to the service’s volumes, `}and run \`${copy} | shoal volume import --node ${host.name} ${name} -\`. To start without that data, remove the container`,
+      `${target} holds data in an anonymous volume that docker compose has left on node ${host.name}. Stop container ${container} there, ${mount ? '' : `add ${target} to the service’s volumes, `}and run \`${copy} | ${shoal} volume import --node ${host.name} ${name} -\`. To start without that data, remove the container`,
     );
   }
 }
@@ -143,7 +144,7 @@ export function volumeTie(survey: Survey, name: string, all: readonly Use[]): Ti
   const kept = copies.find(({ id }) => writers.some((key) => id === deployedNode(survey, key)));
   if (copies.length > 1 && !kept && all.length === uses.length)
     refuse(
-      `exists on ${hostNames(copies)}. Compare them with \`shoal volume inspect --pretty ${name}\`, and choose one with \`shoal volume assign ${name} NODE\``,
+      `exists on ${hostNames(copies)}. Compare them with \`${shoal} volume inspect --pretty ${name}\`, and choose one with \`${shoal} volume assign ${name} NODE\``,
     );
   // The scheduler records a volume's node only for a service with one replica, but under Compose all replicas share the volume.
   // A one-off container starts after its dependencies, which by then have chosen their nodes.
@@ -212,7 +213,7 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
     directoriesOf(survey, what).some(({ NodeID }) => NodeID === host.id),
   );
   const stale = isRecorded ? [] : slots.filter(({ NodeID }) => NodeID !== host.id);
-  const commands = stale.map(({ Name }) => `shoal volume assign ${Name} ${host.name}`);
+  const commands = stale.map(({ Name }) => `${shoal} volume assign ${Name} ${host.name}`);
   if (stale.length > 0)
     refuse(
       `has to run on node ${host.name}, but had its data on node ${stale[0]!.Node}. To use the data on ${host.name} instead, run \`${commands.join(' && ')}\``,
@@ -252,7 +253,7 @@ function apart(survey: Survey, { ties }: Group): string {
   const places = ties.map(({ what, nodeIds }) =>
     nodeIds ? `${what} (on ${nodeIds.map(nameOf).join(', ')})` : what,
   );
-  return `no node both meets the placement constraints and has ${places.join(' and ')}. Change the constraints, or put all the data on one node; for volumes, use \`shoal volume move\` or \`shoal volume assign\``;
+  return `no node both meets the placement constraints and has ${places.join(' and ')}. Change the constraints, or put all the data on one node; for volumes, use \`${shoal} volume move\` or \`${shoal} volume assign\``;
 }
 
 /** Compose's containers must be stopped first, because two database servers on the same files corrupt them. */

@@ -6,6 +6,7 @@
 import { isDockerSocket } from '../../../proto/options/docker-socket.ts';
 import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
 import { hostNames } from '../../../proto/volumes/path-holders.ts';
@@ -144,7 +145,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     );
     if (left.length > 0)
       notes.push(
-        `${shortList(left, 3)}: must run on that node too. Run \`shoal compose up -d ${left.join(' ')}\``,
+        `${shortList(left, 3)}: must run on that node too. Run \`${shoal} compose up -d ${left.join(' ')}\``,
       );
     return pin ?? [];
   });
@@ -202,7 +203,7 @@ function requireFewFiles(decided: readonly Decided[]): void {
   const bytes = files.reduce((sum, file) => sum + (file.isDirectory ? 0 : file.bytes), 0);
   if (bytes > maxSentBytes)
     refuse(
-      `total ${Math.ceil(bytes / 1024)} KiB, but a deploy can send only ${maxSentBytes / 1024} KiB. Put the largest files into an image, or into a volume with \`shoal volume import\``,
+      `total ${Math.ceil(bytes / 1024)} KiB, but a deploy can send only ${maxSentBytes / 1024} KiB. Put the largest files into an image, or into a volume with \`${shoal} volume import\``,
     );
 }
 

@@ -1,5 +1,6 @@
 /** Decides what replaces a relative bind mount: files sent with the deploy, a volume, or a path on a node. */
 
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
 import { describeUnaskedHosts, hasData, isSameFile } from '../../../proto/volumes/path-holders.ts';
 import { hashOf, runsAnywhere, serviceName } from '../project/project.ts';
@@ -92,7 +93,7 @@ function sentFiles(survey: Survey, source: Source): Decision | undefined {
     serviceOf(survey, service).volumes?.some(({ type }) => type === 'volume'),
   );
   const lacksNode = hasVolumes && !nodeOfOtherData(survey, source);
-  const hint = lacksNode ? '. NODE is the node of the other volumes, which `shoal volume ls` shows' : '';
+  const hint = lacksNode ? `. NODE is the node of the other volumes, which \`${shoal} volume ls\` shows` : '';
   const command = importCommand(survey, source, { path: source.path, state }, lacksNode ? 'NODE' : undefined);
   return {
     ...decision,
@@ -167,7 +168,7 @@ function unusedData(survey: Survey, source: Source, name: string): string {
   if (!record || !asFiles(survey, source)) return unused;
   const deployed = servicesOf(source.uses).flatMap((key) => deployedSpec(survey, key)?.Name ?? []);
   const users = [...new Set([...deployed, ...record.Users.map(({ Service }) => Service)])];
-  const removal = `${users.length > 0 ? `shoal service rm ${users.join(' ')} && ` : ''}shoal volume rm ${name}`;
+  const removal = `${users.length > 0 ? `${shoal} service rm ${users.join(' ')} && ` : ''}${shoal} volume rm ${name}`;
   return `${unused}. To send the files along with each deploy instead, remove the volume and its data with \`${removal}\`, and deploy again`;
 }
 
@@ -401,12 +402,12 @@ function importCommand(
   const [holder] = record ? [] : hostsWithVolume(survey, name);
   const missing = host ? [] : missingBelow(survey, path);
   const first = [
-    ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
+    ...(holder ? [`${shoal} volume assign ${name} ${holder.name}`] : []),
     ...(missing.length > 0 ? [`mkdir -p ${missing.map(quoted).join(' ')}`] : []),
   ];
   const node = nodeOfOtherData(survey, source) ?? placeholder;
   const nodeFlag = node ? `--node ${node} ` : '';
-  const command = `shoal volume import ${holder || record ? '--force ' : nodeFlag}${name}`;
+  const command = `${shoal} volume import ${holder || record ? '--force ' : nodeFlag}${name}`;
   // Until its import, a writable file belongs to the container's user.
   const owner = (isFile ? numericUser : macOwner)(survey, source);
   if (!isFile && !host)
@@ -426,14 +427,14 @@ function requireRecordedData(survey: Survey, source: Source, found: readonly Pla
   if (!record || found.some(({ host }) => host.id === record.NodeID)) return;
   const { Name, Path, Node } = record;
   const host = survey.hosts.find(({ id }) => id === record.NodeID);
-  const others = `\`shoal volume inspect --pretty ${Name}\` shows the ways to continue, with the age of each backup and copy`;
+  const others = `\`${shoal} volume inspect --pretty ${Name}\` shows the ways to continue, with the age of each backup and copy`;
   if (host?.report.Problem)
     refuse(
       `is stored in ${Path} on node ${Node}, which ${host.report.Problem}. Try again when the node can be queried. If the node is lost, ${others}`,
     );
   const [state, node] = host ? ['and is missing there', Node] : ['which has left the cluster', 'NODE'];
   refuse(
-    `was stored in ${Path} on node ${Node}, ${state}. Bring the data back, restore a backup with \`shoal volume restore ${Name} --node ${node} --force\`, or start without data with \`shoal volume assign ${Name} ${node} --empty\`. ${others}`,
+    `was stored in ${Path} on node ${Node}, ${state}. Bring the data back, restore a backup with \`${shoal} volume restore ${Name} --node ${node} --force\`, or start without data with \`${shoal} volume assign ${Name} ${node} --empty\`. ${others}`,
   );
 }
 
@@ -442,7 +443,7 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const { name, inPlace } = volumeNames(survey, source);
   const deployed = deployedMounts(survey, source.uses);
   if (deployed.some(({ Type, Source }) => Source === name || Type === 'tmpfs')) return;
-  const ways = `import its data with \`shoal volume import ${name} PATH\`, or start without data with \`shoal volume assign ${name} NODE --empty\``;
+  const ways = `import its data with \`${shoal} volume import ${name} PATH\`, or start without data with \`${shoal} volume assign ${name} NODE --empty\``;
   const silent = [...new Set(places.filter(({ state }) => !state).map(({ host }) => host))];
   if (silent.length > 0)
     refuse(
@@ -451,7 +452,7 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const [earlier] = earlierPlaces(survey, source);
   if (earlier)
     refuse(
-      `was stored in ${earlier.path} on node ${earlier.host.name}, and is missing there. Put the data back, or start without data with \`shoal volume assign ${name} ${earlier.host.name} --empty\``,
+      `was stored in ${earlier.path} on node ${earlier.host.name}, and is missing there. Put the data back, or start without data with \`${shoal} volume assign ${name} ${earlier.host.name} --empty\``,
     );
   const isLost =
     deployed.some(({ Source }) => Source?.startsWith(inPlace)) ||

@@ -8,6 +8,7 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
 import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
@@ -303,7 +304,7 @@ function restartAdvice(survey: Survey, source: Source): string {
     return isFile && wasWritable !== use.isWritable && isDeployedAsFiles(survey, { ...source, uses: [use] });
   });
   if (outdated.length === 0) return '';
-  return `. This applies to new containers: \`shoal compose restart ${servicesOf(outdated).join(' ')}\` replaces the running ones`;
+  return `. This applies to new containers: \`${shoal} compose restart ${servicesOf(outdated).join(' ')}\` replaces the running ones`;
 }
 
 /** Returns the mounted paths below `path` that the client lacks. A task can mount a part of a volume only if that part exists. */

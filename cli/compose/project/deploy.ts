@@ -4,6 +4,7 @@ import {
   formatDependencies,
   optionLabel,
 } from '../../../proto/options/service-options.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import {
   type ProjectService,
   projectServiceLabel,
@@ -67,7 +68,7 @@ function modeOf(
   if (before && before !== mode) {
     translation.refuse(
       ['services', name],
-      `its mode can't change from ${before} to ${mode}: run \`shoal compose down ${name}\` first`,
+      `its mode can't change from ${before} to ${mode}: run \`${shoal} compose down ${name}\` first`,
     );
   }
   return mode;

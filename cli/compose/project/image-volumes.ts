@@ -5,6 +5,7 @@
 import { fullImageName } from '../../../proto/images/references.ts';
 import { imageOf, isPinnedFrom, withoutDigest } from '../../../proto/images/resolution.ts';
 import { type Mount, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { ImageAnswer } from '../../../proto/volumes/image-volumes.ts';
 import {
   cleanPath,
@@ -107,11 +108,11 @@ function unmountedData(
   );
   if (left.length === 0) return [];
   return [
-    `${name}: it would start without its data in ${left.join(', ')}, because the volumes that ${withoutDigest(imageToRun(change))} declares are not known (${problem}). Try again, list the path under the service's volumes, or remove the data with \`shoal volume rm\``,
+    `${name}: it would start without its data in ${left.join(', ')}, because the volumes that ${withoutDigest(imageToRun(change))} declares are not known (${problem}). Try again, list the path under the service's volumes, or remove the data with \`${shoal} volume rm\``,
   ];
 }
 
 /** A new mount would replace the running container, and the data in its unnamed volume would be lost at once. */
 function unnamedData(name: string, path: string, volume: string): string {
-  return `${name}: its image declares ${path} as a volume, but the running containers have no named volume there, so their replacements would start without that data. To keep the data, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${volume} -\`. Afterwards, or if you don't need the data, run \`shoal compose up -d --force-recreate ${name}\``;
+  return `${name}: its image declares ${path} as a volume, but the running containers have no named volume there, so their replacements would start without that data. To keep the data, stop writing to it, and run \`${shoal} compose exec -T ${name} tar -C ${path} -cf - . | ${shoal} volume import ${volume} -\`. Afterwards, or if you don't need the data, run \`${shoal} compose up -d --force-recreate ${name}\``;
 }

@@ -8,6 +8,7 @@ import type { Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { isAnonymousVolumeOf, isNamedAfter, projectServiceLabel } from './project.ts';
 
 /** A volume that has data, whether or not the cluster has a record of it. */
@@ -76,8 +77,8 @@ export function copyCommand(
   to: string,
   flags: string,
 ): string {
-  const record = isRecorded ? '' : `shoal volume assign ${name} ${node} && `;
-  return `${record}shoal volume export ${isMounted ? '--stop ' : ''}${name} - | shoal volume import ${flags} ${to} -`;
+  const record = isRecorded ? '' : `${shoal} volume assign ${name} ${node} && `;
+  return `${record}${shoal} volume export ${isMounted ? '--stop ' : ''}${name} - | ${shoal} volume import ${flags} ${to} -`;
 }
 
 /** A volume that does not exist yet, with a note that lists its possible predecessors, the most likely first. */
@@ -146,7 +147,7 @@ function whereabouts(stackName: string, other: KnownVolume, name: string): strin
   const isOwn = other.stack === stackName;
   const ways = [
     ...(isDirectoryName(other.name) ? [] : [`run \`${copyCommand(other, name, '--force')}\``]),
-    ...(isOwn ? [] : [`run \`shoal compose down\` and deploy with -p ${other.stack}`]),
+    ...(isOwn ? [] : [`run \`${shoal} compose down\` and deploy with -p ${other.stack}`]),
   ];
   const whose = isOwn ? 'and the project no longer mounts it' : `and belongs to project ${other.stack}`;
   return `Volume ${other.name} on node ${other.node} has data, ${whose}. If that is this service's data, ${ways.join(', or ') || 'mount its directory again'}`;

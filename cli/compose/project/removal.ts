@@ -3,6 +3,7 @@
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { isOfRelativePath } from './other-volumes.ts';
 import {
   isAnonymousVolumeOf,
@@ -70,7 +71,7 @@ export function volumesToRemove(
       isNamedAfter(Stack, Name);
     if (isOwn && isForeign)
       notes.push(
-        `Volume ${Name} is kept, because it was created for project ${Stack}. To remove it, run: shoal volume rm ${Name}`,
+        `Volume ${Name} is kept, because it was created for project ${Stack}. To remove it, run: ${shoal} volume rm ${Name}`,
       );
     else if (isOwn && !isUsed) volumes.push(volume);
     else if (isOwn) notes.push(`Volume ${Name} is kept, because another service mounts it.`);
@@ -78,7 +79,7 @@ export function volumesToRemove(
       notes.push(
         volume.Path
           ? `The directory ${volume.Path} is kept, because Compose would also keep it.`
-          : `Volume ${Name} is kept, because ${isOfRelativePath(Name) ? 'it replaces a bind-mounted directory, which Compose would also keep' : 'the project does not declare it'}. To remove it, run: shoal volume rm ${Name}`,
+          : `Volume ${Name} is kept, because ${isOfRelativePath(Name) ? 'it replaces a bind-mounted directory, which Compose would also keep' : 'the project does not declare it'}. To remove it, run: ${shoal} volume rm ${Name}`,
       );
   }
   return { volumes, notes };

@@ -1,6 +1,7 @@
 /** Translates a project's service to a stack file's service, and adds the settings that stack files can't express to its spec. */
 import type { ContainerSpec, Mount, ServiceSpec, TaskSpec } from '../../../proto/objects/objects.ts';
 import { cdiName } from '../../../proto/options/privileges.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { present } from '../scope.ts';
 import { builderOf, imageNameOf } from './builds.ts';
 import { translateDeploy } from './deploy.ts';
@@ -126,7 +127,7 @@ function checkImage(
   } else if ((policy === 'never' || policy === 'build') && !isBuilt()) {
     translation.refuse(
       [...path, 'pull_policy'],
-      `nodes always try to pull an image that the project doesn't build: run \`shoal image push ${image}\`, and remove this key`,
+      `nodes always try to pull an image that the project doesn't build: run \`${shoal} image push ${image}\`, and remove this key`,
     );
   }
 }

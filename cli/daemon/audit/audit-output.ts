@@ -1,10 +1,12 @@
 /** Writes records of the audit log to a file or to syslog, one line of JSON each (--audit-log). */
+
 import { spawn, spawnSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import type { Writable } from 'node:stream';
 import type { AuditRecord } from '../../../proto/objects/access.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
+import { withPlainCommands } from '../../../proto/syntax/recommended-commands.ts';
 import { UsageError } from '../../usage-error.ts';
 import { maxMessageBytes, maxQueuedBytes, remoteSyslog, type SyslogServer } from './remote-syslog.ts';
 
@@ -37,7 +39,7 @@ export function openAuditOutput(text: string, clock: Clock, log: Log): (record: 
     throw new UsageError(`--audit-log ${text} can't be used: ${messageOf(error)}`);
   }
   return (record) => {
-    const line = JSON.stringify(record);
+    const line = withPlainCommands(JSON.stringify(record));
     try {
       write(line);
     } catch (error) {

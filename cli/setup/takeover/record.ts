@@ -3,6 +3,7 @@ import type { NetworkResource, SwarmInfo } from '../../../proto/api/docker.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Labels, NodeAvailability } from '../../../proto/objects/objects.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type ClusterFacts, type HostFacts, isMember } from '../facts.ts';
 import type { Layout } from './layout.ts';
@@ -210,7 +211,7 @@ export function undoFaults(
   return [
     unnamed.length > 0 && `the Swarm also had ${shortList(unnamed)}: name all its hosts`,
     added.size > 0 &&
-      `the Swarm did not have ${shortList([...added])}: name only its hosts, and remove newer nodes with "shoal node drain" and "shoal node rm"`,
+      `the Swarm did not have ${shortList([...added])}: name only its hosts, and remove newer nodes with "${shoal} node drain" and "${shoal} node rm"`,
     !cluster &&
       !hasEntered(record, 'undoing') &&
       hosts.some(isMember) &&

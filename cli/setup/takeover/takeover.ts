@@ -7,6 +7,7 @@ import type { ListedNode } from '../../../proto/api/docker.ts';
 import { defaultSocket } from '../../../proto/engine/socket-paths.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { plainShoal, shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { print } from '../../output/output.ts';
 import type { HostFacts } from '../facts.ts';
@@ -213,7 +214,7 @@ function offeringUndo<T>(work: Promise<T>): Promise<T> {
 /** Services and standalone containers may need each other, so a container that fails gets a second start when the services run. */
 async function awaitStart({ fleet }: Run, hosts: Survey['hosts'], record: TakeoverRecord): Promise<void> {
   const manager = hosts.find((host) => isManager(host) || host.engineSwarm.ControlAvailable)!.name;
-  const hint = '"shoal service why NAME" on a manager says why';
+  const hint = `"${plainShoal} service why NAME" on a manager says why`;
   const unstarted = hasEntered(record, 'containers-started') ? {} : record.containers;
   const moves = new ContainerMoves(fleet, hosts, unstarted);
   await moves.start('stopped');
@@ -240,7 +241,7 @@ async function conclude(run: Run, hosts: Survey['hosts'], record: TakeoverRecord
     print(
       [
         'From now on:',
-        `  Deploy with "shoal stack deploy", or with "docker --context ${context.name} stack deploy".`,
+        `  Deploy with "${shoal} stack deploy", or with "docker --context ${context.name} stack deploy".`,
         ...(managers.every(({ has }) => has.includes('host-relay'))
           ? ['  On the managers, and with DOCKER_HOST=ssh://MANAGER, "docker" reaches the cluster as before.']
           : [

@@ -3,6 +3,7 @@ import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { leadsToRoots } from '../../../proto/pki/certificate.ts';
 import { roleOfUnit } from '../../../proto/pki/credentials.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import { createRoot } from '../../ca/root.ts';
 import { issueServerCertificate, userUnit } from '../../ca/user-certificates.ts';
 import { listUsers } from '../../model/access/users.ts';
@@ -86,7 +87,7 @@ export class ApiTls {
       return { kind: 'trusted', address, name: `certificate ${name}` };
     }
     if (unit !== userUnit && this.#material?.ca) return undefined;
-    const remedy = 'An admin of the cluster can create one: shoal user create NAME';
+    const remedy = `An admin of the cluster can create one: ${plainShoal} user create NAME`;
     if (!certificate)
       throw new ShoalError('unauthenticated', `this API needs the client certificate of a user. ${remedy}`);
     const { store } = await unrestrictedCluster(this.#host);

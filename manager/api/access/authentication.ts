@@ -3,6 +3,7 @@
  * So removing a user needs no revocation list, and the key of a replaced root can't be used to forge users.
  */
 import type { User } from '../../../proto/objects/access.ts';
+import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import { findUser } from '../../model/access/users.ts';
 import type { View } from '../../model/view.ts';
 
@@ -18,5 +19,5 @@ export function authenticate(
   }
   const { ExpiresAt } = user.Certificate;
   if (now <= Date.parse(ExpiresAt)) return user;
-  return `the certificate of user ${name} expired at ${ExpiresAt}. An admin can issue a new one: shoal user renew ${name}`;
+  return `the certificate of user ${name} expired at ${ExpiresAt}. An admin can issue a new one: ${plainShoal} user renew ${name}`;
 }

@@ -9,6 +9,7 @@ import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../..
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { dismissal } from '../../model/access/dismissed-managers.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
@@ -188,7 +189,7 @@ export function replacement(view: View, node: ClusterNode, replaced: ClusterNode
   if (successor) {
     const successorName = nodeName(successor);
     refuse(
-      `${successorName} is already replacing it; wait until that node can vote, or cancel the replacement with \`shoal node demote ${successorName}\``,
+      `${successorName} is already replacing it; wait until that node can vote, or cancel the replacement with \`${shoal} node demote ${successorName}\``,
     );
   }
   if (!hasVote(replaced)) refuse(`${other} has no vote yet; demote it and promote ${name}`);
@@ -209,7 +210,7 @@ export function removal(view: View, node: ClusterNode, force: boolean, now: numb
   if (node.Spec.Role === 'manager' && node.ManagerStatus) {
     throw swarmError(
       'failed-precondition',
-      `node ${node.ID} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal: run "shoal node demote ${node.ID}", or wait until the manager that replaces it has caught up`,
+      `node ${node.ID} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal: run "${shoal} node demote ${node.ID}", or wait until the manager that replaces it has caught up`,
     );
   }
   if (!force && node.Status.State === 'ready') {

@@ -13,6 +13,7 @@ import { formatUnlockKey, lockedMessage, parseUnlockKey } from '../../../proto/p
 import { entryAddressesOf, withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
+import { docker, plainShoal, shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
@@ -45,8 +46,7 @@ import {
 import { isZero } from '../validation/fields.ts';
 import { checkPool, largestSubnet } from '../validation/network-validation.ts';
 
-const alreadyInSwarm =
-  'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';
+const alreadyInSwarm = `This node is already part of a swarm. Use "${docker} swarm leave" to leave this swarm and join another one.`;
 const notInSwarm = 'This node is not part of a swarm';
 const minimumHeartbeatNs = 10e6;
 const minimumCertificateExpiryNs = 3600e9;
@@ -82,7 +82,7 @@ export function addSwarmHandlers(router: Router, host: ApiHost): void {
     if (body.JoinToken === '') {
       throw new ShoalError(
         'invalid-argument',
-        'invalid join token: a token is needed to join; "docker swarm join-token" prints it on a manager',
+        `invalid join token: a token is needed to join; "${shoal} swarm join-token" prints it on a manager`,
       );
     }
     const Warnings = await host.join(body);
@@ -170,7 +170,7 @@ function leaveWarning(reachable: number, all: number): string {
   // Whether the reachable managers would no longer be a majority after this manager has left.
   const losesQuorum = reachable - 2 <= all - reachable;
   const loss = `Removing this node leaves ${remaining} managers out of ${all}. Without a Raft quorum your swarm will be inaccessible. `;
-  return `${losesQuorum ? loss : ''}Demote this node first, with \`docker node demote\` on another manager, and it can leave as a worker. Use \`--force\` to suppress this message.`;
+  return `${losesQuorum ? loss : ''}Demote this node first, with \`${plainShoal} node demote\` on another manager, and it can leave as a worker. Use \`--force\` to suppress this message.`;
 }
 
 async function updateSwarm(host: ApiHost, request: Request): Promise<void> {

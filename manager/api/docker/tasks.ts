@@ -6,6 +6,7 @@ import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { docker } from '../../../proto/syntax/recommended-commands.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -52,7 +53,7 @@ async function requestRestart(cluster: ManagedCluster, id: string): Promise<void
   if (task.JobIteration || !isTerminal(task.Status.State)) {
     throw new ShoalError(
       'failed-precondition',
-      `task ${task.ID} ${task.JobIteration ? 'belongs to a job' : 'has not ended'}: use "docker service update --force" to replace the service's tasks`,
+      `task ${task.ID} ${task.JobIteration ? 'belongs to a job' : 'has not ended'}: use "${docker} service update --force" to replace the service's tasks`,
     );
   }
   const Private = { ...task.Private, IsRestartRequested: true as const };

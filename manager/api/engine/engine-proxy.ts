@@ -128,7 +128,7 @@ function forwardedHeaders(raw: readonly string[], dropped: readonly string[] = [
 
 export function refuseRequest(request: IncomingMessage, response: ServerResponse, error: unknown): void {
   if (response.headersSent || response.destroyed) return;
-  const { status, headers, body } = errorResponse(error, 'unavailable');
+  const { status, headers, body } = errorResponse(error, 'unavailable', request.headers);
   // Close the connection, because the unread rest of the body would be parsed as the next request.
   if (!request.complete) response.shouldKeepAlive = false;
   response.writeHead(status, headers).end(body);

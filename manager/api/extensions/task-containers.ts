@@ -5,6 +5,7 @@ import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { ApiHost } from '../api-host.ts';
 import { proxyRequest } from '../engine/engine-proxy.ts';
 import { lookupTask } from '../http/lookup.ts';
@@ -62,7 +63,7 @@ async function markUnlessFailed(
       markKilled(host, request, id, false).catch((error: unknown) =>
         host.log.warn(
           { task: id, error: messageOf(error) },
-          'a task that was not killed is not restarted when it ends; run "shoal compose restart"',
+          `a task that was not killed is not restarted when it ends; run "${shoal} compose restart"`,
         ),
       );
     });

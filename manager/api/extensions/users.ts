@@ -8,6 +8,7 @@ import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { type Caller, grantForms, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
 import { isGrant } from '../../model/access/grants.ts';
 import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
@@ -74,7 +75,7 @@ export function addUserHandlers(router: Router, host: ApiHost, tcp: TcpService):
       if (findUser(view, 'name', Name)) {
         throw new ShoalError(
           'already-exists',
-          `user ${Name} already exists. For a new certificate: shoal user renew ${Name}`,
+          `user ${Name} already exists. For a new certificate: ${shoal} user renew ${Name}`,
         );
       }
       if (view.count('user') >= maxUsers) {

@@ -6,6 +6,7 @@ import { dockerHub, paddedRegistryAuth, registryOf } from '../../../proto/images
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { HostProbes } from '../../model/what-if-question.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
@@ -25,7 +26,7 @@ export function addWhatIfHandlers(router: Router, host: ApiHost, engine: EngineC
     const nodeIds = names.map((name) => lookupNode(cluster, name).ID);
     const stack = query(request, 'stack');
     if (stack && store.find('service', 'stack', stack).length === 0)
-      throw new ShoalError('not-found', `stack ${stack} not found: "shoal stack ls" lists the stacks`);
+      throw new ShoalError('not-found', `stack ${stack} not found: "${shoal} stack ls" lists the stacks`);
     const isShown = ({ ID, Spec }: Service) =>
       store.get('service', ID) !== undefined && (!stack || Spec.Labels[stackLabel] === stack);
     const left = new AbortController();

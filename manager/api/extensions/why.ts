@@ -5,10 +5,10 @@ import { isImpairment, objectText, type Problem } from '../../../proto/api/probl
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { stoppedText } from '../../../proto/objects/service.ts';
 import { isLive, isStopping } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
 import { unmetDependencies } from '../../model/services/dependencies.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
@@ -35,7 +35,7 @@ export function addWhyHandlers(router: Router, host: ApiHost): void {
       ID: service.ID,
       Name: service.Spec.Name,
       Reasons: service.IsStopped
-        ? [stoppedText(service)]
+        ? [`the service is stopped. To start it, run: ${shoal} service start ${service.Spec.Name}`]
         : [...serviceReasons(store, service, host.clock.now()), ...impairedNodes(store, service, listed)],
       Problems: listed.filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
@@ -81,7 +81,7 @@ function wayOut(view: View, service: Service): string {
   if (service.UpdateStatus?.State !== 'paused') return '';
   const undo = service.PreviousSpec && undoCommand(view, service);
   const back = undo ? `, or go back with \`${undo}\`` : '';
-  return `. Correct the service with \`shoal service update\`${back}`;
+  return `. Correct the service with \`${shoal} service update\`${back}`;
 }
 
 /** Describes managers whose clocks differ so much that certificates are rejected and schedules and delays are visibly wrong. */

@@ -1,5 +1,7 @@
 /** Finds objects by what users type: a full id, then a full name, then an id prefix. The order and the messages match Docker. */
+
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { docker } from '../../../proto/syntax/recommended-commands.ts';
 import type { IdOf, Kind, ObjectOf } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import type { ManagedCluster } from '../api-host.ts';
@@ -40,7 +42,7 @@ export function lookupTask(view: View, input: string): ObjectOf['task'] {
     if (view.find('service', 'name', input).length > 0)
       throw new ShoalError(
         'not-found',
-        `task ${input} not found: ${input} is a service, and "docker service ps ${input}" lists its tasks`,
+        `task ${input} not found: ${input} is a service, and "${docker} service ps ${input}" lists its tasks`,
       );
   }
   return lookup(view, 'task', input);

@@ -13,14 +13,14 @@ import { raisedLimitsOf } from '../../../proto/options/raised-limits.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { maximumMinor } from '../../../proto/runtime/version.ts';
+import { docker } from '../../../proto/syntax/recommended-commands.ts';
 import { hasStack, outsideOfStacks } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import { nodeNameById } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { parseJson } from './json.ts';
 
-const notManager =
-  'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.';
+const notManager = `This node is not a swarm manager. Use "${docker} swarm init" or "${docker} swarm join" to connect this node to swarm and try again.`;
 const notManagerPending =
   'This node is not a swarm manager. Manager is being prepared or has trouble connecting to the cluster.';
 const notManagerWorker =

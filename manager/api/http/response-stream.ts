@@ -3,9 +3,11 @@
  * a signal that tells the handler to release its resources. A client may disconnect at any time, even while its request still waits for the leader, so
  * handlers must not listen for `close` themselves.
  */
+
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { textFor } from '../../../proto/api/client-header.ts';
 
 /** Serializing this many objects takes a few milliseconds. */
 const batchSize = 250;
@@ -17,7 +19,7 @@ export interface ResponseStream {
   onEnd(release: () => void): void;
   /** Sends the headers. An error that is thrown before this call becomes an ordinary error response. */
   begin(contentType: string): void;
-  /** Resolves when the client is ready for more. Throws when `signal` has aborted, which ends the caller's loop. */
+  /** A string is JSON; users' output is sent as bytes. Resolves when the client is ready for more. Throws when `signal` has aborted, which ends the caller's loop. */
   send(piece: string | Uint8Array): Promise<void>;
 }
 
@@ -56,7 +58,8 @@ export async function streamResponse(
       begin: (contentType) => response.setHeader('Content-Type', contentType).flushHeaders(),
       async send(piece) {
         signal.throwIfAborted();
-        if (!response.write(piece)) await once(response, 'drain', { signal });
+        const sent = typeof piece === 'string' ? textFor(response.req.headers, piece) : piece;
+        if (!response.write(sent)) await once(response, 'drain', { signal });
       },
     });
     response.end();
@@ -74,7 +77,7 @@ export async function streamList<T>(
   toJson = (item: T) => JSON.stringify(item),
 ): Promise<void> {
   if (items.length <= batchSize) {
-    const text = `[${items.map(toJson).join(',')}]\n`;
+    const text = textFor(response.req.headers, `[${items.map(toJson).join(',')}]\n`);
     response.setHeader('Content-Type', 'application/json');
     response.setHeader('Content-Length', Buffer.byteLength(text)).end(text);
     return;

@@ -3,6 +3,7 @@ import type { Caller } from '../../../proto/objects/access.ts';
 import { runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { HostPathsRequest, HostReport } from '../../../proto/volumes/host-paths.ts';
 import type { ManagedCluster } from '../api-host.ts';
 
@@ -24,7 +25,7 @@ export async function reportOf(
   if (!runsShoald(node)) return without('is a stock engine');
   if (!mayQueryPaths(caller))
     return without(
-      `can be queried only by users with a grant (shoal user update ${caller.Name} --grant-add bind-mounts)`,
+      `can be queried only by users with a grant (${plainShoal} user update ${caller.Name} --grant-add bind-mounts)`,
     );
   return volumeHosts
     .request(node.ID, 'paths', asked, { timeoutMs })

@@ -4,6 +4,7 @@ import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { capital } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
@@ -82,7 +83,7 @@ function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
     return {
       Service: Spec.Name,
       Message: `it starts on the existing volume ${name} on node ${nodeName(node)}, which may be left over from a removed volume or an earlier cluster`,
-      Remedy: `if it has started on the wrong data, remove the service, run "shoal volume rm ${name}", and deploy it again`,
+      Remedy: `if it has started on the wrong data, remove the service, run "${shoal} volume rm ${name}", and deploy it again`,
     };
   });
 }

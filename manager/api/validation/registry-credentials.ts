@@ -8,6 +8,7 @@ import { loginExpiry } from '../../../proto/images/logins.ts';
 import { registryOf } from '../../../proto/images/references.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { withPullOptions } from '../../model/services/service-changes.ts';
 import { query } from '../http/request.ts';
 
@@ -47,7 +48,7 @@ export function expiringLoginWarnings(specs: readonly ServiceSpec[]): string[] {
     const { Image } = spec.TaskTemplate.ContainerSpec;
     const expiry = loginExpiry(storedCredentials(spec));
     if (!expiry || isClusterImage(Image)) return [];
-    return `the login for ${registryOf(Image)} expires ${expiry}. After that, a task with a private image can't move to a node that lacks the image. Deploy with a lasting token that can only pull, or keep the image in the cluster with "shoal image push"`;
+    return `the login for ${registryOf(Image)} expires ${expiry}. After that, a task with a private image can't move to a node that lacks the image. Deploy with a lasting token that can only pull, or keep the image in the cluster with "${shoal} image push"`;
   });
   return [...new Set(warnings)];
 }

@@ -14,6 +14,7 @@ import {
   type Task,
 } from '../../../proto/objects/objects.ts';
 import { hostAccessOfNetwork, type Need } from '../../../proto/options/host-access.ts';
+import { plainShoal, shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../change.ts';
 import { imagesFor, revisionsWith } from '../images/image-use.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
@@ -83,7 +84,7 @@ export function missingGrant(
   if (missing.length === 0) return undefined;
   const flags = [...new Set(missing.map(([grant]) => `--grant-add ${grant}`))].join(' ');
   const reasons = missing.map(([, because]) => because).join(' and ');
-  return `${what} ${reasons}; user ${Name} has no grant for that. An admin can allow it: shoal user update ${Name} ${flags}`;
+  return `${what} ${reasons}; user ${Name} has no grant for that. An admin can allow it: ${plainShoal} user update ${Name} ${flags}`;
 }
 
 function refusalOfChange(
@@ -181,7 +182,7 @@ function refusalOfImage(view: View, caller: Caller, spec: ServiceSpec): string |
   if (!image || images.some((one) => hasStack(caller, stackOf(view, 'image', one)))) return undefined;
   if (revisionsWith(view, image).some((one) => hasStack(caller, stackOf(view, 'revision', one))))
     return undefined;
-  return `image ${image.Spec.Name} is not in a stack of user ${caller.Name}: push it with \`shoal image push --stack ${caller.Stacks[0]}\``;
+  return `image ${image.Spec.Name} is not in a stack of user ${caller.Name}: push it with \`${shoal} image push --stack ${caller.Stacks[0]}\``;
 }
 
 /** `{}` in base64, which the docker CLI sends when it has no credentials. */

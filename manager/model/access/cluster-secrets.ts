@@ -6,6 +6,7 @@ import { type Labels, type Service, type ServiceSpec, stackLabel } from '../../.
 import { backupSettingLabels } from '../../../proto/options/backup-options.ts';
 import { dnsHookOf } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../change.ts';
 import { dnsHookStack, isDnsHookJob, isUsedByDnsHook } from '../dns-hook.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
@@ -98,7 +99,7 @@ function checkMounts(view: View, { ID, Spec }: Service, created: ReadonlyMap<str
   const kept = new Set(secretIdsOf(present));
   const mounted = present && mountedClusterSecret(view, present);
   const remedy = mounted
-    ? `first run "shoal service update --secret-rm ${withoutNumber(mounted)} ${Spec.Name}"`
+    ? `first run "${shoal} service update --secret-rm ${withoutNumber(mounted)} ${Spec.Name}"`
     : 'create another secret';
   for (const id of secretIdsOf(Spec).filter((id) => !kept.has(id))) {
     const name = withoutNumber(view.get('secret', id)?.Spec.Name ?? created.get(id) ?? '');

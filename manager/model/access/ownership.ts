@@ -2,6 +2,7 @@
 
 import type { Caller } from '../../../proto/objects/access.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
@@ -74,7 +75,7 @@ export function outsideOfStacks(
   const own = nounWithNames('stack', Stacks);
   const flag = grant ? `--grant-add ${grant}` : stack && `--stack-add ${stack}`;
   const remedy = flag
-    ? `An admin can allow it: shoal user update ${Name} ${flag}`
+    ? `An admin can allow it: ${plainShoal} user update ${Name} ${flag}`
     : `Objects belong to a stack by a label: create yours with --label ${stackLabel}=${Stacks[0]}`;
   return `user ${Name} has no access to ${what}${where}, only to ${own}. ${remedy}`;
 }

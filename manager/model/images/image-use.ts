@@ -11,6 +11,7 @@ import { pushAgain } from '../../../proto/images/manifest.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { stackByLabel } from '../kinds/kind.ts';
@@ -81,7 +82,7 @@ export function requireStoredImage(view: View, spec: ServiceSpec): void {
   throw new ShoalError(
     'invalid-argument',
     !image.includes('@') && taggedImages(view, name).length > 0
-      ? `image ${image} needs its digest: deploy with image resolution turned on, or write the reference that \`shoal image ls --format '{{.Reference}}'\` prints`
+      ? `image ${image} needs its digest: deploy with image resolution turned on, or write the reference that \`${shoal} image ls --format '{{.Reference}}'\` prints`
       : `image ${image} is not among the images that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
   );
 }

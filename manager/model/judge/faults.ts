@@ -11,6 +11,7 @@ import { hasRunningContainer, isActive } from '../../../proto/objects/task-state
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import { endedByItself, failuresWith, lostSince, runsPeriodically } from '../services/failures.ts';
 import { runs, type SlotState } from '../services/slot-states.ts';
@@ -74,12 +75,12 @@ function logsRemedy({ Spec: { Name, Labels } }: Service): Remedy {
   const inProject = Labels[projectServiceLabel];
   return readOnly(
     'to see its logs',
-    inProject ? `shoal compose logs ${inProject}` : `shoal service logs ${Name}`,
+    inProject ? `${shoal} compose logs ${inProject}` : `${shoal} service logs ${Name}`,
   );
 }
 
 function stopped({ Spec }: Service): Fault {
-  const advice = [{ Text: 'to start it', Command: `shoal service start ${Spec.Name}` }];
+  const advice = [{ Text: 'to start it', Command: `${shoal} service start ${Spec.Name}` }];
   return { reason: 'the service is stopped', advice };
 }
 
@@ -158,7 +159,7 @@ function staysDown(scene: Scene): Fault | undefined {
   return {
     reason: `${count} exited and will not be restarted because of the restart policy${cause ? `: ${cause}` : ''}`,
     task: missing.find(({ task }) => endedByItself(task!) && (task!.Private.EndedAt ?? 0) >= sinceMs)?.task,
-    advice: cause ? [] : [readOnly('to see its tasks', `shoal service ps ${service.Spec.Name}`)],
+    advice: cause ? [] : [readOnly('to see its tasks', `${shoal} service ps ${service.Spec.Name}`)],
   };
 }
 

@@ -3,6 +3,7 @@
 import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
 import { agreedAcmeSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
 
@@ -24,7 +25,7 @@ export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
   if (!agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {})) {
     throw new ShoalError(
       'failed-precondition',
-      "no certificate is ordered until you accept the certificate authority's terms: shoal swarm update --acme-agree",
+      `no certificate is ordered until you accept the certificate authority's terms: ${shoal} swarm update --acme-agree`,
     );
   }
   const ordered = view
@@ -34,7 +35,7 @@ export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
   if (other !== undefined) {
     throw new ShoalError(
       'not-found',
-      `the cluster has no ordered certificate for ${other}: see "shoal route ls"`,
+      `the cluster has no ordered certificate for ${other}: see "${shoal} route ls"`,
     );
   }
   const fields = { IsRenewalRequested: true, Failure: undefined } as const;

@@ -14,6 +14,7 @@ import {
   wildcardOf,
 } from '../../../proto/routes/route.ts';
 import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
 import { ingressNetwork } from '../networks/network-attachment.ts';
 import type { View } from '../view.ts';
@@ -62,7 +63,7 @@ export function ownFailureOf(service: Service, record: HostCertificate | undefin
 }
 
 export function replaceCertificateCommand({ Spec }: Service): string {
-  return `shoal service update --route-certificate SECRET ${Spec.Name}`;
+  return `${shoal} service update --route-certificate SECRET ${Spec.Name}`;
 }
 
 const missingIntermediate = {
@@ -137,12 +138,12 @@ function whyNothingIsOrdered(view: View, service: Service, host: string) {
   if (!settings)
     return {
       Reason: "no certificate is ordered until an admin accepts the certificate authority's terms",
-      Remedy: 'shoal swarm update --acme-email ADDRESS --acme-agree',
+      Remedy: `${shoal} swarm update --acme-email ADDRESS --acme-agree`,
     };
   if (isWildcard(host) && !settings.dnsHook && !isPrivateName(settings, host))
     return {
       Reason: 'the certificate of a wildcard is ordered by DNS-01, and the cluster has no DNS hook',
-      Remedy: `an admin sets one with "shoal swarm update --acme-dns-image IMAGE --acme-dns-secret SECRET" (docs/certificates.md); to use your own certificate: ${replaceCertificateCommand(service)}`,
+      Remedy: `an admin sets one with "${shoal} swarm update --acme-dns-image IMAGE --acme-dns-secret SECRET" (docs/certificates.md); to use your own certificate: ${replaceCertificateCommand(service)}`,
     };
   if (!isPrivateName(settings, host)) return undefined;
   return {

@@ -6,6 +6,7 @@
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { highestMaxReplicas } from '../../../proto/options/cluster-settings.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { autoscaleOptions } from './autoscaling.ts';
 
 /** Returns the new `spec` of `service` with the current number of tasks, unless the spec requests a new number. */
@@ -53,7 +54,7 @@ export function scaleFault(
   for (const [name, count] of Object.entries(numbersOf(spec))) {
     if (count <= Math.max(limit, had?.[name] ?? 0)) continue;
     const what = name === 'replicas' ? `${count} replicas` : `a ${name} of ${count}`;
-    return `service ${spec.Name} asks for ${what}, and the cluster allows ${limit} replicas of a service: use fewer replicas, or raise the limit with "shoal swarm update --max-replicas <count>" (${highestMaxReplicas} at most)`;
+    return `service ${spec.Name} asks for ${what}, and the cluster allows ${limit} replicas of a service: use fewer replicas, or raise the limit with "${shoal} swarm update --max-replicas <count>" (${highestMaxReplicas} at most)`;
   }
   return undefined;
 }

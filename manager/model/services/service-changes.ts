@@ -21,6 +21,7 @@ import { fieldChanges, shortened, updateLine } from '../../../proto/objects/spec
 import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../change.ts';
 import { timestamp } from '../stored-time.ts';
 import { modeName } from '../tables.ts';
@@ -278,7 +279,7 @@ function checkSameService(service: Service, spec: ServiceSpec): void {
   if (modeName(spec.Mode) !== modeName(service.Spec.Mode)) {
     throw new ShoalError(
       'not-supported',
-      `service mode change is not allowed: use another name, or first run "shoal service rm ${service.Spec.Name}"`,
+      `service mode change is not allowed: use another name, or first run "${shoal} service rm ${service.Spec.Name}"`,
     );
   }
 }

@@ -1,6 +1,7 @@
 /** What rolling updates, outcomes and advice need to know about a deployment that is not yet good. Pure. */
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { View } from '../view.ts';
 
 /** Whether the service belongs to a deployment that is rolled back if it fails, and whose outcome is open. */
@@ -21,8 +22,8 @@ export function undoCommand(view: View, { Spec, Private }: Service): string | un
   if (isFromDeploy && ReturnsTo !== undefined) return undefined;
   const target = stack?.History.find((one) => one.Outcome?.State === 'good');
   return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
-    ? `shoal stack rollback --skip-jobs --to ${target.Number} ${stack!.Spec.Name}`
-    : `shoal service rollback ${Spec.Name}`;
+    ? `${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack!.Spec.Name}`
+    : `${shoal} service rollback ${Spec.Name}`;
 }
 
 /**

@@ -8,6 +8,7 @@ import {
 import { type SecretSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import { type BackupSettings, backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { View } from '../view.ts';
 
 /** Throws 'failed-precondition' while the cluster has no target. */
@@ -16,7 +17,7 @@ export function backupSettings(view: View): BackupSettings {
   if (settings) return settings;
   throw new ShoalError(
     'failed-precondition',
-    'the cluster has no backup target: an admin sets one with "shoal swarm update --backup-target TARGET --backup-secret SECRET"',
+    `the cluster has no backup target: an admin sets one with "${shoal} swarm update --backup-target TARGET --backup-secret SECRET"`,
   );
 }
 
@@ -26,7 +27,7 @@ export function backupCredentials(view: View, settings = backupSettings(view)): 
   if (secret) return credentialsOf(secret.Spec, settings);
   throw new ShoalError(
     'failed-precondition',
-    `the secret ${settings.secret} for backups does not exist: create it with "shoal secret create ${settings.secret} FILE"`,
+    `the secret ${settings.secret} for backups does not exist: create it with "${shoal} secret create ${settings.secret} FILE"`,
   );
 }
 
@@ -53,7 +54,7 @@ export function refuseBackupSecretRemoval(view: View, name: string): void {
   if (backupSettingsOf(view.cluster()?.Spec.Labels)?.secret !== name) return;
   throw new ShoalError(
     'in-use',
-    `secret '${name}' has the credentials for backups: first choose another secret with "shoal swarm update --backup-secret SECRET"`,
+    `secret '${name}' has the credentials for backups: first choose another secret with "${shoal} swarm update --backup-secret SECRET"`,
   );
 }
 
@@ -71,6 +72,6 @@ export function requireClusterKey({ clusterKey }: BackupCredentials, secret: str
   if (clusterKey !== undefined) return clusterKey;
   throw new ShoalError(
     'invalid-argument',
-    `secret ${secret} lacks ${clusterKeyVariable}, the key for the cluster's own backups: add it with "shoal secret update ${secret} FILE"`,
+    `secret ${secret} lacks ${clusterKeyVariable}, the key for the cluster's own backups: add it with "${shoal} secret update ${secret} FILE"`,
   );
 }

@@ -20,6 +20,7 @@ import {
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
 import { isDirectoryName, isOfProject, isWithin } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
@@ -110,7 +111,7 @@ export function reasonToStay(view: View, volumes: readonly Volume[]): string | u
   if (file) return `the single file ${file.Path} can't be moved`;
   const directory = volumes.find(({ Path }) => Path);
   if (directory)
-    return `a drain does not move the directory ${directory.Path}. To move it: shoal volume move ${directory.Spec.Name} NODE`;
+    return `a drain does not move the directory ${directory.Path}. To move it: ${shoal} volume move ${directory.Spec.Name} NODE`;
   const users = volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name));
   const isPinned = volumes.some(({ Spec }) => isSlotPin(Spec.Name));
   for (const { service } of users) {

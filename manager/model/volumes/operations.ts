@@ -4,6 +4,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeOperation } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
@@ -80,7 +81,7 @@ export function refusalOfSource(view: View, volume: Volume): string | undefined 
   const damage = damageOf(view, volume);
   if (damage) return damaged(view, volume, damage);
   if (mayHoldData(copyOn(owner, Name))) return undefined;
-  return `volume ${Name} has no data yet, because no task has used it on node ${ownerName(view, volume)}. To change only its node, use "shoal volume assign ${Name} NODE --empty"`;
+  return `volume ${Name} has no data yet, because no task has used it on node ${ownerName(view, volume)}. To change only its node, use "${shoal} volume assign ${Name} NODE --empty"`;
 }
 
 /** Returns why new data must not overwrite the volume of the same name on `target`; undefined if overwriting is allowed. */
@@ -98,13 +99,13 @@ export function refusalOfOverwrite(
   if (!mayHoldData(copy)) return undefined;
   const generation = copy.Marker?.ID === volume.ID ? copy.Marker.Generation : undefined;
   if (generation !== undefined && generation > volume.Generation)
-    return `node ${node} has a newer copy of volume ${name} than the copy that the cluster has recorded. Compare them with "shoal volume inspect --pretty ${name}"`;
+    return `node ${node} has a newer copy of volume ${name} than the copy that the cluster has recorded. Compare them with "${shoal} volume inspect --pretty ${name}"`;
   if (isForced) return undefined;
   if (generation !== undefined && generation < volume.Generation) {
     if (generation >= (volume.AssignedGeneration ?? 0)) return undefined;
-    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the current copy lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept ${keptAs(volume)}`;
+    return `node ${node} has the copy of volume ${name} from before "${shoal} volume assign", which may have data that the current copy lacks. Compare them with "${shoal} volume inspect --pretty ${name}". With --force, that copy is kept ${keptAs(volume)}`;
   }
-  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect --pretty ${name}". With --force, that data is kept ${keptAs(volume)}`;
+  return `node ${node} has other data in a volume named ${name}. Check it with "${shoal} volume inspect --pretty ${name}". With --force, that data is kept ${keptAs(volume)}`;
 }
 
 /** Returns the record after its new data was activated on its owner. The data on `source` will become an old copy. */

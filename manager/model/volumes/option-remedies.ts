@@ -4,6 +4,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
 import { hostPathOf, isLocalDriver, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { namedNodes } from '../named-nodes.ts';
@@ -109,7 +110,7 @@ class Steps {
     const { DriverConfig } = mount.VolumeOptions ?? {};
     const target = { ...mount, Source: next, Target: copyTarget, ReadOnly: false };
     const copy = [
-      `shoal service create --quiet --name ${job} --mode replicated-job --restart-condition none --constraint node.id==${id}`,
+      `${shoal} service create --quiet --name ${job} --mode replicated-job --restart-condition none --constraint node.id==${id}`,
       // The job waits for the service's containers to stop only if its mount is writable.
       `--mount ${mountFlag({ Type: 'volume', Source: name, Target: mount.Target })}`,
       `--mount ${mountFlag({ ...target, VolumeOptions: { NoCopy: true, ...(DriverConfig && { DriverConfig }) } })}`,
@@ -118,23 +119,23 @@ class Steps {
     const finish =
       options === undefined
         ? [
-            `shoal volume export ${next} - | shoal volume import --node ${node} ${name} -`,
-            `shoal volume rm ${next}`,
+            `${shoal} volume export ${next} - | ${shoal} volume import --node ${node} ${name} -`,
+            `${shoal} volume rm ${next}`,
           ]
-        : [`shoal volume rm --node ${node} ${next}`];
+        : [`${shoal} volume rm --node ${node} ${next}`];
     const path = hostPathOf(mount);
     // The job's record of the directory is missing on a network file system.
-    if (path) finish.push(ifPresent(`shoal volume rm ${serviceDirectoryName(job, path)}`));
+    if (path) finish.push(ifPresent(`${shoal} volume rm ${serviceDirectoryName(job, path)}`));
     // Other nodes may have an empty directory at that path, and only a service that keeps its data looks for the files.
     const needsPin = path && this.#users.some(({ service }) => isKept(service) && !keepsData(service));
     const placement = needsPin ? ` --constraint-add node.id==${id}` : '';
-    const removal = `shoal service rm ${job}`;
+    const removal = `${shoal} service rm ${job}`;
     return this.#around(node, [ifPresent(removal), copy, removal], finish, placement);
   }
 
   leave(): string {
     const { name } = this.#conflict;
-    const save = this.isOnDisk ? [`shoal volume export --stop ${name} ${name}.tar`] : [];
+    const save = this.isOnDisk ? [`${shoal} volume export --stop ${name} ${name}.tar`] : [];
     return this.#around(this.sources()[0] ?? 'NODE', save, []);
   }
 
@@ -146,22 +147,22 @@ class Steps {
     const replicated = this.#users.filter(({ service }) => service.Spec.Mode.Replicated);
     // A failed attempt leaves its job, and the services without replicas.
     const isRetry = this.#users.some(({ service }) => service.Spec.Name === jobName(name));
-    const update = 'shoal service update --quiet';
+    const update = `${shoal} service update --quiet`;
     const { DriverConfig } = wanted.VolumeOptions ?? {};
     return [
       ...new Set([
         ...replicated.map(({ service }) => `${update} --replicas 0 ${service.Spec.Name}`),
-        ...removed.map(({ service }) => `shoal service rm ${service.Spec.Name}`),
+        ...removed.map(({ service }) => `${shoal} service rm ${service.Spec.Name}`),
       ]),
-      ...(this.isOnDisk && !this.#ownerId ? [`shoal volume assign ${name} ${node}`] : []),
+      ...(this.isOnDisk && !this.#ownerId ? [`${shoal} volume assign ${name} ${node}`] : []),
       ...before,
       ...kept.map(
         ({ service, mount }) => `${update} ${shellLine(['--mount-rm', mount.Target, service.Spec.Name])}`,
       ),
       // The copies on other disks stay, and are not used again.
-      ...(this.isOnDisk ? [`shoal volume rm ${name}`] : []),
+      ...(this.isOnDisk ? [`${shoal} volume rm ${name}`] : []),
       ...this.#nodes.flatMap(({ reference, isOnDisk }) =>
-        isOnDisk ? [] : `shoal volume rm --node ${reference} ${name}`,
+        isOnDisk ? [] : `${shoal} volume rm --node ${reference} ${name}`,
       ),
       ...after,
       ...kept.map(({ service: { Spec }, mount }) => {

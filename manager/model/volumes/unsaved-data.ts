@@ -12,6 +12,7 @@ import {
   type VolumeMount,
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { View } from '../view.ts';
 import { type Disagreement, dataMountsOf, mountsAround, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, volumeNamed } from './claims.ts';
@@ -45,7 +46,7 @@ export function labelWarning({ Spec }: Service): Warning | undefined {
 const recordingMs = 10_000;
 const noTarget: Warning = [
   'the cluster has no backup target',
-  'an admin sets one with shoal swarm update --backup-target TARGET --backup-secret SECRET',
+  `an admin sets one with ${shoal} swarm update --backup-target TARGET --backup-secret SECRET`,
 ];
 const noNamedVolume: Warning = [
   'it mounts no named volume',
@@ -112,7 +113,7 @@ function isOnServer(view: View, service: Service, mount: Mount): boolean {
   return !mountsLocalDevice(driver, Options) && !isStoredOnNodes(view, name);
 }
 
-const useVolume = 'mount a named volume instead, and fill it with "shoal volume import NAME PATH"';
+const useVolume = `mount a named volume instead, and fill it with "${shoal} volume import NAME PATH"`;
 
 function faultOf(view: View, service: Service, mount: Mount, moment: Moment): Warning | undefined {
   const { ID, Spec } = service;

@@ -4,6 +4,7 @@ import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nodeNameById, nodeReferenceById, type View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { isExternal, ownerName } from './copies.ts';
@@ -42,13 +43,13 @@ export function examination(node: ClusterNode, path: string): string {
 
 /** Returns the command that lists the remedies. The remedies themselves are left out, because this text is stored and would become outdated. */
 function waysFor(name: string): string {
-  return `"shoal volume inspect --pretty ${name}" shows how to continue`;
+  return `"${shoal} volume inspect --pretty ${name}" shows how to continue`;
 }
 
 export function ownerDown(view: View, name: string, node: ClusterNode): string {
   const ways = volumeNamed(view, name)
     ? waysFor(name)
-    : `start without the data with "shoal volume assign ${name} NODE --empty"`;
+    : `start without the data with "${shoal} volume assign ${name} NODE --empty"`;
   const state = node.Status.IsHostUp
     ? 'is down, but its host answers, so its containers may still work. Restart shoald there'
     : 'is down. The task continues when the node is back';
@@ -62,16 +63,16 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
   const { Availability } = node.Spec;
   if (Availability === 'active')
     return `${place}, which cannot take the task (${refusal}). Correct that, or ${move}`;
-  return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeReference(node)}", or ${move}`;
+  return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "${shoal} node update --availability active ${nodeReference(node)}", or ${move}`;
 }
 
 function wayToLeave(view: View, name: string): string {
   if (!volumeNamed(view, name))
     return 'let the task start without its data with the label shoal.volume.sticky=false';
-  if (!isSlotPin(name)) return `move the volume with "shoal volume move ${name} NODE"`;
+  if (!isSlotPin(name)) return `move the volume with "${shoal} volume move ${name} NODE"`;
   return pathsOfPin(view, name).length > 0
-    ? `copy the data to another node and run "shoal volume assign ${name} NODE"`
-    : `move the slot with "shoal volume move ${name} NODE"`;
+    ? `copy the data to another node and run "${shoal} volume assign ${name} NODE"`
+    : `move the slot with "${shoal} volume move ${name} NODE"`;
 }
 
 export function ownerRemoved(view: View, { Spec: { Name }, Hostname }: Volume): string {
@@ -88,8 +89,8 @@ export function damaged(view: View, volume: Volume, damage: 'missing' | 'replace
 
 export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
   const names = nodes.map((id) => nodeNameById(view, id)).sort();
-  const commands = names.slice(0, 3).map((node) => `"shoal volume assign ${name} ${node}"`);
-  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with ${commands.join(' or ')}`;
+  const commands = names.slice(0, 3).map((node) => `"${shoal} volume assign ${name} ${node}"`);
+  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "${shoal} volume inspect --pretty ${name}", then choose with ${commands.join(' or ')}`;
 }
 
 export function apart(view: View, one: Place, other: Place): string {
@@ -99,7 +100,7 @@ export function apart(view: View, one: Place, other: Place): string {
     if (owner?.Status.State === 'down') return ownerDown(view, name, owner);
   }
   const node = nodeNameById(view, one.nodeId);
-  return `${whereabouts(view, one.name, node)}, but ${whereabouts(view, other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
+  return `${whereabouts(view, one.name, node)}, but ${whereabouts(view, other.name, nodeNameById(view, other.nodeId))}. Bring them together with "${shoal} volume move ${other.name} ${nodeReferenceById(view, one.nodeId)}"`;
 }
 
 export function operation({ Spec, Operation }: Volume): string {

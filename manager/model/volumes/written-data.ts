@@ -12,6 +12,7 @@ import { matchesConstraints, parseConstraints } from '../../../proto/options/pla
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { isExcluded, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isWithin } from '../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { newKeptMount, slotTemplate } from '../../../proto/volumes/kept-volumes.ts';
 import type { View } from '../view.ts';
@@ -104,7 +105,7 @@ export function unrecordableData(
     const mount = volumeMountsOf(Spec, ID).findLast(({ target }) => target === Target);
     const fault =
       !mount || mount.scope === 'task' || mount.path?.includes('{{')
-        ? `${Target} has no fixed name. Copy its data into a named volume with "shoal volume import NAME PATH"`
+        ? `${Target} has no fixed name. Copy its data into a named volume with "${shoal} volume import NAME PATH"`
         : (describeOwnCopy(view, service, mount) ?? describeOwnVolumes(view, Spec, mount));
     return fault ? `in service ${Spec.Name}, ${fault}. ${exclusionOf(Spec, Target)}` : [];
   });
@@ -159,7 +160,7 @@ export function refusalOfRecord(
   if (isTied && holders.length === 1) return undefined;
   const choice = mount.path
     ? `Choose one with a constraint node.hostname==NODE of service ${spec.Name}`
-    : `Choose one with "shoal volume assign ${name} NODE"`;
+    : `Choose one with "${shoal} volume assign ${name} NODE"`;
   const nodes = nounWithNames('node', holders.map(nodeName).sort());
   const fault = `${mount.path ?? `volume ${name}`} has data on ${nodes}, and no owner`;
   return [fault, ...(isTied ? [choice] : []), exclusionOf(spec, mount.target)].join('. ');

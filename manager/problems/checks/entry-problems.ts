@@ -7,6 +7,7 @@ import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { allowVrrpCommand } from '../../../proto/problems/firewall-remedies.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { entryAddressesOf } from '../../../proto/routes/settings.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { problemOf, theCluster } from '../../model/problem.ts';
 import { entryCandidates } from '../../model/routes/entry-candidates.ts';
@@ -33,7 +34,7 @@ export function candidateProblems(view: View, sinceMs: number): Problem[] {
     if (use)
       return found('entry-address', `is used twice: ${use}`, [
         { Text: 'choose an unused address on the nodes’ LAN, and set it with --entry-address' },
-        { Text: 'or, to give up the entry addresses', Command: "shoal swarm update --entry-address ''" },
+        { Text: 'or, to give up the entry addresses', Command: `${shoal} swarm update --entry-address ''` },
       ]);
     const [only, second] = entryCandidates(view, address);
     if (second) return [];

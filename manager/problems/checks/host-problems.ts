@@ -7,6 +7,7 @@ import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { clockRemedies, pruneRemedy, readOnly } from '../../../proto/problems/remedies.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
 import { formatSize } from '../../../proto/syntax/quantity.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { theCluster } from '../../model/problem.ts';
 import { faultOf, type Nodes, nodeFault } from './faults.ts';
@@ -90,7 +91,7 @@ function diskProblems(node: ClusterNode, disk: CheckedDisk, hasPolicy: boolean):
   const du = `du ${lacksInodes ? '-xh --inodes' : '-xah'} -d 3 "$(stat -c %m ${shellLine([Path])})" | sort -h | tail`;
   const policy = {
     Text: 'to remove unused images and stopped containers from now on',
-    Command: 'shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
+    Command: `${shoal} swarm update --cleanup-after 168h --cleanup-min-free 20%`,
   };
   const Advice = [
     ...(HasImages ? [pruneRemedy] : []),
@@ -114,7 +115,9 @@ function logRemedies({ Path, Bytes, Container, Service }: LargestLog, Host: stri
   const Text = `to delete the largest log, ${formatSize(Bytes, 1)} of container ${Container}`;
   const empty = { Text, Command: `truncate -s 0 ${file} && rm -f ${file}.*`, Host };
   const replace = 'then, to replace the container with one that has the current log limit';
-  return Service ? [empty, { Text: replace, Command: `shoal service update --force ${Service}` }] : [empty];
+  return Service
+    ? [empty, { Text: replace, Command: `${shoal} service update --force ${Service}` }]
+    : [empty];
 }
 
 function unmeasuredDiskProblems(node: ClusterNode, { UnmeasuredDisk: path }: HostCheck): Problem[] {
@@ -127,7 +130,7 @@ function unmeasuredDiskProblems(node: ClusterNode, { UnmeasuredDisk: path }: Hos
         { Text: `if shoald runs in a container on ${nodeName(node)}, start it with: -v ${mount}` },
         {
           Text: 'otherwise clean up by age only',
-          Command: 'shoal swarm update --cleanup-after 168h --cleanup-min-free 0%',
+          Command: `${shoal} swarm update --cleanup-after 168h --cleanup-min-free 0%`,
         },
       ],
     }),
@@ -144,7 +147,7 @@ function certificateProblems(node: ClusterNode, { Certificate }: HostCheck, nowM
     return [nodeFault(node, 'node-certificate', { Cause, Advice })];
   }
   const Advice = [
-    { Text: 'to renew it', Command: 'shoal doctor --fix' },
+    { Text: 'to renew it', Command: `${shoal} doctor --fix` },
     readOnly('if that fails, see why', 'journalctl -u shoald', nodeName(node)),
   ];
   const Fix = { action: 'renew-certificate', nodeId: node.ID } as const;
@@ -156,7 +159,7 @@ function rootProblems({ RootExpiresMs, NowMs }: HostChecks): Problem[] {
   return [
     faultOf(theCluster, 'root-certificate', {
       Cause: `the root certificate ${expiryText(RootExpiresMs, NowMs)}`,
-      Advice: [{ Text: 'to replace it', Command: 'shoal swarm ca --rotate' }],
+      Advice: [{ Text: 'to replace it', Command: `${shoal} swarm ca --rotate` }],
     }),
   ];
 }

@@ -2,7 +2,7 @@
 import type { ListedImage } from '../../../proto/api/images.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { Image } from '../../../proto/objects/image.ts';
-import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { taggedImages, usersOfImage } from '../../model/images/image-use.ts';
 import type { View } from '../../model/view.ts';
@@ -31,11 +31,11 @@ export function imageProblems(view: View, copiesOf: CopiesOf): Problem[] {
     return faultOf(object, 'image-copies', {
       Cause: `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`,
       Advice: [
-        { Text: 'on a machine that has the image', Command: shellLine(['shoal', 'image', 'push', Name]) },
-        { Text: 'or, in the image’s project', Command: 'shoal compose up --build' },
+        { Text: 'on a machine that has the image', Command: shoalLine(['image', 'push', Name]) },
+        { Text: 'or, in the image’s project', Command: `${shoal} compose up --build` },
         ...Services.slice(0, 1).map((service) => ({
           Text: 'then, if the image has changed since',
-          Command: shellLine(['shoal', 'service', 'update', '--image', Name, service]),
+          Command: shoalLine(['service', 'update', '--image', Name, service]),
         })),
       ],
     });

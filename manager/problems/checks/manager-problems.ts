@@ -7,6 +7,7 @@ import { hasVote, nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { parseAddress } from '../../../proto/syntax/ip-address.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { NamedNode } from '../../model/named-nodes.ts';
 import { type Details, problemOf } from '../../model/problem.ts';
 import { type Nodes, nodeFault } from './faults.ts';
@@ -24,7 +25,7 @@ export function managerProblems({ node, name, reference }: NamedNode, sinceMs: n
       Cause: 'it is meant to be a manager, but has no vote yet',
       Advice: [
         readOnly(wait, 'journalctl -u shoald', nodeName(node)),
-        { Text: 'to make it a worker again', Command: `shoal node demote ${reference}` },
+        { Text: 'to make it a worker again', Command: `${shoal} node demote ${reference}` },
       ],
       sinceMs,
     }),

@@ -6,6 +6,7 @@ import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { type Cause, causesOf } from '../../../proto/problems/firewall-remedies.ts';
 import { hungNamesRemedy, readOnly } from '../../../proto/problems/remedies.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { type Nodes, nodeFault, pathProblemIds } from './faults.ts';
 
@@ -73,7 +74,7 @@ function adviceFor(node: ClusterNode, { cause, probes }: Group): Remedy[] {
   return [
     readOnly(
       'to compare its network configuration with the desired state',
-      `shoal network diff ${nodeReference(node)}`,
+      `${shoal} network diff ${nodeReference(node)}`,
     ),
     readOnly(search, 'journalctl -u shoald; nft list ruleset', Host),
     ...(isDns ? [hungNamesRemedy(Host)] : []),

@@ -9,6 +9,7 @@ import type { Volume } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
@@ -52,7 +53,7 @@ async function download(run: Run, volume: Volume, staging: string): Promise<void
     // If the damage can't be stored now, the next check will find it.
     await retryOnConflict(() => storeDamage(run, name, cause.message)).catch(() => {});
     // A repair is not advised here, because it would remove the snapshot that the user needs.
-    const message = `${cause.message}. Nothing was replaced. Restore another snapshot listed by "shoal volume snapshots ${name}", or get the intact files of this snapshot with "restic restore" (docs/restoring.md)`;
+    const message = `${cause.message}. Nothing was replaced. Restore another snapshot listed by "${shoal} volume snapshots ${name}", or get the intact files of this snapshot with "restic restore" (docs/restoring.md)`;
     throw new ShoalError('failed-precondition', message, { cause });
   }
 }
@@ -118,7 +119,7 @@ function loadedDump(
         });
       } catch (cause) {
         if (!isShoalError(cause) || run.signal.aborted) throw cause;
-        const inspect = `shoal volume restore ${From} ${shortId(ID)} --as ${From}_dump`;
+        const inspect = `${shoal} volume restore ${From} ${shortId(ID)} --as ${From}_dump`;
         const others = mounts
           .filter(({ isWritable, nameIn }) => isWritable && !staged.some(({ name }) => name === nameIn(Slot)))
           .flatMap(({ nameIn }) => volumeNamed(run.view, nameIn(Slot))?.Spec.Name ?? []);

@@ -8,6 +8,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import { membersOf } from '../../../proto/objects/pair.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import type { ReplaceOperation, ReplaceStep } from '../../../proto/volumes/operations.ts';
 import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
@@ -220,7 +221,7 @@ async function activate(run: Run): Promise<void> {
   if (lost.length === 0) {
     return run.end({ change: (volume) => (hasData(volume) ? afterActivation(volume, Source) : volume) });
   }
-  const error = `the new data of ${lost.join(', ')} was lost before it was activated: its node or its staging volume was removed. To continue with the former data, run "shoal volume assign ${lost[0]} ${nodeReferenceById(run.view, Source)}"`;
+  const error = `the new data of ${lost.join(', ')} was lost before it was activated: its node or its staging volume was removed. To continue with the former data, run "${shoal} volume assign ${lost[0]} ${nodeReferenceById(run.view, Source)}"`;
   // With `Seen: 'marker'`, tasks can't start on other data that the target has under this volume's name.
   await run.end({ error, change: (volume) => (hasData(volume) ? { ...volume, Seen: 'marker' } : volume) });
 }

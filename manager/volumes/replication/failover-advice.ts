@@ -9,7 +9,7 @@ import { matchesConstraints, parseConstraints } from '../../../proto/options/pla
 import { hostPathOf, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { restartRemedy } from '../../../proto/problems/remedies.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
-import { shellLine } from '../../../proto/syntax/shell-line.ts';
+import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import { mountsOf } from '../../../proto/volumes/kept-volumes.ts';
 import { fullDiskRemedy, hasFullDisk } from '../../model/full-disk.ts';
 import { nodeReferenceById, type View } from '../../model/view.ts';
@@ -27,7 +27,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
   if (node.Spec.Availability !== 'active')
     remedies.push({
       Text: 'to make the node active again',
-      Command: `shoal node update --availability active ${nodeReference(node)}`,
+      Command: `${shoal} node update --availability active ${nodeReference(node)}`,
     });
   for (const service of startedServices(view, volume)) {
     const { Name } = service.Spec;
@@ -35,7 +35,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
     for (const constraint of Constraints.filter((one) => !matchesConstraints(parseConstraints([one]), node)))
       remedies.push({
         Text: `if ${Name} needs nothing that ${nodeName(node)} lacks, remove its constraint, also from its compose file`,
-        Command: shellLine(['shoal', 'service', 'update', '--constraint-rm', constraint, Name]),
+        Command: shoalLine(['service', 'update', '--constraint-rm', constraint, Name]),
       });
     if (failedPullOn(view, node.ID, service)) remedies.push(imageRemedy(service));
     if (lacksRestarts(view, service)) remedies.push(restartRemedy(service));
@@ -54,7 +54,7 @@ export function imageRemedy({ Spec }: Service): Remedy {
   if (isClusterImage(image)) return { Text: `build or push the image of ${Spec.Name} again, and deploy it` };
   return {
     Text: `if the registry needs a login, deploy with --with-registry-auth. Otherwise store the image in the cluster from a machine that has it, and deploy ${Spec.Name} with the name that this prints`,
-    Command: `shoal image push ${image}`,
+    Command: `${shoal} image push ${image}`,
   };
 }
 
@@ -63,7 +63,7 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
   const { Name, Labels } = directory.Spec;
   const name = Name.replace(/\.at-[0-9a-f]+$/, '');
   const key = name.replace(`${Labels[stackLabel]}_`, '');
-  const copy = `shoal volume export ${Name} - | shoal volume import --node ${nodeReferenceById(view, directory.NodeID)} ${name} -`;
+  const copy = `${shoal} volume export ${Name} - | ${shoal} volume import --node ${nodeReferenceById(view, directory.NodeID)} ${name} -`;
   const services = boundUsersOf(view, Name).map(({ service }) => service);
   if (services.some(({ Spec }) => !isOfProject(Spec.Labels))) {
     const names = services.map(({ Spec }) => Spec.Name).join(' ');
@@ -71,12 +71,14 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
     const inFile = stackLabel in Labels ? '. Then change the file of its stack likewise' : '';
     return {
       Text: `to replicate ${directory.Path}, copy it into a volume and mount that in its place${inFile}`,
-      Command: [`shoal service stop ${names}`, copy, ...updates, `shoal service start ${names}`].join(' && '),
+      Command: [`${shoal} service stop ${names}`, copy, ...updates, `${shoal} service start ${names}`].join(
+        ' && ',
+      ),
     };
   }
   return {
     Text: `to replicate ${directory.Path}, mount the volume ${key} in its place in the compose file, and add it to the file's "volumes". Then stop the project, copy the data and deploy`,
-    Command: `shoal compose down && ${copy} && shoal compose up -d --volume-copies 2`,
+    Command: `${shoal} compose down && ${copy} && ${shoal} compose up -d --volume-copies 2`,
   };
 }
 
@@ -96,5 +98,5 @@ function volumeInPlaceOf(
       const options = `${subpath ? `,volume-subpath=${subpath}` : ''}${mount.ReadOnly ? ',readonly' : ''}`;
       return ['--mount-add', `source=${source},target=${mount.Target}${options}`];
     });
-  return shellLine(['shoal', 'service', 'update', ...flags, '--volume-copies', '2', Spec.Name]);
+  return shoalLine(['service', 'update', ...flags, '--volume-copies', '2', Spec.Name]);
 }

@@ -3,6 +3,7 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { refusalOfDisk } from '../../model/full-disk.ts';
 import type { View } from '../../model/view.ts';
 import { copyOn, mayHoldData } from '../../model/volumes/copies.ts';
@@ -41,7 +42,7 @@ export function secondaryCandidates(view: View, volume: Volume): MoveTarget[] {
       const hasOther =
         mayHoldData(copyOn(node, Name)) &&
         !(volume.Pair && mirrorOn(view, node.ID, volume)?.Pair?.ID === volume.Pair.ID);
-      const other = `node ${nodeName(node)} has another volume ${Name}: if you don't need it, run "shoal volume rm --node ${nodeReference(node)} ${Name}"`;
+      const other = `node ${nodeName(node)} has another volume ${Name}: if you don't need it, run "${shoal} volume rm --node ${nodeReference(node)} ${Name}"`;
       return {
         node,
         refusal: refusal ?? refusalOfMirrors(node) ?? (hasOther ? other : refusalOfSpace(node, needed(node))),

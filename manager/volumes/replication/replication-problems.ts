@@ -8,6 +8,7 @@ import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { formatSize } from '../../../proto/syntax/quantity.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { startRemedy } from '../../model/named-nodes.ts';
 import { problemOf } from '../../model/problem.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
@@ -34,7 +35,7 @@ export interface Finding {
 export function replicationProblems(view: View, sinceMs: number): Problem[] {
   return view.list('volume').flatMap((volume) => {
     const { Name } = volume.Spec;
-    const inspect = readOnly('to see its copies', `shoal volume inspect --pretty ${Name}`);
+    const inspect = readOnly('to see its copies', `${shoal} volume inspect --pretty ${Name}`);
     const findings = {
       replication: findingOf(view, volume),
       headroom: ofHeadroom(view, volume),
@@ -96,7 +97,7 @@ function ofPlain(view: View, volume: Volume): Finding | undefined {
   const reason = refusalOfConversion(view, volume, 2) ?? (Kind === 'conversion' ? error : undefined);
   const again = {
     Text: 'fix the cause, then run',
-    Command: `shoal volume update ${volume.Spec.Name} --copies 2`,
+    Command: `${shoal} volume update ${volume.Spec.Name} --copies 2`,
   };
   const ofDirectories = reason ? failoverAdvice(view, volume) : [];
   const advice = ofDirectories.length > 0 ? ofDirectories : [again];

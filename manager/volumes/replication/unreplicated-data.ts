@@ -2,6 +2,7 @@
 import type { Remedy } from '../../../proto/api/problems.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
+import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
@@ -24,7 +25,7 @@ export function ofUnreplicatedWrites(view: View, volume: Volume) {
   if (!report) return undefined;
   const { Containers, Host } = report;
   const stop: Remedy = {
-    Text: 'a new task gets the volume\'s data. The other files are kept, and "shoal doctor" then lets you choose between the two. To begin',
+    Text: `a new task gets the volume's data. The other files are kept, and "${shoal} doctor" then lets you choose between the two. To begin`,
     Command: shellLine(['docker', 'stop', ...Containers]),
     Host,
   };
@@ -45,7 +46,7 @@ export function ofKeptFiles(view: View, volume: Volume) {
     readOnly('to see these files', shellLine(['ls', '-lA', directory]), Host),
     {
       Text: "to continue with these files, and keep the volume's present data as an old copy for a week (from a worker, copy the directory to a manager first)",
-      Command: shellLine(['shoal', 'volume', 'import', '--force', volume.Spec.Name, directory]),
+      Command: shoalLine(['volume', 'import', '--force', volume.Spec.Name, directory]),
       Host,
     },
     {

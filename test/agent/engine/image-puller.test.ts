@@ -4,6 +4,7 @@ import { ImagePuller, withTag } from '../../../agent/engine/image-puller.ts';
 import { isOnlyLocal, isRateLimit } from '../../../agent/engine/pull-failures.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, silentLog } from '../../../proto/runtime/runtime.ts';
+import { plain } from '../../plain.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 
 const digest = `sha256:${'a'.repeat(64)}`;
@@ -194,7 +195,7 @@ describe('the image puller', () => {
     registry.refusal = new ShoalError('not-found', 'pull access denied for web');
     const refused = (error: unknown) =>
       isShoalError(error, 'not-found') &&
-      error.message ===
+      plain(error.message) ===
         'No such image: web:1 (pull access denied for web). If the image exists only in your local Docker, run `shoal image push web:1` and deploy again with shoal';
     await assert.rejects(registry.ensure('web:1'), refused);
     await assert.rejects(registry.ensure('web:1'), refused);
@@ -205,7 +206,7 @@ describe('the image puller', () => {
   });
 
   for (const [reason, advice] of [
-    ['manifest unknown', /no longer has this digest.*`shoal compose up --pull always`$/],
+    ['manifest unknown', /no longer has this digest.*shoal compose up --pull always`$/],
     ['no basic auth credentials', /--with-registry-auth$/],
     ['connection refused', /\(connection refused\)$/],
   ] as const)
@@ -244,7 +245,7 @@ describe('the image puller, with a login that has expired', () => {
     for (const name of [image, 'ann/web:1'])
       await assert.rejects(
         registry.ensure(name, 'expired'),
-        /\(denied: token has expired\).*`shoal service update --with-registry-auth SERVICE`/,
+        /\(denied: token has expired\).*shoal service update --with-registry-auth SERVICE`/,
       );
   });
 

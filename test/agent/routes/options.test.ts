@@ -9,6 +9,7 @@ import * as grpc from '@grpc/grpc-js';
 import { chromium } from 'playwright-core';
 import { mostAttempts } from '../../../agent/routes/haproxy-routes.ts';
 import { browserMissing } from '../../cli/dashboard/browser.ts';
+import { plain } from '../../plain.ts';
 import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
 import { endpoint, service } from './states.ts';
 
@@ -281,14 +282,11 @@ describeWithEachHaproxy('the options of routes', (started) => {
       () => node.report.problems?.length === 3,
       () => JSON.stringify(node.report),
     );
-    assert.deepEqual(
-      node.report.problems!.map(({ remedy }) => remedy),
-      [
-        `shoal service update --route-add 'a.test=${ports.tls} protocol=https' a`,
-        `shoal service update --route-add 'b.test=${ports.grpc} protocol=grpc allow=::1/128' b`,
-        `shoal service update --route-add c.test=${web.port} c`,
-      ],
-    );
+    assert.deepEqual(plain(node.report.problems!.map(({ remedy }) => remedy)), [
+      `shoal service update --route-add 'a.test=${ports.tls} protocol=https' a`,
+      `shoal service update --route-add 'b.test=${ports.grpc} protocol=grpc allow=::1/128' b`,
+      `shoal service update --route-add c.test=${web.port} c`,
+    ]);
     assert.match(
       node.report.problems![0]!.message!,
       /^the tasks of a speak TLS on port \d+, but the route sends plain HTTP: it needs protocol=https$/,

@@ -4,6 +4,7 @@ import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
+import { plain } from '../../plain.ts';
 import { startNode, type TestNode, wireTask } from '../node.ts';
 
 const id = asId<VolumeId>('volume1');
@@ -95,7 +96,10 @@ describe('agent: the check of a task’s volumes', () => {
       if (!refusal) return assert.deepEqual(markerOn(node), marker(2));
       const { err = '' } = node.managers.last('t1')!;
       assert.match(err, refusal);
-      assert.match(err, /"shoal volume inspect --pretty data".*"shoal volume assign data NODE \[--empty\]"/);
+      assert.match(
+        plain(err),
+        /"shoal volume inspect --pretty data".*"shoal volume assign data NODE \[--empty\]"/,
+      );
       assert.deepEqual([node.engine.states(), node.engine.volumes.stored], [[], before]);
     });
   }

@@ -4,6 +4,7 @@ import { type Facts, type HostFacts, parseFacts } from '../../../cli/setup/facts
 import { firewallCommands } from '../../../cli/setup/firewall.ts';
 import { installationFault, installationOf } from '../../../cli/setup/host-faults.ts';
 import { planLines, planSetup, type Wishes } from '../../../cli/setup/plan.ts';
+import { plain } from '../../plain.ts';
 import { bare, basics, clusterOf, factsOf, member, release, tools } from './hosts.ts';
 
 type Network = (probe: Probe) => boolean;
@@ -202,7 +203,7 @@ describe('the plan of shoal setup', () => {
     it(`refuses with ${fault.source}`, () => {
       const { faults } = planOf(facts, network, wishes);
       assert.notDeepEqual(faults, []);
-      for (const one of faults) assert.match(one, fault);
+      for (const one of faults) assert.match(plain(one), fault);
     });
 
   const [w2, w3] = [member(2, 'worker'), member(3, 'worker')];

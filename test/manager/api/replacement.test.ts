@@ -81,7 +81,7 @@ describe('the replacement of a manager by a worker', () => {
     refused(
       'w2',
       'm2',
-      /w1 is already replacing it; wait until that node can vote, or cancel the replacement with `shoal node demote w1`/,
+      /w1 is already replacing it; wait until that node can vote, or cancel the replacement with `.?shoal node demote w1`/,
     );
     assert.equal(replace('w2', 'm1').length, 1);
   });

@@ -1,4 +1,5 @@
 /** Tests answers that Let's Encrypt gives and pebble doesn't. A server in front of pebble replays them in Boulder's words. */
+
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -6,6 +7,7 @@ import https from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { renewalChanges, retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
+import { plain } from '../../plain.ts';
 import { OrderingCluster } from './ordering-cluster.ts';
 import { Pebble } from './pebble.ts';
 
@@ -87,7 +89,7 @@ describe("manager/certificates: answers of Let's Encrypt", function () {
     refuseOrders(problem(429, 'rateLimited', detail));
     const { Message, Remedy } = await cluster.failure(host);
     assert.match(Message, /has paused orders for shop.shoal.test/);
-    assert.equal(Remedy, `open ${link} to resume them, then run "shoal route retry ${host}"`);
+    assert.equal(plain(Remedy), `open ${link} to resume them, then run "shoal route retry ${host}"`);
   });
 
   it('explains a revoked account, and registers no other account', async () => {

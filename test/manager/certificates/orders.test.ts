@@ -1,4 +1,5 @@
 /** Tests certificate orders against a real pebble ACME server. */
+
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -15,6 +16,7 @@ import { makeAuthority, makeRequest, signRequest } from '../../../proto/pki/x509
 import { acmeAgreedLabel, acmeEmailLabel, defaultAcmeDirectory } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { freePort } from '../../cli/clusters/daemon.ts';
+import { plain } from '../../plain.ts';
 import { node, OrderingCluster } from './ordering-cluster.ts';
 import { Pebble } from './pebble.ts';
 
@@ -145,7 +147,7 @@ describe('manager/certificates: ordering from the ACME server pebble', function 
       Message,
       /^the certificate authority got a wrong answer from shop.shoal.test on port 80 \(.*404/,
     );
-    assert.match(Remedy, /acme-challenge.*"shoal route retry shop.shoal.test"$/);
+    assert.match(plain(Remedy), /acme-challenge.*"shoal route retry shop.shoal.test"$/);
     const { Issued, Order, Private } = cluster.record(host);
     assert.deepEqual([WaitMs, Issued, Order, Private], [60_000, first, undefined, { Key }]);
 

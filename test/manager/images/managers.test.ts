@@ -184,7 +184,7 @@ describe('images: distribution to managers and nodes', function () {
     const ensured = images.ensure(Reference, new AbortController().signal, (reason) => reasons.push(reason));
     const lost = assert.rejects(
       ensured,
-      /no manager has all layers of image app:latest: run `shoal compose up --build`/,
+      /no manager has all layers of image app:latest: run `.?shoal compose up --build`/,
     );
     await waitFor(() => reasons.length > 0, boundMs, 'a reason');
     assert.match(reasons[0]!, new RegExp(`can't connect to the manager at ${second.address}`));

@@ -8,6 +8,7 @@ import { Store } from '../../../manager/store/store.ts';
 import { problemFor } from '../../../proto/api/problems.ts';
 import type { HostChecks } from '../../../proto/objects/host-checks.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import { plain } from '../../plain.ts';
 import { makeCluster } from '../orchestrator/world/objects.ts';
 
 export const encrypting = { 'shoal.encrypt': 'true' };
@@ -49,6 +50,6 @@ export function findingsOf(nodes: readonly ClusterNode[], measured: Partial<Host
   const fields = { CheckedProblems: checkProblems(store, checks) };
   store.applyEntry(2, { now, changes: [{ op: 'merge', kind: 'cluster', id: store.cluster()!.ID, fields }] });
   return [...forDoctor(problemsOf(store, now)), ...notesOf(store, now)].map((problem) =>
-    findingOf(problemFor('admin', problem)),
+    plain(findingOf(problemFor('admin', problem))),
   );
 }

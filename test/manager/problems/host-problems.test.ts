@@ -4,6 +4,7 @@ import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.t
 import { dataPlaneCauseLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { droppingRulesCommand } from '../../../proto/problems/firewall-remedies.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { makeNode } from '../orchestrator/world/objects.ts';
 import { findingsOf } from './findings.ts';
 
@@ -278,7 +279,7 @@ describe('shoal doctor', () => {
     const { Cause, Remedies } = pausedUpdate(paused, [rollback])!;
     assert.deepEqual(
       [Cause, Remedies],
-      ['update paused', ['to see the history of its tasks: shoal service why web']],
+      ['update paused', [`to see the history of its tasks: ${shoal} service why web`]],
     );
   });
 });

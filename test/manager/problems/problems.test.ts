@@ -8,6 +8,7 @@ import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { plain } from '../../plain.ts';
 import { shoaldLabels } from '../../shoald-labels.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
@@ -100,7 +101,9 @@ describe('a service whose run ends with status 0', () => {
           finish(scene, second);
           scene.world.pass(minute);
           assert.deepEqual(kindsInDoctor(scene), []);
-          assert.deepEqual(scene.only().Remedies, ['to see its last log lines: shoal service why web']);
+          assert.deepEqual(plain(scene.only().Remedies), [
+            'to see its last log lines: shoal service why web',
+          ]);
         }
         // Docker Swarm pauses such an update too.
         assert.equal(scene.world.service('web').UpdateStatus?.State, 'paused');
@@ -182,16 +185,13 @@ describe('the list of problems', () => {
     const began = new Date(scene.world.now).toISOString();
     scene.world.runFor(20 * second);
     const { Kind, Cause, Since, Remedies, IsPlanned } = scene.only();
-    assert.deepEqual(
-      [Kind, Cause, Since, Remedies, IsPlanned],
-      [
-        'missing-replicas',
-        '0 of 3 replicas run: no suitable node',
-        began,
-        ['to see the history of its tasks: shoal service why web'],
-        undefined,
-      ],
-    );
+    assert.deepEqual(plain([Kind, Cause, Since, Remedies, IsPlanned]), [
+      'missing-replicas',
+      '0 of 3 replicas run: no suitable node',
+      began,
+      ['to see the history of its tasks: shoal service why web'],
+      undefined,
+    ]);
     scene.world.setNode('n1', { Spec: { Labels: { disk: 'ssd' } } }).run();
     assert.deepEqual(scene.problems(), []);
   });
@@ -250,7 +250,7 @@ describe('the list of problems', () => {
         Cause,
         `0 of 1 replicas run, and no task will be started, because ${because}. Its last task ended: task: non-zero exit (3)`,
       );
-      assert.equal(Remedies[0], 'to start it again: shoal service update --force web');
+      assert.equal(plain(Remedies[0]), 'to start it again: shoal service update --force web');
     });
   }
 
@@ -433,7 +433,10 @@ describe('the list of problems', () => {
     const scene = new Scene(restart({ Condition: 'none' }));
     const [task] = scene.world.run().running('web');
     scene.world.setNode(task!.NodeID!, { Spec: { Availability: 'drain' } }).runFor(minute);
-    assert.equal(scene.only().Remedies[1], 'to restart it: shoal service update --restart-condition any web');
+    assert.equal(
+      plain(scene.only().Remedies[1]),
+      'to restart it: shoal service update --restart-condition any web',
+    );
   });
 
   it('lists a replica that stays on a node that is down, even though no task has changed', () => {

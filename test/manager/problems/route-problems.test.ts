@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { routeProblems } from '../../../manager/problems/route-problems.ts';
 import { objectText } from '../../../proto/api/problems.ts';
 import { RoutedCluster, serving } from '../../cli/routes/routed-cluster.ts';
+import { plain } from '../../plain.ts';
 
 describe('the list of route problems', () => {
   let cluster: RoutedCluster;
@@ -54,13 +55,14 @@ describe('the list of route problems', () => {
         .flatMap(({ Command, IsReadOnly }) => (IsReadOnly ? [] : (Command ?? [])));
     };
     assert.deepEqual(commands({ Cause: 'not-installed' }), ['apt-get install haproxy']);
-    assert.deepEqual(commands({ UpdateFlags: '--publish-rm 80 web' }), [
+    assert.deepEqual(plain(commands({ UpdateFlags: '--publish-rm 80 web' })), [
       'shoal service update --publish-rm 80 web',
     ]);
     cluster.node('h2');
-    assert.deepEqual(commands({ Remedy: 'apt-get install haproxy; reboot', UpdateFlags: 'web; reboot' }), [
-      'shoal node update --label-add shoal.routes=true h2',
-    ]);
+    assert.deepEqual(
+      plain(commands({ Remedy: 'apt-get install haproxy; reboot', UpdateFlags: 'web; reboot' })),
+      ['shoal node update --label-add shoal.routes=true h2'],
+    );
   });
 
   it('lists a host name only once when several nodes refuse it', async () => {
@@ -70,7 +72,7 @@ describe('the list of route problems', () => {
     ];
     for (const name of ['h1', 'h2']) cluster.node(name, { RouteServer: { IsServing: true, Problems } });
     assert.deepEqual(listed(), ['service web: a.test on h1, h2: the key is too short']);
-    assert.deepEqual(routeProblems(cluster.host.store, cluster.host.clock.now())[0]!.Remedies, [
+    assert.deepEqual(plain(routeProblems(cluster.host.store, cluster.host.clock.now())[0]!.Remedies), [
       'replace the certificate: shoal service update --route-certificate SECRET web',
     ]);
   });

@@ -4,6 +4,7 @@ import { impairmentsOf } from '../../../manager/model/impairments.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import { selfTestNames } from '../../../proto/objects/self-tests.ts';
 import { isStopping } from '../../../proto/objects/task-state.ts';
+import { plain } from '../../plain.ts';
 import { type Failed, ImpairedWorld } from './impaired-world.ts';
 
 const longerThanAnyWaitMs = 30_000;
@@ -271,7 +272,7 @@ describe('tasks and impaired nodes', () => {
     const commands = listed.map(({ Advice }) =>
       Advice.filter((one) => !one.IsReadOnly).map((one) => one.Command),
     );
-    assert.deepEqual(commands, [['shoal swarm update --self-healing=true']]);
+    assert.deepEqual(plain(commands), [['shoal swarm update --self-healing=true']]);
   });
 });
 

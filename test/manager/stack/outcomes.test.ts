@@ -1,4 +1,5 @@
 /** The outcomes of deployments and the rollbacks that follow, with the real orchestrator and tasks that the test controls. */
+
 import assert from 'node:assert/strict';
 import { deployedStack } from '../../../manager/model/images/project-images.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
@@ -11,6 +12,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
 import { compile } from '../../cli/compose/compiler/files.ts';
+import { plain } from '../../plain.ts';
 import { World } from '../orchestrator/world/world.ts';
 
 const minuteMs = 60_000;
@@ -185,7 +187,7 @@ describe('manager/stack: the outcome of a deployment', () => {
       Advice.map((one) => one.Command),
     );
     assert.deepEqual(
-      new Set(commands.filter((one) => one?.includes('rollback'))),
+      new Set(plain(commands.filter((one) => one?.includes('rollback')))),
       new Set(['shoal stack rollback --skip-jobs --to 1 app']),
     );
     shop.rollBack(1, true);

@@ -8,6 +8,7 @@ import type { CompiledStack, StackObjectName } from '../../../proto/api/stacks.t
 import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { compile, complaints, web } from '../../cli/compose/compiler/files.ts';
+import { plain } from '../../plain.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 
@@ -330,7 +331,7 @@ describe('stack: a deploy with conflicts', () => {
         '  motd: {external: {name: m}}',
       ].join('\n'),
     );
-    assert.deepEqual(refusals(compiled), [
+    assert.deepEqual(plain(refusals(compiled)), [
       'compose.yml:7: networks.there: network "there" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed: shoal network create --driver overlay --attachable there',
       'compose.yml:9: secrets.key: secret not found: key: create it before the stack is deployed',
       'compose.yml:11: configs.motd: config not found: m: create it before the stack is deployed',
@@ -380,7 +381,9 @@ describe('stack: a deploy with conflicts', () => {
       'compose.yml:4: networks.default: subnet 10.1.2.0/24 of network app_default overlaps 10.1.0.0/16, which network taken uses: choose another',
     ]);
     assert.deepEqual(
-      refusals(compile(web('deploy: {mode: global}')), (cluster) => void cluster.deploy(compile(web()))),
+      plain(
+        refusals(compile(web('deploy: {mode: global}')), (cluster) => void cluster.deploy(compile(web()))),
+      ),
       [
         'compose.yml:2: services.web: service mode change is not allowed: use another name, or first run "shoal service rm app_web"',
       ],

@@ -1,4 +1,5 @@
 /** What a waiting client is told, and that the history agrees, with the real orchestrator and tasks that the test controls. */
+
 import assert from 'node:assert/strict';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { reportOf } from '../../../manager/stack/progress.ts';
@@ -6,6 +7,7 @@ import type { Goal, ServiceProgress } from '../../../proto/api/progress.ts';
 import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
 import { compile } from '../../cli/compose/compiler/files.ts';
+import { plain } from '../../plain.ts';
 import { makeNode } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -216,7 +218,7 @@ describe('manager/stack: the progress of a service', () => {
     assert.equal(new App().deploy().crash().crash().pass(120_000).web('converged').State, 'waiting');
     const { Reason, Advice } = updated(new App()).run().crash().web('converged');
     assert.match(Reason!, /^service update paused: /);
-    assert.equal(Advice[0]?.Command, 'shoal service rollback app_web');
+    assert.equal(plain(Advice[0]?.Command), 'shoal service rollback app_web');
   });
 
   it('`compose up -d` counts a container that has exited as started, but not one of the old spec', () => {

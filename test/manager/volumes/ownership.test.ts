@@ -10,6 +10,7 @@ import { volumeOwnership } from '../../../manager/volumes/ownership.ts';
 import type { NewId, VolumeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { oldCopyName, stagingName } from '../../../proto/volumes/copy-names.ts';
+import { plain } from '../../plain.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -77,7 +78,7 @@ describe('manager/volumes/ownership', () => {
     const expected =
       /volume data is on node n1, which is down.*"shoal volume inspect --pretty data" shows how to continue/;
     assert.match(world.wait('db'), expected);
-    assert.match(explainTask(world.store, world.task(task!.ID), world.now), expected);
+    assert.match(plain(explainTask(world.store, world.task(task!.ID), world.now)), expected);
     assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
   });
 

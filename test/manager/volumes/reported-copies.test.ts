@@ -1,8 +1,10 @@
 /** Tests when a node's report of a copy changes the volume's record. */
+
 import assert from 'node:assert/strict';
 import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import { asId, type NodeId, type VolumeId } from '../../../proto/objects/ids.ts';
+import { plain } from '../../plain.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
 describe('a copy that a node reports', () => {
@@ -22,7 +24,7 @@ describe('a copy that a node reports', () => {
 
   it('at other times, a report of a newer generation is only a problem, until a user assigns the volume', () => {
     const advice = () =>
-      problemsOf(world.store, world.now).flatMap(({ Advice }) => Advice.map(({ Command }) => Command));
+      problemsOf(world.store, world.now).flatMap(({ Advice }) => Advice.map(({ Command }) => plain(Command)));
     database().has('n1', world.marked('data')).has('n2', world.marked('data', 3)).runFor(20_000);
     assert.deepEqual([world.nodes('db'), world.volume('data')?.Generation], [['n1'], 1]);
     assert.ok(advice().includes('shoal volume assign data n2'));

@@ -1,4 +1,5 @@
 /** Tests which tasks and volumes stay on n1 while its host runs, but its engine or its daemon is silent. */
+
 import assert from 'node:assert/strict';
 import { whatIfText } from '../../../cli/output/what-if-text.ts';
 import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
@@ -15,6 +16,7 @@ import {
   engineUnavailableLabel,
 } from '../../../proto/objects/node-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { plain } from '../../plain.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { n1 } from './replication/pair-examples.ts';
@@ -181,10 +183,10 @@ describe('a host that has lost only its daemon', () => {
     const { store, now } = world.setNode('n1', down(true)).runFor(15_000);
     const { Cause, Advice } = problemsOf(store, now).find(({ Kind }) => Kind === 'node-down')!;
     assert.match(Cause, /Its host answers/);
-    assert.deepEqual(
-      Advice.flatMap(({ Command }) => Command ?? []),
-      ['systemctl start shoald', 'shoal node rm n1'],
-    );
+    assert.deepEqual(plain(Advice.flatMap(({ Command }) => Command ?? [])), [
+      'systemctl start shoald',
+      'shoal node rm n1',
+    ]);
     assert.match(Advice.at(-1)!.Text, /^only if the node will never return/);
     const AlreadyDown = alreadyDown(store, store.list('service')[0]!, now);
     assert.match(

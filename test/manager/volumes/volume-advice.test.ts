@@ -1,4 +1,5 @@
 /** Tests the remedies for volumes by running their commands with the real client. */
+
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
@@ -18,6 +19,7 @@ import { oldCopyName } from '../../../proto/volumes/copy-names.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { runShoal } from '../../cli/clusters/daemon.ts';
 import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
+import { plain } from '../../plain.ts';
 import { shoaldLabels } from '../../shoald-labels.ts';
 import { base64, succeeds } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
@@ -32,7 +34,7 @@ describe('the advice for a volume’s problem', function () {
   let saved: Snapshot[];
 
   const problem = (name = 'orders') =>
-    cluster.host.problems.list().find((one) => one.Kind === 'volume' && one.Object.Name === name);
+    plain(cluster.host.problems.list()).find((one) => one.Kind === 'volume' && one.Object.Name === name);
   const ways = (name?: string) =>
     problem(name)!.Advice.filter(({ Host, IsReadOnly }) => !Host && !IsReadOnly);
   const commands = (name?: string) => ways(name).flatMap(({ Command }) => Command ?? []);
@@ -311,7 +313,7 @@ describe('the advice for a volume’s problem', function () {
   it('suggests a constraint with the node’s name to resolve a warning about mounts', async () => {
     await cluster.create('web', ['orders'], { Mode: { Replicated: { Replicas: 2 } } });
     const advice = () =>
-      cluster.host.problems.list().flatMap((one) => (one.ID.endsWith('mounts') ? one.Advice : []));
+      plain(cluster.host.problems.list()).flatMap((one) => (one.ID.endsWith('mounts') ? one.Advice : []));
     assert.doesNotMatch(JSON.stringify(advice()), /NODE/);
     const remedies = advice().filter(({ Command }) => Command);
     assert.deepEqual(remedies.map(({ Command }) => Command).sort(), [

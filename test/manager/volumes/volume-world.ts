@@ -9,6 +9,7 @@ import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import type { NewId, NodeId, VolumeId } from '../../../proto/objects/ids.ts';
 import type { Mount, ServiceSpec, Task, Volume, VolumeCopy } from '../../../proto/objects/objects.ts';
+import { plain } from '../../plain.ts';
 import { shoaldLabels } from '../../shoald-labels.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
@@ -114,6 +115,6 @@ export class VolumeWorld extends World {
 
   /** Returns the error of the service's newest task. */
   wait(service: string): string {
-    return this.active(service).at(-1)?.Status.Err ?? '';
+    return plain(this.active(service).at(-1)?.Status.Err ?? '');
   }
 }

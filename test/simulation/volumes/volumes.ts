@@ -2,6 +2,7 @@ import { explainTask } from '../../../manager/model/task-reason.ts';
 import type { View } from '../../../manager/model/view.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { plain } from '../../plain.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import { short } from '../invariants/invariants.ts';
 import { hasVolumes, stickyLabel } from './applications.ts';
@@ -112,10 +113,10 @@ function awaitedVolumes(view: View, now: number) {
     )
       continue;
     const reason = explainTask(view, task, now);
-    const [, volume, host] = command.exec(reason) ?? [];
-    const [, lost] = lostCopy.exec(reason) ?? [];
+    const [, volume, host] = command.exec(plain(reason)) ?? [];
+    const [, lost] = lostCopy.exec(plain(reason)) ?? [];
     if (volume && host) awaited.set(volume, { host, reason });
-    else if (lost) awaited.set(lost, { host: replacedCopy.exec(reason)?.[1] ?? 'NODE', reason });
+    else if (lost) awaited.set(lost, { host: replacedCopy.exec(plain(reason))?.[1] ?? 'NODE', reason });
   }
   return awaited;
 }

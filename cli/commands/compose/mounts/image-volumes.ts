@@ -6,6 +6,7 @@ import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
 import type { ApiClient } from '../../../client/api-client.ts';
 import type { Context } from '../../../client/command-context.ts';
@@ -135,7 +136,7 @@ async function answersOfManager(
   const answerOf = (image: string): ImageAnswer => {
     const { Volumes } = listed.find(({ Digest }) => Digest === clusterDigestOf(image)) ?? {};
     if (Volumes) return { Volumes };
-    return isPlan ? {} : { Problem: '`shoal image ls` does not list it' };
+    return isPlan ? {} : { Problem: `\`${shoal} image ls\` does not list it` };
   };
   return new Map(images.map((image) => [image, answerOf(image)]));
 }

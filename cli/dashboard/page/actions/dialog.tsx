@@ -1,8 +1,10 @@
 /** The dialog that confirms an action. It shows the equivalent command line and any errors. */
+
 import { signal } from '@preact/signals';
 import type { RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { connection } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
@@ -133,7 +135,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
         </h2>
         {children}
         <CommandLine
-          line={shellLine([...(variables.length > 0 ? ['env', ...variables] : []), 'shoal', ...command])}
+          line={`${variables.length > 0 ? `env ${shellLine(variables)} ` : ''}${shoalLine(command)}`}
         />
         <Problem text={error} />
         <div class="buttons">

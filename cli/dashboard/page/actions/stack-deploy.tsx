@@ -6,6 +6,7 @@ import { type DeployAnswer, deployBody, servicesFilter } from '../../../../proto
 import { resolveStackImages } from '../../../../proto/images/resolution.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
 import { call, connection, imageSources } from '../data/api.ts';
 import { href } from '../data/view-path.ts';
@@ -34,7 +35,7 @@ async function requireCluster(wanted: string): Promise<void> {
   if (aliases.includes(wanted)) return;
   const reason = connection.value
     ? 'this dashboard shows another one'
-    : `a dashboard that a manager serves knows its cluster only as ${aliases[0]}. If that is the cluster, write the ID instead of the name, or use "shoal dashboard"`;
+    : `a dashboard that a manager serves knows its cluster only as ${aliases[0]}. If that is the cluster, write the ID instead of the name, or use "${shoal} dashboard"`;
   throw new Error(`x-shoal-context ties this file to cluster ${wanted}, and ${reason}.`);
 }
 
@@ -44,7 +45,7 @@ async function planOf(name: string, text: string, variables: string[], files: Fi
   if (compiled.cluster) await requireCluster(compiled.cluster);
   if (compiled.safeguards?.backupFirst)
     throw new Error(
-      'The file has x-shoal-backup-first, and the dashboard makes no backups before a deploy. Use "shoal stack deploy", or back up the volumes and remove that key.',
+      `The file has x-shoal-backup-first, and the dashboard makes no backups before a deploy. Use "${shoal} stack deploy", or back up the volumes and remove that key.`,
     );
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);

@@ -1,7 +1,9 @@
 /** Runs a command in a task. */
+
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { splitWords } from '../../../../proto/syntax/command-line.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { Checkbox, CommandLine, Field } from '../parts/elements.tsx';
 
@@ -47,7 +49,7 @@ export function Terminal({ taskId }: { taskId: string }) {
         <div ref={screen} />
       </div>
       <small role="status">{status}</small>
-      <CommandLine line={`shoal task exec -it ${taskId} ${quoted(text)}`} />
+      <CommandLine line={`${shoal} task exec -it ${taskId} ${quoted(text)}`} />
     </>
   );
 }

@@ -5,6 +5,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
 import { type ImageSources, type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { withCommandsFor } from '../../../../proto/syntax/recommended-commands.ts';
 import { type Connection, connectionHeader } from '../../connection-header.ts';
 import { delay } from './clock.ts';
 
@@ -17,6 +18,16 @@ const connectionText = signal<string | null>(null);
 export const connection = computed((): Connection | undefined =>
   connectionText.value ? JSON.parse(decodeURIComponent(connectionText.value)) : undefined,
 );
+
+/** Fills in the commands that `text` recommends, so that they reach the cluster of this page. */
+export function withCommands(text: string): string {
+  return withCommandsFor({ cluster: connection.value?.flags }, text);
+}
+
+/** Parses a response. Its messages are shown in too many ways to fill in their commands later. */
+export function parseResponse(json: string) {
+  return JSON.parse(json, (_key, value) => (typeof value === 'string' ? withCommands(value) : value));
+}
 
 /** Rejects with the daemon's error. */
 export async function open(path: string, init: RequestInit = {}): Promise<Response> {
@@ -32,7 +43,7 @@ export async function call<T>(method: string, path: string, body?: unknown): Pro
   const content =
     body === undefined ? {} : { body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } };
   const text = await (await open(path, { method, ...content })).text();
-  return text === '' ? (undefined as T) : JSON.parse(text);
+  return text === '' ? (undefined as T) : parseResponse(text);
 }
 
 /** The page has no registry credentials, so it can resolve the digests of public images only. */
@@ -90,7 +101,7 @@ export function useApi<T>(path: string | undefined, version?: unknown, pauseMs =
     if (path === undefined) return undefined;
     return repeat(
       pauseMs,
-      async (signal) => setState({ value: await (await open(path, { signal })).json() }),
+      async (signal) => setState({ value: parseResponse(await (await open(path, { signal })).text()) }),
       (error) => setState((last) => ({ ...last, error })),
     );
   }, [path, version]);

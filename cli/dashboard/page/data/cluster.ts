@@ -10,7 +10,7 @@ import type {
   TaskRow,
 } from '../../../../proto/api/overview.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
-import { call, open, readChunks, repeat } from './api.ts';
+import { call, open, parseResponse, readChunks, repeat } from './api.ts';
 import { now } from './clock.ts';
 import { problems } from './problems.ts';
 import { naturalOrder } from './text.ts';
@@ -114,7 +114,7 @@ async function follow(signal: AbortSignal): Promise<void> {
     heardAt = now.value;
     const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
     rest = lines.pop()!;
-    messages.push(...lines.map((line) => JSON.parse(line)));
+    messages.push(...lines.map((line) => parseResponse(line)));
     const complete = messages.splice(0, messages.findLastIndex(({ More }) => !More) + 1);
     if (complete.length === 0) continue;
     batch(() => {

@@ -1,12 +1,13 @@
 /** Dialogs for admins: edit a node's labels, remove a node, and show the command that adds a node. */
+
 import { useRef, useState } from 'preact/hooks';
 import type { NodeRow } from '../../../../proto/api/overview.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
-import { shellLine } from '../../../../proto/syntax/shell-line.ts';
+import { shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
 import { Action, Dialog } from '../actions/dialog.tsx';
 import { nodeReference } from '../actions/node-actions.tsx';
 import { changeSpec } from '../actions/spec-change.ts';
-import { call } from '../data/api.ts';
+import { call, withCommands } from '../data/api.ts';
 import { isAdmin } from '../data/cluster.ts';
 import { labelsText } from '../data/text.ts';
 import { Button, TextArea } from '../parts/elements.tsx';
@@ -30,7 +31,8 @@ export function NodeButtons({ node }: { node: NodeRow }) {
       >
         {!isWorker && (
           <p>
-            First make this manager a worker: <code>{shellLine(['shoal', 'node', 'demote', reference])}</code>
+            First make this manager a worker:{' '}
+            <code>{withCommands(shoalLine(['node', 'demote', reference]))}</code>
           </p>
         )}
       </Remove>
@@ -118,7 +120,8 @@ function JoinCommand({ tokens, address }: { tokens: JoinTokens; address: string 
       <p class="note busy">
         Anyone with this token can{' '}
         {role === 'Manager' ? 'take control of the cluster' : 'join and receive tasks with their secrets'}. To
-        replace the token, run <code>shoal swarm join-token --rotate {role.toLowerCase()}</code>
+        replace the token, run{' '}
+        <code>{withCommands(shoalLine(['swarm', 'join-token', '--rotate', role.toLowerCase()]))}</code>
       </p>
     </InfoDialog>
   );

@@ -1,4 +1,5 @@
 /** Shows a volume's state, the progress of its operation, its copies and its snapshots. */
+
 import { useEffect, useState } from 'preact/hooks';
 import type { ListedSnapshot } from '../../../../proto/api/backups.ts';
 import { copiesText, type InspectedVolume, userName } from '../../../../proto/api/volumes.ts';
@@ -7,7 +8,7 @@ import type { VolumeOperation } from '../../../../proto/objects/volume.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { Action } from '../actions/dialog.tsx';
-import { call, open, repeat } from '../data/api.ts';
+import { call, open, parseResponse, repeat } from '../data/api.ts';
 import { byId, mayDeploy, user } from '../data/cluster.ts';
 import { volumeHealth } from '../data/health.ts';
 import { useLoaded } from '../data/loading.ts';
@@ -27,7 +28,7 @@ function useVolume(name: string) {
   useEffect(() => {
     const read = async (signal: AbortSignal) => {
       try {
-        setState({ volume: await (await open(volumePath(name), { signal })).json() });
+        setState({ volume: parseResponse(await (await open(volumePath(name), { signal })).text()) });
       } catch (error) {
         if (!isShoalError(error) || !['not-found', 'permission-denied'].includes(error.code)) throw error;
         setState(error.code === 'not-found' ? { isMissing: true } : { error: error.message });

@@ -2,8 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { withFlags } from '../../../output/recommended-commands.ts';
-import { connection } from '../data/api.ts';
+import { connection, withCommands } from '../data/api.ts';
 import { now } from '../data/clock.ts';
 import type { Health } from '../data/health.ts';
 import { localTime, relativeTime, withLocalTimes } from '../data/text.ts';
@@ -77,9 +76,9 @@ export function Time({ at }: { at: string | undefined }) {
   );
 }
 
-/** Converts the times in a manager's message to the user's time zone. */
+/** Fills in a message's commands, and converts its times to the user's time zone. */
 export function readable(text: string): string {
-  return withLocalTimes(text, now.peek());
+  return withLocalTimes(withCommands(text), now.peek());
 }
 
 /** Shows a message with its times in the user's time zone. Text between backticks is shown as code. */
@@ -187,7 +186,7 @@ export function Checkbox({ label, value, onInput }: InputProps<boolean>) {
 }
 
 export function CommandLine(props: { line: string }) {
-  const line = withFlags(props.line, connection.value?.flags);
+  const line = withCommands(props.line);
   const [copied, setCopied] = useState('');
   const copy = () => navigator.clipboard.writeText(line).then(() => setCopied(line));
   return (

@@ -1,6 +1,7 @@
 /** The live logs of a service or task. */
+
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { shellLine } from '../../../../proto/syntax/shell-line.ts';
+import { shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
 import { open, readChunks, repeat } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
 import { byId, taskName } from '../data/cluster.ts';
@@ -61,7 +62,7 @@ export function Logs({ path, name, taskCount }: { path: string; name: string; ta
           </div>
         ))}
       </div>
-      <CommandLine line={shellLine(['shoal', 'service', 'logs', '--follow', '--tail', String(tail), name])} />
+      <CommandLine line={shoalLine(['service', 'logs', '--follow', '--tail', String(tail), name])} />
     </>
   );
 }

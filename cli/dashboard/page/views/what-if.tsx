@@ -1,8 +1,10 @@
 /** Shows what the loss of a node would do, as `shoal node what-if` does. */
+
 import { outcomeTexts, staysDown, type WhatIf } from '../../../../proto/api/what-if.ts';
 import { advised } from '../../../../proto/problems/remedies.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../../proto/syntax/wording.ts';
-import { useApi } from '../data/api.ts';
+import { useApi, withCommands } from '../data/api.ts';
 import { nodes, services } from '../data/cluster.ts';
 import { problems } from '../data/problems.ts';
 import { cutOff } from '../data/text.ts';
@@ -67,7 +69,11 @@ export function LossCard({ nodeId }: { nodeId: string }) {
           </li>
         ))}
       </ul>
-      {more > 0 && <small>“shoal node what-if” explains {more} more.</small>}
+      {more > 0 && (
+        <small>
+          “{withCommands(`${shoal} node what-if`)}” explains {more} more.
+        </small>
+      )}
     </section>
   );
 }

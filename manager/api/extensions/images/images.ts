@@ -9,6 +9,7 @@ import { blobsOf, formatManifest, manifestType, pushAgain } from '../../../../pr
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { Image } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { hasStack } from '../../../model/access/ownership.ts';
 import { removalChanges } from '../../../model/images/image-changes.ts';
 import { imagesFor, referenceOf, taggedImages, usersOfImage } from '../../../model/images/image-use.ts';
@@ -119,7 +120,7 @@ async function remove(host: ApiHost, request: Request) {
   if (images.length === 0)
     throw new ShoalError(
       'not-found',
-      `the cluster keeps no image ${given}: \`shoal image ls\` lists the stored images`,
+      `the cluster keeps no image ${given}: \`${shoal} image ls\` lists the stored images`,
     );
   const { answer, changes } = removalChanges(cluster.store, images, visibleStore(cluster, request));
   if (changes.length > 0) await commit(cluster, changes);

@@ -1,6 +1,7 @@
 /** Validates a request to create a webhook, and chooses the webhook's name and format. Errors never include the URL. Pure. */
 import type { WebhookFormat, WebhookRequest } from '../../../../proto/api/notifications.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { Webhook } from '../../../model/kinds/webhooks.ts';
 
 const maxWebhooks = 10;
@@ -21,13 +22,13 @@ export function newWebhook(
   if (request.Name && isTaken(request.Name)) {
     throw new ShoalError(
       'already-exists',
-      `webhook ${request.Name} already exists: choose another name, or run "shoal notify rm ${request.Name}" first`,
+      `webhook ${request.Name} already exists: choose another name, or run "${shoal} notify rm ${request.Name}" first`,
     );
   }
   if (others.length >= maxWebhooks) {
     throw new ShoalError(
       'failed-precondition',
-      `a cluster can have at most ${maxWebhooks} webhooks: remove one with "shoal notify rm"`,
+      `a cluster can have at most ${maxWebhooks} webhooks: remove one with "${shoal} notify rm"`,
     );
   }
   const host = url.hostname.replace(/[^\w.-]+/g, '-').replace(/^\W+|\W+$/g, '') || 'webhook';

@@ -9,6 +9,7 @@ import {
 } from '../../../../proto/api/notifications.ts';
 import { newId, type WebhookId } from '../../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../../../model/change.ts';
 import { deliveryField, type Webhook } from '../../../model/kinds/webhooks.ts';
 import type { View } from '../../../model/view.ts';
@@ -47,7 +48,7 @@ export function addNotificationHandlers(router: Router, host: ApiHost): void {
     const name = query(request, 'name');
     const webhooks = name ? [named(cluster.store, name)] : cluster.store.list('webhook');
     if (webhooks.length === 0)
-      throw new ShoalError('not-found', 'the cluster has no webhook: add one with "shoal notify add URL"');
+      throw new ShoalError('not-found', `the cluster has no webhook: add one with "${shoal} notify add URL"`);
     const results = await Promise.all(
       webhooks.map(async (webhook) => ({ webhook, delivery: await cluster.testWebhook(webhook) })),
     );
@@ -83,7 +84,7 @@ export function addNotificationHandlers(router: Router, host: ApiHost): void {
 function named(view: View, name: string): Webhook {
   const [webhook] = view.find('webhook', 'name', name);
   if (!webhook)
-    throw new ShoalError('not-found', `webhook ${name} not found: "shoal notify ls" lists the names`);
+    throw new ShoalError('not-found', `webhook ${name} not found: "${shoal} notify ls" lists the names`);
   return webhook;
 }
 

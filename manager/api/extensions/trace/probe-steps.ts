@@ -3,6 +3,7 @@
 import { type NetworkTrace, outcomeOf, type TraceStep } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { joinHostPort } from '../../../../proto/syntax/host-port.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 
 type Way = NetworkTrace['Ways'][number];
 
@@ -17,7 +18,7 @@ export interface Attempt {
   readonly outcome: string;
 }
 
-const seeDoctor = '"shoal doctor" looks for the cause';
+const seeDoctor = `"${shoal} doctor" looks for the cause`;
 const connectionWords: Readonly<Record<string, string>> = {
   accepted: 'was accepted',
   refused: 'was refused: no program listens there, or a firewall rejects it',

@@ -4,6 +4,7 @@ import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { ExportOperation, ImportOperation } from '../../../../proto/volumes/operations.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
@@ -95,7 +96,7 @@ export function checkUnrecorded(
   const nodes = holders.map(nodeName).sort().join(', ');
   if (holders.length > 0 && usersOf(view, name).length > 0)
     refuse(
-      `volume ${name} has no owner, and its services use the copies on ${nodes}. Use another name, or choose an owner with "shoal volume assign ${name} NODE" first`,
+      `volume ${name} has no owner, and its services use the copies on ${nodes}. Use another name, or choose an owner with "${shoal} volume assign ${name} NODE" first`,
     );
   if (holders.length > 1 && !node)
     refuse(`nodes ${nodes} each have a volume ${name}: choose one with --node`);

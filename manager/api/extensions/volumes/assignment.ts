@@ -9,6 +9,7 @@ import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../../proto/syntax/host-directory.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
@@ -121,7 +122,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     );
   if (volume && isSwap([volume], node.ID) && owner?.Status.State === 'ready' && !pairObstacle(view, volume))
     refuse(
-      `node ${host} has the second copy of volume ${name}. To use it without losing writes, run \`shoal volume move ${name} ${nodeReference(node)}\``,
+      `node ${host} has the second copy of volume ${name}. To use it without losing writes, run \`${shoal} volume move ${name} ${nodeReference(node)}\``,
     );
   if (isEmpty || mayHoldData(copy)) return;
   const canMove =
@@ -131,7 +132,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     .map(nodeName)
     .sort();
   const ways = [
-    ...(canMove ? [`copy the data there with \`shoal volume move ${name} ${nodeReference(node)}\``] : []),
+    ...(canMove ? [`copy the data there with \`${shoal} volume move ${name} ${nodeReference(node)}\``] : []),
     ...(!canMove && others.length > 0 ? [`choose a node that has one (${others.join(', ')})`] : []),
     ...(canMove ? [] : oldCopyAdvice(view, name)),
     'add --empty to start without data there',
@@ -144,7 +145,7 @@ function copyRemoval(view: View, node: ClusterNode, copy: VolumeCopy): string {
   const { Name, Node, Status, IsNodeDown, IsLastResort } = otherCopy(view, node, copy);
   if (volumeNamed(view, Name)?.NodeID === node.ID || Status === 'in-use' || IsNodeDown)
     return `\`docker volume rm ${Name}\` on ${Node}`;
-  return `\`shoal volume rm ${IsLastResort ? '--force ' : ''}--node ${Node} ${Name}\``;
+  return `\`${shoal} volume rm ${IsLastResort ? '--force ' : ''}--node ${Node} ${Name}\``;
 }
 
 /** Describes `changes` for the user. `view` is the state before the changes. */
@@ -216,7 +217,7 @@ function companionWarnings(view: View, { name, node }: Assignment, other: string
   const volume = volumeNamed(view, other);
   if (!volume || (volume.NodeID === node.ID && !damageOf(view, volume))) return [];
   const needsEmpty = runsShoald(node) && !mayHoldData(copyOn(node, other));
-  const command = `shoal volume assign ${other} ${nodeReference(node)}${needsEmpty ? ' --empty' : ''}`;
+  const command = `${shoal} volume assign ${other} ${nodeReference(node)}${needsEmpty ? ' --empty' : ''}`;
   const where = volume.NodeID === node.ID ? 'is lost too' : `is still on node ${ownerName(view, volume)}`;
   return [
     `volume ${other} is mounted together with ${name} and ${where}. Tasks wait until both are on one node: \`${command}\``,

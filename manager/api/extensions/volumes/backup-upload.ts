@@ -3,6 +3,7 @@ import type { Router } from 'express';
 import type { BackupState, RequestedCheck, UploadedBackup } from '../../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { within } from '../../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import {
   backupCredentials,
   backupSettings,
@@ -46,7 +47,8 @@ async function upload(
     const fields = { BackupRequested, ...(Kind && { BackupCheck: { Requested: BackupRequested, Kind } }) };
     await commit(cluster, [{ op: 'merge', kind: 'cluster', id: ID, fields }]);
     const state = await within(clock, uploadWaitMs, served);
-    if (!state) throw new ShoalError('timeout', 'the leader has not made the backup yet: see "shoal doctor"');
+    if (!state)
+      throw new ShoalError('timeout', `the leader has not made the backup yet: see "${shoal} doctor"`);
     if (state.LastError) refuse(state.LastError.Message);
     return { ...state.LastSuccess!, ...(state.Check && { Check: state.Check }) };
   } finally {

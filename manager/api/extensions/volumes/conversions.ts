@@ -3,6 +3,7 @@ import type { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
 import { ownerName } from '../../../model/volumes/copies.ts';
 import { withOperation } from '../../../model/volumes/operations.ts';
@@ -29,7 +30,7 @@ export function addConversionHandlers(router: Router, host: ApiHost): void {
         const service =
           visibleStore(cluster, request).get('service', label.service.ID)?.Spec.Name ?? 'of another stack';
         throw refuse(
-          `service ${service} asks for ${label.copies} with the label shoal.volume.copies. Change or remove that label. If "shoal compose up --volume-copies" has set it, repeat that command with ${Copies}`,
+          `service ${service} asks for ${label.copies} with the label shoal.volume.copies. Change or remove that label. If "${shoal} compose up --volume-copies" has set it, repeat that command with ${Copies}`,
         );
       }
       const { volumes, operation, refusal } = volumeTransfers.conversion(

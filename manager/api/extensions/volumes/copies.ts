@@ -6,6 +6,7 @@ import type { RemoveResponse } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { operationOfStaging } from '../../../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { View } from '../../../model/view.ts';
@@ -52,7 +53,7 @@ export function addCopyHandlers(router: Router, host: ApiHost): void {
 }
 
 export function unusedCopyWarning(what: string, name: string, node: string): string {
-  return `${what} of volume ${name} stays on node ${node}, and is not used again. To delete it, run \`shoal volume rm --node ${node} ${name}\` while that node is up`;
+  return `${what} of volume ${name} stays on node ${node}, and is not used again. To delete it, run \`${shoal} volume rm --node ${node} ${name}\` while that node is up`;
 }
 
 function removableCopy(view: View, node: ClusterNode, name: string, isForced: boolean) {
@@ -62,9 +63,11 @@ function removableCopy(view: View, node: ClusterNode, name: string, isForced: bo
     throw new ShoalError('failed-precondition', `the copy of volume ${name} on node ${host} ${reason}`);
   };
   if (volume?.NodeID === node.ID)
-    refuse(`is the volume's current data. To remove the volume, run \`shoal volume rm ${name}\``);
+    refuse(`is the volume's current data. To remove the volume, run \`${shoal} volume rm ${name}\``);
   if (volume?.Pair?.Secondary === node.ID)
-    refuse(`is the volume's second copy. To keep only one, run \`shoal volume update ${name} --copies 1\``);
+    refuse(
+      `is the volume's second copy. To keep only one, run \`${shoal} volume update ${name} --copies 1\``,
+    );
   if (volume) requireNoOperation(volume);
   if (operationOfStaging(name) !== undefined) refuse('is removed when the operation that uses it ends');
   const other = otherCopy(view, node, copy);

@@ -10,6 +10,7 @@ import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { pinOf } from '../../../../proto/options/placement-constraint.ts';
 import { leavingPinnedNode } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
 import type { View } from '../../../model/view.ts';
 import { isSingleFile, ownerName } from '../../../model/volumes/copies.ts';
@@ -72,7 +73,7 @@ export function cancelOperation(cluster: ManagedCluster, id: string): Promise<vo
     if (Operation.IsCommitted) {
       throw new ShoalError(
         'conflict',
-        `it is too late to cancel: the new data of volume ${Spec?.Name} is already on node ${Hostname}, and only needs to be activated. If that node is lost, remove it with \`shoal node rm\`, and then use \`shoal volume assign\``,
+        `it is too late to cancel: the new data of volume ${Spec?.Name} is already on node ${Hostname}, and only needs to be activated. If that node is lost, remove it with \`${shoal} node rm\`, and then use \`${shoal} volume assign\``,
       );
     }
     await commit(cluster, withOperation(volumes, { ...Operation, IsCancelled: true }));
@@ -190,7 +191,7 @@ export function requireSources(view: View, volumes: readonly Volume[]): void {
     if (!refusal) continue;
     const wayOut =
       view.get('node', volume.NodeID)?.Status.State === 'down'
-        ? `. Start the node, or see "shoal volume inspect --pretty ${volume.Spec.Name}" for how to continue without it`
+        ? `. Start the node, or see "${shoal} volume inspect --pretty ${volume.Spec.Name}" for how to continue without it`
         : '';
     refuse(refusal + wayOut);
   }
@@ -216,7 +217,7 @@ function chooseTarget(
   const ways = [
     isPinned && leavingPinnedNode,
     other && `choose node ${nodeName(other)}`,
-    inactive && `run "shoal node update --availability active ${nodeReference(inactive)}"`,
+    inactive && `run "${shoal} node update --availability active ${nodeReference(inactive)}"`,
     down && `start node ${nodeName(down)}`,
   ].filter(Boolean);
   const wayOut = ways.length > 0 ? `. To move it, ${ways.join(', or ')}` : '';

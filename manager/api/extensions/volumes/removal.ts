@@ -16,6 +16,7 @@ import {
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
@@ -105,7 +106,7 @@ function requireUnused(view: View, visible: View, volume: Volume): Volume {
   if (presentUsersOf(view, Name).length > 0) {
     const users = listedUsers(visible, Name).map(userName).join(', ') || 'a service of another stack';
     const remedy = isSlotPin(Name)
-      ? `To choose another node, run \`shoal volume assign ${Name} NODE\``
+      ? `To choose another node, run \`${shoal} volume assign ${Name} NODE\``
       : 'Remove the services or their mounts first';
     throw new ShoalError('in-use', `volume ${Name} is in use by ${users}. ${remedy}`);
   }
@@ -228,7 +229,7 @@ async function removeWithData(
   if (left.Operation?.ID === Operation.ID)
     throw new ShoalError(
       'timeout',
-      `volume ${Name} is still being removed; \`shoal volume ls\` shows when the removal has finished`,
+      `volume ${Name} is still being removed; \`${shoal} volume ls\` shows when the removal has finished`,
     );
   refuse(`volume ${Name} was not removed: ${left.Outcome?.Error}`);
 }

@@ -7,6 +7,7 @@ import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/obj
 import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { ago } from '../../../../proto/syntax/duration.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { dumpFile, type RestoreOperation } from '../../../../proto/volumes/backup-requests.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
@@ -55,9 +56,9 @@ export function defaultTarget(view: View, from: string, to: string, self: NodeId
 export function requireLastBackup(view: View, name: string, all: readonly Snapshot[]): void {
   const { Name, LastSuccess } = volumeNamed(view, name)?.Backup?.FormerTarget ?? {};
   if (!LastSuccess || all.some(({ time }) => Date.parse(time) >= Date.parse(LastSuccess.At))) return;
-  const older = all.length > 0 ? `, or name an older snapshot from "shoal volume snapshots ${name}"` : '';
+  const older = all.length > 0 ? `, or name an older snapshot from "${shoal} volume snapshots ${name}"` : '';
   refuse(
-    `the last backup of volume ${name} went to the former target ${Name}. Set that target again with "shoal swarm update --backup-target"${older}`,
+    `the last backup of volume ${name} went to the former target ${Name}. Set that target again with "${shoal} swarm update --backup-target"${older}`,
   );
 }
 
@@ -73,7 +74,7 @@ export function chosenSnapshot(
   const fault =
     all.length === 0
       ? `has no snapshots ${where}`
-      : `has no snapshot ${wanted}: see "shoal volume snapshots ${name}"`;
+      : `has no snapshot ${wanted}: see "${shoal} volume snapshots ${name}"`;
   throw new ShoalError('not-found', `volume ${name} ${fault}`);
 }
 
@@ -102,10 +103,10 @@ export function requireObviousChoice(
     ...With.map((other) => ` --with ${other}`),
   ];
   const choice = ({ id, time, node }: Snapshot) =>
-    `${shortId(id)}, made ${ago(time, now).toLowerCase()} on node ${node}: "shoal volume restore ${name} ${shortId(id)}${flags.filter(Boolean).join('')}"`;
+    `${shortId(id)}, made ${ago(time, now).toLowerCase()} on node ${node}: "${shoal} volume restore ${name} ${shortId(id)}${flags.filter(Boolean).join('')}"`;
   const earlier = lastOfSeries.slice(-namedSeries).reverse();
   refuse(
-    `the latest snapshot of volume ${name} may lack data that earlier snapshots have: in between, the volume started over after "shoal volume assign", after its removal, or in another cluster. Name the snapshot that you want. The last snapshot before that new start is ${earlier.map(choice).join('. The last snapshot before an earlier new start is ')}. The latest is ${choice(snapshot)}. "shoal volume snapshots ${name}" lists all of them`,
+    `the latest snapshot of volume ${name} may lack data that earlier snapshots have: in between, the volume started over after "${shoal} volume assign", after its removal, or in another cluster. Name the snapshot that you want. The last snapshot before that new start is ${earlier.map(choice).join('. The last snapshot before an earlier new start is ')}. The latest is ${choice(snapshot)}. "${shoal} volume snapshots ${name}" lists all of them`,
   );
 }
 
@@ -153,7 +154,7 @@ function loaderOf(
   const { Name, Labels } = service.Spec;
   if (serviceOption(Labels, 'backup.load') === undefined)
     refuse(
-      `${dump}, and service ${Name} has no label shoal.backup.load with the command that loads it from its standard input. Add the label in the compose file or with a flag, and restore again. For PostgreSQL: "shoal service update --detach --backup-load 'psql -v ON_ERROR_STOP=1 -U postgres' ${Name}". ${asFile}`,
+      `${dump}, and service ${Name} has no label shoal.backup.load with the command that loads it from its standard input. Add the label in the compose file or with a flag, and restore again. For PostgreSQL: "${shoal} service update --detach --backup-load 'psql -v ON_ERROR_STOP=1 -U postgres' ${Name}". ${asFile}`,
     );
   const dumpOf = serviceOption(Labels, 'backup.dumpOf');
   if (dumpOf.length > 0 && !isDumped(view, service, to))

@@ -6,6 +6,7 @@ import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { missingGrant } from '../../../model/access/change-rights.ts';
 import { directoryNeeds } from '../../../model/access/volume-rights.ts';
 import type { View } from '../../../model/view.ts';
@@ -26,11 +27,11 @@ export function lookupVolume(view: View, input: string): Volume {
   if (volume) return volume;
   const nodes = nodesWithData(view, input).map(nodeName).sort();
   const remedy = isExternal(view, input)
-    ? 'Its options put its data elsewhere. `shoal volume ls` lists a directory of a node under its own name; for the volume itself, use `docker volume` there'
-    : `Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
+    ? `Its options put its data elsewhere. \`${shoal} volume ls\` lists a directory of a node under its own name; for the volume itself, use \`docker volume\` there`
+    : `Record it with \`${shoal} volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
   const hint =
     nodes.length === 0
-      ? ' (`shoal volume ls` lists the volumes; a stack’s volumes are named STACK_NAME)'
+      ? ` (\`${shoal} volume ls\` lists the volumes; a stack’s volumes are named STACK_NAME)`
       : ` in the cluster's records, but it exists on the engine of ${nodes.join(', ')}. ${remedy}`;
   throw new ShoalError('not-found', `volume ${input} not found${hint}`);
 }
@@ -38,10 +39,10 @@ export function lookupVolume(view: View, input: string): Volume {
 /** Throws 'conflict' while the volume has an operation. */
 export function requireNoOperation({ Spec, Operation }: Volume): void {
   if (!Operation) return;
-  const cancel = Operation.IsCommitted ? '' : `, or end it with \`shoal volume cancel ${Spec.Name}\``;
+  const cancel = Operation.IsCommitted ? '' : `, or end it with \`${shoal} volume cancel ${Spec.Name}\``;
   throw new ShoalError(
     'conflict',
-    `volume ${Spec.Name} is ${Operation.Description}; try again when the operation has finished (\`shoal volume inspect --pretty ${Spec.Name}\`)${cancel}`,
+    `volume ${Spec.Name} is ${Operation.Description}; try again when the operation has finished (\`${shoal} volume inspect --pretty ${Spec.Name}\`)${cancel}`,
   );
 }
 

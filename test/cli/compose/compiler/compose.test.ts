@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join, win32 } from 'node:path';
 import { compileCompose, parseCompose } from '../../../../cli/compose/compose.ts';
 import { describeWithCorpus } from '../../../corpus.ts';
+import { plain } from '../../../plain.ts';
 import { speedLimit } from '../../../speed.ts';
 import { compile, complaints, stackLabels, web } from './files.ts';
 
@@ -119,7 +120,7 @@ describe('compose: files', () => {
       'compose.yml:9: networks.idle: not created: no service uses it',
     ];
     assert.deepEqual(
-      warnings.map((warning) => warning.replace('/home/me/app/', '')),
+      warnings.map((warning) => plain(warning).replace('/home/me/app/', '')),
       expected,
     );
   });

@@ -2,6 +2,7 @@
 
 import { type ComposeInput, compileCompose } from '../../../../cli/compose/compose.ts';
 import type { CompiledStack } from '../../../../proto/api/stacks.ts';
+import { plain } from '../../../plain.ts';
 
 /** The labels of all objects of stack `app`. */
 export const stackLabels = { 'com.docker.stack.namespace': 'app' };
@@ -36,7 +37,9 @@ export function complaints(run: () => unknown): string[] {
   try {
     run();
   } catch (error) {
-    return (error as Error).message.replaceAll('/home/me/app/', '').split('\n');
+    return plain((error as Error).message)
+      .replaceAll('/home/me/app/', '')
+      .split('\n');
   }
   return [];
 }

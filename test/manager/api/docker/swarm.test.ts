@@ -12,6 +12,7 @@ import { clusterHost } from '../../../../proto/images/cluster-images.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { lockedMessage } from '../../../../proto/pki/credentials.ts';
 import { tlsInfoOfIssuer } from '../../../../proto/pki/x509.ts';
+import { plain } from '../../../plain.ts';
 import { TestApi } from '../host.ts';
 
 /** Requests that a locked node still handles: engine requests, unlock and leave. */
@@ -75,10 +76,14 @@ describe('api: membership', () => {
     for (const { method, path } of handlers) {
       const body = method === 'GET' || method === 'DELETE' ? undefined : '{}';
       const answer = await api.send(method, path.replace(/:\w+/, 'some-name'), body);
-      assert.deepEqual([answer.status, answer.json?.message], [503, lockedMessage], `${method} ${path}`);
+      assert.deepEqual(
+        [answer.status, answer.json?.message],
+        [503, plain(lockedMessage)],
+        `${method} ${path}`,
+      );
     }
     const overlay = await api.post('/networks/create', { Name: 'a', Driver: 'overlay' });
-    assert.deepEqual([overlay.status, overlay.json.message], [503, lockedMessage]);
+    assert.deepEqual([overlay.status, overlay.json.message], [503, plain(lockedMessage)]);
     const left = await api.post('/swarm/leave');
     assert.match(
       left.json.message,

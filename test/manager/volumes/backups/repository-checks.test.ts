@@ -1,4 +1,5 @@
 /** Tests that a webhook is notified when a check or a restore finds damage in a repository. The nodes' responses are simulated. */
+
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import type { Change } from '../../../../manager/model/change.ts';
@@ -10,6 +11,7 @@ import { runners } from '../../../../manager/volumes/runners.ts';
 import type { Notification } from '../../../../proto/api/notifications.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { plain } from '../../../plain.ts';
 import { shoaldLabels } from '../../../shoald-labels.ts';
 import { base64, succeeds } from '../../api/access/two-stacks.ts';
 import { TestVolumes } from '../../api/extensions/volumes/test-volumes.ts';
@@ -162,7 +164,7 @@ describe('damage in the repository of a volume', () => {
       assert.match(await restore(new ShoalError('disk-full', 'no space left')), /no space left$/);
       assert.match(JSON.stringify(await problems()), /shoal volume restore orders aa11/);
       assert.match(
-        await restore(new ShoalError('corrupted', 'snapshot aa11 is damaged')),
+        plain(await restore(new ShoalError('corrupted', 'snapshot aa11 is damaged'))),
         /is damaged. Nothing was replaced. Restore another snapshot listed by "shoal volume snapshots orders"/,
       );
       const found = JSON.stringify(await problems());

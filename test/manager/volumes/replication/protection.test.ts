@@ -25,6 +25,7 @@ import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.
 import { remedyLine } from '../../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
+import { plain } from '../../../plain.ts';
 import { shoaldLabels } from '../../../shoald-labels.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
@@ -245,7 +246,7 @@ describe('the advice for a replicated volume', () => {
     world.add('media', [mount('data'), mount('srv-media.at-0123abcd')]);
     assert.equal(world.copies(), "n1, n2 (can't take over)");
     assert.match(
-      world.problems(),
+      plain(world.problems()),
       /: shoal service stop media && shoal volume export srv-media.at-0123abcd - \| shoal volume import --node n1 srv-media - && shoal service update --mount-add source=srv-media,\S+ --volume-copies 2 media && shoal service start media$/m,
     );
   });

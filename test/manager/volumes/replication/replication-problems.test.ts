@@ -1,4 +1,5 @@
 /** Tests which volumes are reported because they would not survive the loss of their node. The volume `data` is on n1. */
+
 import assert from 'node:assert/strict';
 import { replicationProblems } from '../../../../manager/volumes/replication/replication-problems.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
@@ -7,6 +8,7 @@ import type { MirrorStatus, Pair } from '../../../../proto/objects/pair.ts';
 import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
+import { plain } from '../../../plain.ts';
 import { shoaldLabels } from '../../../shoald-labels.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
@@ -155,7 +157,7 @@ describe('problems of replicated volumes', () => {
   for (const [name, scene, words] of rows) {
     it(`reports ${name}`, () => {
       const [problem = '', ...others] = problemsIn(scene);
-      assert.match(problem, words);
+      assert.match(plain(problem), words);
       assert.match(problem, /shoal volume inspect --pretty data$/);
       assert.deepEqual(others, []);
     });

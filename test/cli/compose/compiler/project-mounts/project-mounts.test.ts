@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { nameFor } from '../../../../../cli/compose/project-mounts/sources.ts';
 import type { LocalPath } from '../../../../../cli/compose/project-mounts/survey.ts';
 import { directoryName } from '../../../../../proto/syntax/host-directory.ts';
+import { plain } from '../../../../plain.ts';
 
 import { decide, projectOf, type Situation } from './situation.ts';
 
@@ -102,8 +103,14 @@ describe('mounts of a Compose project: relative paths', () => {
       records: { [volume]: 'h2' },
       copies: { h1: [volume] },
     };
-    assert.match(decide({ app }, situation).notes[0]!, /run `shoal volume import --force \S+ \/app\/data`$/);
-    assert.match(decide({ app: `${app}:ro` }, situation).notes[0]!, /`shoal volume rm shop_data-d888200a`/);
+    assert.match(
+      plain(decide({ app }, situation).notes[0]!),
+      /run `shoal volume import --force \S+ \/app\/data`$/,
+    );
+    assert.match(
+      plain(decide({ app: `${app}:ro` }, situation).notes[0]!),
+      /`shoal volume rm shop_data-d888200a`/,
+    );
   });
 
   it('treats a small directory as data when any service writes to it or to an enclosing directory', () => {
@@ -386,7 +393,7 @@ describe('a missing directory on a Mac', () => {
   it('takes its owner from the image, and gets a remedy for other images', () => {
     const { mount, notes } = decide({ app: './data:/data' }, { isMac: true });
     assert.equal(mount?.volume?.nocopy, false);
-    assert.match(notes.join(), /mkdir -p \/app\/data && shoal volume import --force --owner UID:GID/);
+    assert.match(plain(notes.join()), /mkdir -p \/app\/data && shoal volume import --force --owner UID:GID/);
     assert.equal(decide({ app: './data:/data' }).mount?.volume?.nocopy, true);
   });
 });

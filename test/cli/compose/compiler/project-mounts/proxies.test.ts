@@ -1,9 +1,11 @@
 /** Tests which services stay with a proxy that uses the Docker socket, and the routes that the note offers. lab/routes/proxy-project.ts uses real Traefik. */
+
 import assert from 'node:assert/strict';
 import { mapValues, type ProjectService } from '../../../../../cli/compose/project/project.ts';
 import { decideMounts } from '../../../../../cli/compose/project-mounts/project-mounts.ts';
 import type { Host } from '../../../../../cli/compose/project-mounts/survey.ts';
 import type { ServiceSpec } from '../../../../../proto/objects/objects.ts';
+import { plain } from '../../../../plain.ts';
 import { shoaldLabels } from '../../../../shoald-labels.ts';
 
 type Services = Record<string, ProjectService>;
@@ -181,7 +183,7 @@ describe('a project whose proxy uses the Docker socket', () => {
   it('names a command that brings a proxy of an inactive profile to its services’ new node', () => {
     const services = { proxy: { ...proxy, profiles: ['prod'] }, web };
     const first = decide(services, { deployed: { proxy: 'h3', web: 'h3' }, drained: ['h3'] });
-    assert.match(first.notes, /Run `shoal compose up -d proxy`/);
+    assert.match(plain(first.notes), /Run `shoal compose up -d proxy`/);
     const next = decide(services, {
       only: ['proxy'],
       deployed: { proxy: 'h3', web: first.nodes },
