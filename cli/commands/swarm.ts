@@ -21,7 +21,7 @@ import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { raisedLimitsLabel, withRaisedLimits } from '../../proto/options/raised-limits.ts';
 import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { delay } from '../../proto/runtime/runtime.ts';
+import { poll } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -485,7 +485,7 @@ const rotationPollMs = 300;
 async function waitForRotation(context: Context, quiet: boolean): Promise<void> {
   const client = context.client();
   let printed = '';
-  for (;;) {
+  await poll({ clock: context.clock, everyMs: rotationPollMs }, async () => {
     const cluster = await client.get<Cluster>('/swarm');
     const nodes = await client.get<ClusterNode[]>('/nodes');
     const behind = nodes.filter(
@@ -494,9 +494,9 @@ async function waitForRotation(context: Context, quiet: boolean): Promise<void> 
     const line = `rotated TLS certificates: ${nodes.length - behind.length}/${nodes.length} nodes`;
     if (!quiet && line !== printed) printNote(line);
     printed = line;
-    if (!cluster.RootRotationInProgress) return warnOfOldKeys(behind);
-    await delay(context.clock, rotationPollMs);
-  }
+    if (!cluster.RootRotationInProgress) warnOfOldKeys(behind);
+    return !cluster.RootRotationInProgress;
+  });
 }
 
 function warnOfOldKeys(nodes: readonly ClusterNode[]): void {

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import { staysDown, type WhatIf } from '../../proto/api/what-if.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { delay } from '../../proto/runtime/runtime.ts';
+import { poll } from '../../proto/runtime/runtime.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../client/command-context.ts';
 import { print, printExact, printNote } from '../output/output.ts';
@@ -51,12 +51,14 @@ export async function noteWhatIf(context: Context, stack: string, signal?: Abort
       Services.some(({ Obstacles }) => Obstacles.some(({ Cause }) => Cause === 'unfinished-copy')),
     );
   try {
-    const endMs = clock.monotonicMs() + fillingMs;
     let answer = await fetchWhatIf(context, stack);
-    if (isFilling(answer)) printNote('Waiting for the second copies of the volumes.');
-    while (isFilling(answer) && clock.monotonicMs() < endMs && !signal?.aborted) {
-      await delay(clock, pollMs);
-      answer = await fetchWhatIf(context, stack);
+    if (isFilling(answer)) {
+      printNote('Waiting for the second copies of the volumes.');
+      answer = await poll(
+        { clock, everyMs: pollMs, timeoutMs: fillingMs },
+        () => fetchWhatIf(context, stack),
+        (next) => !isFilling(next) || signal?.aborted === true,
+      );
     }
     if (signal?.aborted) return;
     printNote(`\n${whatIfText(answer)}\n\nTo check again: ${shoal} node what-if --stack ${stack}`);

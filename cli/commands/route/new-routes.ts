@@ -5,7 +5,7 @@ import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { poll } from '../../../proto/runtime/runtime.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
@@ -69,16 +69,18 @@ async function waitForRoutes(
 ): Promise<RouteList> {
   const startMs = clock.monotonicMs();
   let isAnnounced = quiet === true;
-  for (;;) {
+  const fetchRoutes = async (): Promise<RouteList> => {
     const { Routes, Nodes } = await client().get<RouteList>('/swarm/routes');
-    const listed = { Routes: Routes.filter(({ Host, Path }) => names.has(Host + Path)), Nodes };
+    return { Routes: Routes.filter(({ Host, Path }) => names.has(Host + Path)), Nodes };
+  };
+  return poll({ clock, everyMs: pollMs }, fetchRoutes, (listed) => {
     const waitedMs = clock.monotonicMs() - startMs;
-    const has = (state: string) => Nodes.some(({ State }) => State === state);
+    const has = (state: string) => listed.Nodes.some(({ State }) => State === state);
     // No certificate order can succeed while no node serves routes.
     const ordering = has('serving') && waitedMs < certificateWaitMs ? orderingHosts(listed) : '';
-    if (signal?.aborted || !(ordering || (has('starting') && waitedMs < nodesWaitMs))) return listed;
+    if (signal?.aborted || !(ordering || (has('starting') && waitedMs < nodesWaitMs))) return true;
     if (ordering && !isAnnounced) printNote(`Waiting for the certificate of ${ordering}`);
     isAnnounced ||= ordering !== '';
-    await delay(clock, pollMs);
-  }
+    return false;
+  });
 }

@@ -67,6 +67,7 @@ export class RestartedServices {
     };
     try {
       const query = await afterElection(context, () => usersOf(context, volumes));
+      if (query.services?.length === 0) return [];
       await waitFor(context, query, { onProgress, signal: late.signal });
     } finally {
       timer.cancel();

@@ -323,7 +323,7 @@ describe('cli: contexts', function () {
     await out(`context create prod unix://${home}/proxy ${urlOf(m2)}`);
     assert.match(await failure(deploy('nginx:1', '-d')), /may have been made, so it was not sent again/);
     assert.equal(await history(), 1);
-    lastRequest = /^GET \S+\/tasks/m;
+    lastRequest = /^GET \S+\/swarm\/progress/m;
     await listen();
     assert.match((await succeeds(deploy('nginx:2', '-q'))).stderr, /Using .*another manager/);
     assert.equal(await history(), 2);

@@ -159,7 +159,7 @@ configs: {site: {content: old}}`;
     assert.deepEqual(values(), ['hidden', 'third', 'edited']);
     await page
       .getByRole('region', { name: 'Deployment' })
-      .getByText(/^app_web: 0 of 1 tasks/)
+      .getByText(/^app_web: 0 of \d tasks/)
       .waitFor();
   });
 

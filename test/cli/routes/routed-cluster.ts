@@ -25,6 +25,7 @@ export class RoutedCluster {
   static async start(): Promise<RoutedCluster> {
     const cluster = new RoutedCluster(await TwoStacks.start());
     const { host } = cluster;
+    host.clock.runShortTimers();
     host.clock.advance(Date.now() - host.clock.now());
     await succeeds(
       cluster.stacks.local.post('/networks/create', { Name: 'ingress', Driver: 'overlay', Ingress: true }),
