@@ -7,7 +7,7 @@ import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import type { RpcServer } from '../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../proto/rpc/grpc-status.ts';
 import { withManagerChannel } from '../proto/rpc/manager-channel.ts';
-import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { type ClockAndLog, delay } from '../proto/runtime/runtime.ts';
 import { plainShoal } from '../proto/syntax/recommended-commands.ts';
 import { notLeader } from './dispatcher/session-errors.ts';
@@ -97,11 +97,8 @@ export function keepAddressCurrent(options: AddressAnnouncerOptions): void {
       await requestChange(options).catch((error: unknown) => {
         if (clock.monotonicMs() < warnAtMs) return;
         warnAtMs = clock.monotonicMs() + warnEveryMs;
-        const reason = isShoalError(error, 'not-supported')
-          ? 'the leader must be upgraded first'
-          : messageOf(error);
         log.warn(
-          { address, reason },
+          { address, reason: messageOf(error) },
           'the managers have not accepted the new address of this manager yet; trying again',
         );
       });

@@ -19,7 +19,7 @@ import { sameValue } from '../proto/objects/spec-normalization.ts';
 import { quorumLostAfterMs } from '../proto/options/isolation.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../proto/runtime/errors.ts';
-import { delay, type Random } from '../proto/runtime/runtime.ts';
+import { poll, type Random } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
@@ -248,16 +248,18 @@ export class Manager {
   /** Waits until this manager has all acknowledged changes, in a form that this release can use. */
   async readBarrier(): Promise<void> {
     await this.raft.readBarrier();
-    const { clock } = this.#options;
-    const endMs = clock.monotonicMs() + migrationWaitMs;
-    while (!isMigrated(this.store)) {
-      if (this.#stopped || clock.monotonicMs() > endMs)
-        throw new ShoalError(
-          'unavailable',
-          `the leader has not converted the cluster's state for Shoal ${packageVersion()}: upgrade the leader, or read its log (docs/upgrade.md)`,
-        );
-      await delay(clock, applyPollMs);
-    }
+    if (isMigrated(this.store) || (await this.#awaitApplied(migrationWaitMs, () => isMigrated(this.store))))
+      return;
+    throw new ShoalError(
+      'unavailable',
+      `the leader has not converted the cluster's state for Shoal ${packageVersion()}: upgrade the leader, or read its log (docs/upgrade.md)`,
+    );
+  }
+
+  /** Returns false if the condition still doesn't hold at the timeout, or when this manager stops. */
+  #awaitApplied(timeoutMs: number, condition: () => boolean): Promise<boolean> {
+    const pace = { clock: this.#options.clock, everyMs: applyPollMs, timeoutMs };
+    return poll(pace, condition, (holds) => holds || this.#stopped);
   }
 
   /** Like readBarrier, but never times out while entries are being applied, because applying a long log can exceed a read's timeout. */
@@ -322,13 +324,8 @@ export class Manager {
   async issueToSelf(): Promise<NodeIdentity> {
     const { clock, random } = this.#options;
     const { commitIndex } = this.raft.status();
-    const endMs = clock.monotonicMs() + selfIssueTimeoutMs;
-    while (this.raft.status().appliedIndex < commitIndex) {
-      if (this.#stopped || clock.monotonicMs() > endMs) {
-        throw new ShoalError('unavailable', 'this manager has not applied its log yet');
-      }
-      await delay(clock, applyPollMs);
-    }
+    if (!(await this.#awaitApplied(selfIssueTimeoutMs, () => this.raft.status().appliedIndex >= commitIndex)))
+      throw new ShoalError('unavailable', 'this manager has not applied its log yet');
     const cluster = this.store.cluster();
     if (!cluster) {
       throw new ShoalError(

@@ -5,7 +5,7 @@
  */
 import type { Duplex } from 'node:stream';
 import { frames } from '../../proto/engine/stream-frames.ts';
-import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { type Clock, poll } from '../../proto/runtime/runtime.ts';
 import type { ContainerHealthCheck, EngineExecs } from './engine.ts';
 
 /** The part of a container's Config that defines its health check. `Test` comes from the image unless the request sets it. */
@@ -25,7 +25,7 @@ const defaultTimeoutMs = 30_000;
 const outputLength = 300;
 /** After a command's output has ended, the engine needs a moment to report the exit code. */
 const exitCodeRetryMs = 20;
-const exitCodeRetries = 50;
+const exitCodeWaitMs = 5_000;
 
 /** Returns a container's health check, or undefined if it has none. */
 export function healthCheckOf({ Healthcheck, Shell }: HealthConfig): ContainerHealthCheck | undefined {
@@ -57,12 +57,13 @@ export async function runHealthCheck(
   try {
     const output = await outputOf(stream);
     if (isLate) return { hasPassed: false, output: `the check took more than ${timeoutMs} ms` };
-    for (let look = 0; look < exitCodeRetries; look += 1) {
-      const { isRunning, exitCode } = await execs.inspect(id);
-      if (!isRunning) return { hasPassed: exitCode === 0, output };
-      await delay(clock, exitCodeRetryMs);
-    }
-    return { hasPassed: false, output };
+    const pace = { clock, everyMs: exitCodeRetryMs, timeoutMs: exitCodeWaitMs };
+    const { isRunning, exitCode } = await poll(
+      pace,
+      () => execs.inspect(id),
+      (state) => !state.isRunning,
+    );
+    return { hasPassed: !isRunning && exitCode === 0, output };
   } finally {
     timer.cancel();
     stream.destroy();

@@ -11,7 +11,7 @@ import {
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { isBusy } from '../../proto/runtime/process-activity.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
-import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { type Clock, poll } from '../../proto/runtime/runtime.ts';
 import { addressesIn } from './keepalived-config.ts';
 
 const stopTimeoutMs = 3_000;
@@ -100,8 +100,9 @@ export class KeepalivedProcess {
       const pid = await this.#pid(name);
       if (pid === undefined) continue;
       sendSignal(pid, 'SIGTERM');
-      while ((await this.#pid(name)) && this.#clock.monotonicMs() < untilMs) await delay(this.#clock, pollMs);
-      if (await this.#pid(name)) sendSignal(pid, 'SIGKILL');
+      const pace = { clock: this.#clock, everyMs: pollMs, timeoutMs: untilMs - this.#clock.monotonicMs() };
+      const hasExited = await poll(pace, async () => !(await this.#pid(name)));
+      if (!hasExited) sendSignal(pid, 'SIGKILL');
     }
     // The command fails if the address is gone already.
     for (const address of addressesIn(await this.#readConfig()))

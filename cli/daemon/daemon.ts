@@ -27,7 +27,7 @@ import type { Metrics } from '../../manager/metrics.ts';
 import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, poll, type Random } from '../../proto/runtime/runtime.ts';
+import { type Clock, type Log, poll, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { docker } from '../../proto/syntax/recommended-commands.ts';
 import { silentManagerAdvice } from './addresses/join-advice.ts';
@@ -260,7 +260,7 @@ export class Daemon implements ApiHost {
   /** Leaves the cluster: stops the node's tasks and clears its directories. A manager's state is kept for a week. */
   async leave(force: boolean): Promise<Departure> {
     // A join or recovery in progress would continue in the directories that are cleared here.
-    while (this.#state.kind === 'pending') await delay(this.clock, pollMs);
+    await poll({ clock: this.clock, everyMs: pollMs }, () => this.#state.kind !== 'pending');
     const { dataDir } = this.#node;
     const isManager = leavesAsManager(this.#state, dataDir, force);
     this.#isEnding = true;

@@ -6,7 +6,7 @@
  * New connections may still arrive (delayed packets, nodes with outdated rules). They are dropped silently, because a reset would end the client's
  * attempt. The client then retransmits its packet, which goes to another task.
  */
-import { type Clock, delay } from '../../../proto/runtime/runtime.ts';
+import { type Clock, poll } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from './kernel.ts';
 
 /** How long new connections are dropped silently. Later connections are refused, so that clients don't keep waiting when the service has no other task. */
@@ -47,10 +47,9 @@ export function pendingConnections(texts: Iterable<string>): number {
 export async function waitForEmptyBacklog(kernel: Kernel, clock: Clock, pid: number): Promise<void> {
   const loadRules = `nsenter --net=/proc/${Math.trunc(pid)}/ns/net nft -f -`;
   await kernel.run('sh', ['-c', loadRules], dropRules).catch(() => {});
-  const endMs = clock.monotonicMs() + backlogTimeoutMs;
-  while (clock.monotonicMs() < endMs) {
-    const texts = await kernel.processFiles(pid, files).catch(() => undefined);
-    if (texts === undefined || pendingConnections(texts.values()) === 0) return;
-    await delay(clock, checkEveryMs);
-  }
+  await poll(
+    { clock, everyMs: checkEveryMs, timeoutMs: backlogTimeoutMs },
+    () => kernel.processFiles(pid, files).catch(() => undefined),
+    (texts) => texts === undefined || pendingConnections(texts.values()) === 0,
+  );
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay, withTimeout } from '../../../proto/runtime/runtime.ts';
+import { poll, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeContext } from '../handler-types.ts';
 import { dataEntry, requireSpace } from './data-directories.ts';
@@ -15,7 +15,7 @@ const spaceCheckBytes = 16 * 1024 * 1024;
 const stderrLength = 300;
 /** After a command's output has ended, the engine needs a moment to report the exit code. */
 const exitCodeRetryMs = 50;
-const exitCodeRetries = 200;
+const exitCodeWaitMs = 20_000;
 
 /** Writes `_data/dump` in the directory `staging`, and returns its length. */
 export async function stageDump(
@@ -85,10 +85,12 @@ async function saveOutput({ engine, signal }: BackupContext, execId: string, dir
 }
 
 export async function waitForExitCode({ engine, clock }: VolumeContext, execId: string): Promise<number> {
-  for (let attempt = 0; attempt < exitCodeRetries; attempt += 1) {
-    const { isRunning, exitCode } = await engine.execs.inspect(execId);
-    if (!isRunning) return exitCode;
-    await delay(clock, exitCodeRetryMs);
-  }
+  const pace = { clock, everyMs: exitCodeRetryMs, timeoutMs: exitCodeWaitMs };
+  const { isRunning, exitCode } = await poll(
+    pace,
+    () => engine.execs.inspect(execId),
+    (state) => !state.isRunning,
+  );
+  if (!isRunning) return exitCode;
   throw new ShoalError('unavailable', 'the output of the command ended while the command was still running');
 }

@@ -8,7 +8,7 @@ import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/
 import type { Labels } from '../../../proto/objects/service-spec.ts';
 import { isSameData, type VolumeMarker } from '../../../proto/objects/volume.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay, poll, type Runtime, within } from '../../../proto/runtime/runtime.ts';
+import { poll, type Runtime, within } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
@@ -144,7 +144,7 @@ export class Mirrors {
     return this.#inTurn(name, async () => {
       const fields = { name, labels, marker, bytes: firstSize(needs), headroom: needs.headroom };
       const mirror = this.#named(name) ?? (await this.#add({ ...fields, toCreate: 'formatted' }));
-      while (!mirror.isUsable && !mirror.error) await delay(this.#options.clock, pollMs);
+      await poll({ clock: this.#options.clock, everyMs: pollMs }, () => mirror.isUsable || mirror.error);
       if (mirror.isUsable) return this.#pointers.ensure(mirror.entry);
       const reason = mirror.error;
       if (!mirror.entry.marker?.Generation) await this.#delete(mirror);
