@@ -20,7 +20,6 @@ import { waitFor } from '../../agent/wait.ts';
 import { runShoal } from '../../cli/clusters/daemon.ts';
 import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
 import { plain } from '../../plain.ts';
-import { shoaldLabels } from '../../shoald-labels.ts';
 import { base64, succeeds } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../api/host.ts';
@@ -230,17 +229,14 @@ describe('the advice for a volume’s problem', function () {
     assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
   });
 
-  it('restores a dump on a node that can load the dump', async () => {
+  it('restores a dump by loading it', async () => {
     await cluster.create('db', ['orders'], {
       Labels: { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' },
     });
     backUp('aa11', 'dump');
-    const { Description } = cluster.node('h2');
-    const Engine = { ...Description.Engine, Labels: { ...shoaldLabels } };
-    cluster.changeNode('h2', { Description: { ...Description, Engine } });
     cluster.markDown('h1');
     const { Target, Load } = await startRestore(ways()[0]);
-    assert.deepEqual([Target, Load?.Slot], [cluster.node('h3').ID, 1]);
+    assert.deepEqual([Target, Load?.Slot], [cluster.node('h2').ID, 1]);
   });
 
   it('does not promise a restore from a damaged repository', async () => {

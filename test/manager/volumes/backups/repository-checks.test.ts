@@ -12,7 +12,6 @@ import type { Notification } from '../../../../proto/api/notifications.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { plain } from '../../../plain.ts';
-import { shoaldLabels } from '../../../shoald-labels.ts';
 import { base64, succeeds } from '../../api/access/two-stacks.ts';
 import { TestVolumes } from '../../api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../../api/host.ts';
@@ -133,11 +132,9 @@ describe('damage in the repository of a volume', () => {
   });
 
   it('a check runs once the node can run checks again, and a failed check is listed as a problem', async () => {
-    const { Description, Status } = cluster.node('h1');
-    const Engine = { ...Description.Engine, Labels: { ...shoaldLabels } };
-    cluster.changeNode('h1', { Description: { ...Description, Engine } });
+    const { Status } = cluster.node('h1');
+    cluster.changeNode('h1', { Status: { ...Status, State: 'down' } });
     await pass(dayMs);
-    cluster.changeNode('h1', { Description, Status: { ...Status, State: 'down' } });
     await pass(600_000);
     assert.deepEqual(asked, []);
     cluster.changeNode('h1', { Status });
