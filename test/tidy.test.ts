@@ -20,11 +20,16 @@ function findRoot(start: string): string {
   return existsSync(join(start, 'package.json')) ? start : findRoot(dirname(start));
 }
 
+/** These folders have generated or downloaded files. */
+function isIgnored(folder: string): boolean {
+  return /(^|\/)(generated|node_modules)$|^deploy\/engine$/.test(relative(root, folder));
+}
+
 function filesBelow(folder: string, names = /\.tsx?$/): string[] {
   if (!existsSync(folder)) return [];
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
     const path = join(folder, entry.name);
-    if (entry.isDirectory()) return entry.name === 'generated' ? [] : filesBelow(path, names);
+    if (entry.isDirectory()) return isIgnored(path) ? [] : filesBelow(path, names);
     return names.test(entry.name) ? [path] : [];
   });
 }

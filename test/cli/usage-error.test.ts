@@ -8,6 +8,7 @@ import { exitStatusOf, makeProgram } from '../../cli/commands/commands.ts';
 import { makeProgram as makeDaemonProgram, readFlags, readTlsFiles } from '../../cli/daemon/daemon-flags.ts';
 import { takeSwitchValues, UsageError } from '../../cli/usage-error.ts';
 import { describeWithCorpus } from '../corpus.ts';
+import { plain } from '../plain.ts';
 import { runProgram, TestDaemon } from './clusters/daemon.ts';
 
 const nowhere = ['-H', 'unix:///nowhere/shoal.sock'];
@@ -78,7 +79,7 @@ describe('cli: usage', function () {
     it(`exits with status 2 for ${name}`, async () => {
       const { status, told } = await tryShoal(...args);
       assert.equal(status, 2, told);
-      assert.match(told, words);
+      assert.match(plain(told), words);
     });
   }
 

@@ -4,6 +4,7 @@ import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-label
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { SelfTestName } from '../../../proto/objects/self-tests.ts';
 import { selfHealingLabel } from '../../../proto/options/cluster-settings.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { makeNetwork, makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -17,7 +18,9 @@ export class ImpairedWorld extends World {
   constructor(count = 3) {
     const node = (id: string) =>
       makeNode(id, {
-        Description: { Engine: { Labels: { [engineIdLabel]: id, [dataPlaneLabel]: 'vxlan' } } },
+        Description: {
+          Engine: { Labels: { ...shoaldLabels, [engineIdLabel]: id, [dataPlaneLabel]: 'vxlan' } },
+        },
       });
     super(
       Array.from({ length: count }, (_, at) => node(`n${at + 1}`)),

@@ -11,12 +11,12 @@ import { alreadyDown } from '../../../manager/what-if/outcomes.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import {
   dataPlaneLabel,
-  engineIdLabel,
   engineStoppedLabel,
   engineUnavailableLabel,
 } from '../../../proto/objects/node-labels.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { plain } from '../../plain.ts';
+import { shoaldLabels } from '../../shoald-labels.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { n1 } from './replication/pair-examples.ts';
@@ -125,9 +125,7 @@ describe('a host that has lost only its daemon', () => {
   const down = (IsHostUp?: true) => ({ Status: { State: 'down' as const, ...(IsHostUp && { IsHostUp }) } });
 
   /** Returns a task on an overlay network, which only n1 may run. */
-  function pinnedEndpoint(
-    Labels: Record<string, string> = { [engineIdLabel]: 'e', [dataPlaneLabel]: 'vxlan' },
-  ) {
+  function pinnedEndpoint(Labels: Record<string, string> = { ...shoaldLabels, [dataPlaneLabel]: 'vxlan' }) {
     const world = onFirstNode(['app', [], pinned]).setNode('n1', { Description: { Engine: { Labels } } });
     const { ID } = world.running('app')[0]!;
     const NetworksAttachments = [{ NetworkID: 'overlay' as NetworkId, Addresses: ['10.0.1.2/24'] }];
