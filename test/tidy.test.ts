@@ -284,6 +284,8 @@ describe('architecture rules', () => {
           .filter((name) => name.startsWith('node:'))
           // The paths in a compose file follow the rules of the client's system.
           .filter((name) => !(name === 'node:path' && file.path === 'cli/compose/compose.ts'))
+          // The migration must accept each address that the API accepts, so both use isIP.
+          .filter((name) => !(name === 'node:net' && file.path === 'manager/migrations/old-objects.ts'))
           .map((name) => `${file.path} imports ${name}`),
         ...(/\b(await|async)\b/.test(code(file)) ? [`${file.path} waits`] : []),
       ]);

@@ -2,9 +2,9 @@
  * Gives objects that earlier releases stored their present form. In: an object from a snapshot or a log entry. Out: the object that the store keeps.
  * This needs no log entry, so it also works while a manager of the previous release leads. Pure.
  */
+import { isIP } from 'node:net';
 import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
 import type { ServiceChangeRecord } from '../../proto/objects/service.ts';
-import { parseAddress } from '../../proto/syntax/ip-address.ts';
 import { isRemovedStack } from '../model/images/project-images.ts';
 import type { AnyObject, Kind, ObjectOf } from '../model/tables.ts';
 
@@ -32,9 +32,7 @@ function presentService(stored: Service): Service {
 }
 
 function hasInvalidNameserver(spec: ServiceSpec): boolean {
-  return (
-    spec.TaskTemplate.ContainerSpec?.DNSConfig?.Nameservers?.some((server) => !parseAddress(server)) ?? false
-  );
+  return spec.TaskTemplate.ContainerSpec?.DNSConfig?.Nameservers?.some((server) => !isIP(server)) ?? false;
 }
 
 /** Releases up to 0.2.0 accepted any text as a nameserver. The docker CLI 29 can't parse a list that contains such a service. */
@@ -42,7 +40,7 @@ function withValidNameservers<T extends { Spec: ServiceSpec }>(object: T): T {
   if (!hasInvalidNameserver(object.Spec)) return object;
   const Spec = structuredClone(object.Spec);
   const config = Spec.TaskTemplate.ContainerSpec.DNSConfig!;
-  config.Nameservers = config.Nameservers!.filter((server) => parseAddress(server));
+  config.Nameservers = config.Nameservers!.filter((server) => isIP(server));
   return { ...object, Spec };
 }
 

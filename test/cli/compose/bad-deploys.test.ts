@@ -11,6 +11,7 @@ import { realClock } from '../../../cli/runtime.ts';
 import type { Progress } from '../../../proto/api/progress.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { waitFor } from '../../lab/lab.ts';
+import { plain } from '../../plain.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
@@ -168,7 +169,8 @@ describe('a deploy that fails', function () {
       '  shoal volume restore --force db a',
       '  shoal volume restore --force files c',
     ];
-    const linesAfter = (...newer: object[]) => restoreLines([...(newer as HistoryEntry[]), ...history]);
+    const linesAfter = (...newer: object[]) =>
+      plain(restoreLines([...(newer as HistoryEntry[]), ...history]));
     assert.deepEqual(linesAfter(), lines);
     assert.deepEqual(linesAfter({ Number: 6, ReturnsTo: 2 }), lines);
     assert.deepEqual(linesAfter({ Number: 7, ReturnsTo: 2 }, { Number: 6 }), []);
