@@ -16,7 +16,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
     'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',
     'POST /stacks/:name/rollback':
-      'Rolls back to the deployment `?to=N`, or else to the last good one. Takes `?skipJobs=true`.',
+      'Rolls back to the deployment `?to=N`, or else to the last good one. Jobs run only with `?skipJobs=false`.',
     'POST /stacks/:name/rollback/plan': 'Plans that rollback.',
     'DELETE /stacks/:name': 'Removes a stack.',
     'POST /stacks/:name/remove/plan': 'Plans that removal, and lists the `KeptVolumes`.',

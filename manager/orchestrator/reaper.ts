@@ -8,6 +8,7 @@ import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
+import { revisionsOfDeployments } from '../../proto/objects/stack.ts';
 import { currentTask, isActive, isAssigned, isStopping, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
@@ -90,7 +91,7 @@ function stackKeys(event: Extract<StoreEvent, { kind: StackPart }>): string[] {
 /** Returns the services whose revisions the stack referred to before this event, because those revisions may now be unused. */
 function servicesOfRevisions(event: Extract<StoreEvent, { kind: 'stack' }>, view: View): string[] {
   const { Deployment, History } = event.previous ?? event.object;
-  const revisions = [Deployment, ...History].flatMap((one) => one?.Revisions ?? []);
+  const revisions = revisionsOfDeployments([Deployment, ...History]);
   const owners = revisions.map((id) => view.get('revision', id)?.ServiceID).filter((id) => id !== undefined);
   return [...new Set(owners)].map((id) => `service:${id}`);
 }

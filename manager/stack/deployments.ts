@@ -3,17 +3,20 @@ import type { HistoryEntry } from '../../proto/api/services.ts';
 import type { StackSummary } from '../../proto/api/stacks.ts';
 import type { RevisionId, StackId } from '../../proto/objects/ids.ts';
 import type { Service, Stack } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import type {
   DeployBackup,
   DeploymentFailure,
   DeploymentOutcome,
   StackDeployment,
 } from '../../proto/objects/stack.ts';
+import { isOneOff } from '../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { probationMs } from '../model/judge/judge.ts';
+import { stackByLabel } from '../model/kinds/kind.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { isDeployed, servicesOfStack, type Verdict, verdictOf } from './verdict.ts';
+import { servicesOfStack, type Verdict, verdictOf } from './verdict.ts';
 
 /** The number of earlier deployments that are kept. */
 const maximumDeployments = 10;
@@ -33,7 +36,11 @@ export interface NewDeployment {
   readonly what: string;
   /** The current time, in ms since the epoch. */
   readonly now: number;
+  /** The deployment's changes of services and other objects. */
+  readonly changes: readonly Change[];
+  /** The revisions of the services that the deployment is about, also if it doesn't change them. */
   readonly revisions: readonly RevisionId[];
+  readonly user?: string | undefined;
   readonly rollsBack?: boolean | undefined;
   readonly returnsTo?: number | undefined;
   readonly backups?: readonly Omit<DeployBackup, 'Deployment'>[] | undefined;
@@ -46,23 +53,47 @@ export function newStack(id: StackId, Name: string, Source: string): Stack {
 
 /** Returns the new or existing stack with a deployment of `source` added. `view` is the state before that deployment. */
 export function withDeployment(view: View, stored: Stack, source: string, deployment: NewDeployment): Stack {
-  const { by, what, now, revisions, rollsBack, returnsTo, backups = [] } = deployment;
+  const { by, what, now, changes, revisions, user, rollsBack, returnsTo, backups = [] } = deployment;
   const concluded = withConcludedDeployment(view, stored, now, { isUndone: returnsTo !== undefined });
   const stack = rollsBack ? withPresentState(view, concluded, now) : concluded;
   const proven = deploymentsOf(stack).find(isGood)?.Revisions ?? [];
   const current = stack.Deployment?.Revisions ?? [];
+  const services = servicesOfStack(view, stack.Spec.Name);
+  const Before = revisionsOf(services);
+  const isAsRecorded = sameValue(Before.toSorted(), current.toSorted());
   const next = pushed(stack, source, {
     DeployedAt: timestamp(now),
     By: by,
     What: what,
-    Revisions: [...revisions],
+    Revisions: revisionsOf(afterChanges(stack, services, changes)),
+    ...(!isAsRecorded && { Before }),
     Outcome: { State: 'pending' },
     Watched: revisions.filter((id) => !proven.includes(id) || !current.includes(id)),
-    ...(rollsBack && { RollsBack: true }),
+    ...(rollsBack && { RollsBack: true, ...(user && { User: user }) }),
     ...(returnsTo !== undefined && { ReturnsTo: returnsTo }),
   });
   const made = backups.map((backup) => ({ ...backup, Deployment: next.Deployment!.Number! }));
   return made.length > 0 ? { ...next, Backups: [...(next.Backups ?? []), ...made] } : next;
+}
+
+function revisionsOf(services: readonly Service[]): RevisionId[] {
+  return services.map(({ Private }) => Private.RevisionID);
+}
+
+/** A deploy that replaces a secret also changes the services of other stacks that use it. */
+function afterChanges(stack: Stack, services: readonly Service[], changes: readonly Change[]): Service[] {
+  const byId = new Map(services.map((service) => [service.ID, service]));
+  for (const change of changes) {
+    if (change.kind !== 'service') continue;
+    if (change.op === 'remove') byId.delete(change.id);
+    else if (
+      'object' in change &&
+      stackByLabel(change.object) === stack.Spec.Name &&
+      !isOneOff(change.object.Spec)
+    )
+      byId.set(change.object.ID, change.object);
+  }
+  return [...byId.values()];
 }
 
 function isGood({ Outcome }: StackDeployment): boolean {
@@ -125,23 +156,15 @@ export function goodOutcome(failure: DeploymentFailure | undefined): DeploymentO
 
 /** Judges the revisions as if they had been deployed a minute ago, and accepts no exit since. */
 function verdictSince(view: View, revisions: RevisionId[], now: number) {
-  const lastMinute = { DeployedAt: timestamp(now - probationMs), Revisions: revisions, Watched: revisions };
+  const lastMinute = { DeployedAt: timestamp(now - probationMs), Watched: revisions };
   return verdictOf(view, lastMinute, { now }, 'guarded').kind;
 }
 
-/**
- * Records the running services as a good deployment if no deployment has them, as after `service update` or `docker stack deploy`.
- * An automatic rollback then undoes only the deploy that has failed.
- */
+/** Records the running services as a good deployment if the stack has none, as after `docker stack deploy`. A rollback then has a target. */
 function withPresentState(view: View, stack: Stack, now: number): Stack {
-  const services = servicesOfStack(view, stack.Spec.Name);
-  const recorded = stack.Deployment?.Revisions?.filter((id) => isDeployed(view, id)) ?? [];
-  const changed = services.filter(
-    ({ ID }) => !recorded.some((id) => view.get('revision', id)?.ServiceID === ID),
-  );
-  const isRecorded = changed.length === 0 && recorded.length === (stack.Deployment?.Revisions?.length ?? 0);
-  const Revisions = services.map(({ Private }) => Private.RevisionID);
-  if (isRecorded || !['good', 'ready'].includes(verdictSince(view, Revisions, now))) return stack;
+  const Revisions = revisionsOf(servicesOfStack(view, stack.Spec.Name));
+  if (Revisions.length === 0 || deploymentsOf(stack).some(isGood)) return stack;
+  if (!['good', 'ready'].includes(verdictSince(view, Revisions, now))) return stack;
   const What = 'the services as they ran before the next deploy';
   return pushed(stack, stack.Source, {
     DeployedAt: timestamp(now),

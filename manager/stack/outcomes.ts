@@ -6,7 +6,11 @@ import type { NewId } from '../../proto/objects/ids.ts';
 import type { Stack } from '../../proto/objects/objects.ts';
 import { isPaused } from '../../proto/objects/service.ts';
 import type { DeploymentFailure } from '../../proto/objects/stack.ts';
-import { isShoalError } from '../../proto/runtime/errors.ts';
+import { requireGrants } from '../../proto/options/privilege-grants.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { refusalOfChanges } from '../model/access/change-rights.ts';
+import { checkClusterSecrets } from '../model/access/cluster-secrets.ts';
+import { findUser } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
@@ -65,10 +69,26 @@ function afterFailure(
   const target = lastGoodDeployment(stack);
   if (!target) return record({ NoRollback: 'the stack has no good deployment to return to' });
   try {
-    const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true, skipsJobs: true };
-    return planRollback(view, failed({ IsRolledBack: true }), target, options).changes;
+    const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true };
+    const { changes } = planRollback(view, failed({ IsRolledBack: true }), target, options);
+    checkRights(view, stack.Deployment!.User, changes);
+    return changes;
   } catch (error) {
     if (!isShoalError(error)) throw error;
     return record({ NoRollback: error.message });
   }
+}
+
+/** A rollback acts for the user who has deployed, and must not bring back what that user or the cluster may no longer have. */
+function checkRights(view: View, userName: string | undefined, changes: readonly Change[]): void {
+  checkClusterSecrets(view, changes);
+  for (const change of changes)
+    if (change.kind === 'service' && 'object' in change)
+      requireGrants(view.cluster()?.Spec, change.object.Spec.Labels);
+  if (userName === undefined) return;
+  const user = findUser(view, 'name', userName);
+  const refusal = user
+    ? refusalOfChanges(view, user, changes)
+    : `user ${userName}, who deployed it, was removed`;
+  if (refusal) throw new ShoalError('permission-denied', refusal);
 }

@@ -66,6 +66,7 @@ export interface PlanOptions {
   readonly isPartial?: boolean;
   /** See NewDeployment. */
   readonly rollsBack?: boolean;
+  readonly user?: string | undefined;
   readonly backups?: NewDeployment['backups'];
   /** The current time, in ms since the epoch. */
   readonly now: number;
@@ -277,7 +278,9 @@ class Plan {
       by: this.#options.by ?? '',
       what: isUnchanged ? 'tried again without a change' : this.#describeChanges(),
       now: this.#options.now,
+      changes: this.#changes,
       revisions: this.#revisions,
+      user: this.#options.user,
       rollsBack: this.#options.rollsBack,
       backups: this.#options.backups,
     };

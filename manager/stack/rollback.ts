@@ -1,7 +1,6 @@
 /**
- * Rolls a stack back to an earlier deployment in one log entry: its services get their earlier revisions, and
- * services that were added since then are removed. Networks, secrets and configs stay unchanged; those that an
- * earlier revision needs must still exist.
+ * Rolls a stack back to an earlier deployment in one log entry: the services that later deployments have changed get their earlier specs, and those
+ * that they have added are removed. Networks, secrets and configs stay unchanged; those that an earlier spec needs must still exist.
  */
 
 import type { NewId, RevisionId, ServiceId } from '../../proto/objects/ids.ts';
@@ -17,7 +16,6 @@ import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
-import { shortList } from '../../proto/syntax/wording.ts';
 import type { Change } from '../model/change.ts';
 import { deployedStack } from '../model/images/project-images.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
@@ -41,14 +39,15 @@ import {
   type StackChanges,
   withDeployment,
 } from './deployments.ts';
+import { earlierServices } from './undone-deploys.ts';
 
 export interface RollbackOptions {
   readonly by: string;
   /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
-  /** Whether jobs get their earlier spec without running again. An old migration often fails on the new schema. */
-  readonly skipsJobs?: boolean;
+  /** Whether jobs run again with their earlier spec. By default they don't, because an old migration often fails on the new schema. */
+  readonly runsJobs?: boolean;
   /** Whether the managers undo a failed deployment. */
   readonly isAutomatic?: boolean;
 }
@@ -90,30 +89,26 @@ export function planRollback(
   options: RollbackOptions,
 ): StackChanges {
   const what = `stack rollback to ${target.Number}`;
-  const earlier = (target.Revisions ?? []).map((id) => revisionOf(view, stack, target, id));
   const changes: Change[] = [];
   const revisions: RevisionId[] = [];
   const summary = emptySummary();
-  const rerun: string[] = [];
-  for (const revision of earlier) {
-    const name = revision.Spec.Name;
-    const existing = view.find('service', 'name', name)[0];
-    const next = restoreService(view, revision, existing, what, options);
-    changes.push(...(next?.changes ?? []));
-    revisions.push((next?.service ?? existing!).Private.RevisionID);
-    summary[!next ? 'unchanged' : existing ? 'updated' : 'created'].push({ kind: 'service', name });
-    if (next && runsWhenChanged(next.service) && !options.skipsJobs) rerun.push(name);
+  for (const { name, existing, revision } of earlierServices(view, stack, target, options)) {
+    if (revision) {
+      const next = restoreService(view, revision, existing, what, options);
+      changes.push(...(next?.changes ?? []));
+      revisions.push((next?.service ?? existing!).Private.RevisionID);
+      summary[!next ? 'unchanged' : existing ? 'updated' : 'created'].push({ kind: 'service', name });
+    } else if (existing) {
+      changes.push({ op: 'remove', kind: 'service', id: existing.ID });
+      summary.removed.push({ kind: 'service', name });
+    }
   }
-  for (const { ID, Spec } of surplusServices(view, stack, earlier, options)) {
-    changes.push({ op: 'remove', kind: 'service', id: ID });
-    summary.removed.push({ kind: 'service', name: Spec.Name });
-  }
-  if (rerun.length > 0)
+  if (changes.length === 0)
     summary.warnings.push(
-      `the earlier version of ${shortList(rerun)} runs again. If it fails on the present data, or holds up other services, run: ${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack.Spec.Name}`,
+      `no deploy since deployment ${target.Number} has left a change to undo. To undo a "service update", use "${shoal} service rollback"`,
     );
   if (changes.length > 0 || options.isAutomatic) {
-    const deployment = { ...options, what, revisions, returnsTo: target.Number };
+    const deployment = { ...options, what, changes, revisions, returnsTo: target.Number };
     changes.push({
       op: 'update',
       kind: 'stack',
@@ -129,23 +124,21 @@ function restoreService(
   revision: ServiceRevision,
   existing: Service | undefined,
   what: string,
-  { by, now, newId, skipsJobs, isAutomatic }: RollbackOptions,
+  { by, now, newId, runsJobs, isAutomatic }: RollbackOptions,
 ): ServiceChanges | undefined {
   const spec = existing
     ? withCurrentCredentials(existing, withCurrentReplicas(existing, revision.Spec))
     : revision.Spec;
-  const skips = (service: Service) => skipsJobs === true && runsWhenChanged(service);
+  const skips = (service: Service) => !runsJobs && runsWhenChanged(service);
   if (existing && sameServiceSpec(existing.Spec, spec) && !(skips(existing) && !hasCompleted(view, existing)))
     return undefined;
   checkNeeds(view, spec, existing);
   // In a rollback, unlike in an update, a service never goes back to the failed spec by itself, and a scheduled job doesn't run.
   const isRollback =
-    existing?.ID === revision.ServiceID && (isAutomatic || (skipsJobs && existing.JobStatus));
+    existing?.ID === revision.ServiceID && (isAutomatic || (!runsJobs && existing.JobStatus));
+  const update = isRollback ? { rollbackTo: revision.ID, amended: revision.Spec } : { spec };
   const next = existing
-    ? updateServiceChanges(view, existing, isRollback ? { rollbackTo: revision.ID } : { spec }, now, newId, {
-        by,
-        what,
-      })
+    ? updateServiceChanges(view, existing, update, now, newId, { by, what })
     : createServiceChanges(spec, now, newId, { by, what });
   const { UpdateStatus, JobStatus, Private } = next.service;
   const service: Service = {
@@ -168,29 +161,6 @@ function runsWhenChanged({ JobStatus, Spec }: Service): boolean {
 
 function hasCompleted(view: View, job: Service): boolean {
   return slotStates(view, job).every(({ task }) => task.Status.State === 'complete');
-}
-
-/** The managers remove only what the failed deployment had, and not one-off containers or services that it had left alone. */
-function surplusServices(
-  view: View,
-  stack: Stack,
-  earlier: readonly ServiceRevision[],
-  { isAutomatic }: RollbackOptions,
-): Service[] {
-  const kept = new Set(earlier.map(({ Spec }) => Spec.Name));
-  const deployed = new Set(stack.Deployment?.Revisions?.map((id) => view.get('revision', id)?.ServiceID));
-  return view
-    .find('service', 'stack', stack.Spec.Name)
-    .filter(({ ID, Spec }) => !kept.has(Spec.Name) && (!isAutomatic || deployed.has(ID)));
-}
-
-function revisionOf(view: View, stack: Stack, deployment: StackDeployment, id: RevisionId): ServiceRevision {
-  const revision = view.get('revision', id);
-  if (revision) return revision;
-  throw new ShoalError(
-    'failed-precondition',
-    `stack ${stack.Spec.Name}: a service revision of deployment ${deployment.Number} is no longer stored`,
-  );
 }
 
 function checkNeeds(view: View, spec: ServiceSpec, existing: Service | undefined): void {

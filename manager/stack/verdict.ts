@@ -1,6 +1,6 @@
 /** Decides whether a deployment is good or has failed, from the judgement of its services. In: the store and the time. Out: a verdict. Pure. */
 import type { RevisionId } from '../../proto/objects/ids.ts';
-import { type Service, stackLabel } from '../../proto/objects/objects.ts';
+import { type Service, type ServiceSpec, stackLabel } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { DeploymentFailure, StackDeployment } from '../../proto/objects/stack.ts';
@@ -20,6 +20,7 @@ import {
 } from '../model/judge/judge.ts';
 import { sceneOf } from '../model/judge/replicas.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
+import { withVersionsOf } from '../model/services/later-changes.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { updateTimes } from '../model/services/update-progress.ts';
@@ -35,7 +36,7 @@ export type Verdict =
     }
   | { readonly kind: 'failed'; readonly failure: DeploymentFailure };
 
-type Watch = Pick<StackDeployment, 'DeployedAt' | 'Revisions' | 'Watched' | 'RollsBack' | 'ReturnsTo'>;
+type Watch = Pick<StackDeployment, 'DeployedAt' | 'Watched' | 'RollsBack' | 'ReturnsTo'>;
 
 function standardOf({ RollsBack, ReturnsTo }: Watch): 'guarded' | 'recorded' {
   return RollsBack || ReturnsTo !== undefined ? 'guarded' : 'recorded';
@@ -48,7 +49,7 @@ export function verdictOf(
   standard = standardOf(deployment),
 ): Verdict {
   const sinceMs = beganAt(Date.parse(deployment.DeployedAt), present);
-  const changed = (deployment.Revisions ?? [])
+  const changed = (deployment.Watched ?? [])
     .filter((id) => !isDeployed(view, id))
     .map((id) => serviceOf(view, id));
   if (!changed.every((service) => service && hasRolledItselfBack(service))) return { kind: 'replaced' };
@@ -94,12 +95,17 @@ function serviceOf(view: View, id: RevisionId): Service | undefined {
   return view.get('service', view.get('revision', id)?.ServiceID);
 }
 
-/** Whether the revision's service still has its spec. Scaling and new credentials don't count, because a rollback keeps those. */
+/** Whether the revision's service still has its spec. */
 export function isDeployed(view: View, id: RevisionId): boolean {
   const service = serviceOf(view, id);
   if (!service || service.Private.RevisionID === id) return service !== undefined;
-  const { Spec } = view.get('revision', id)!;
-  return sameServiceSpec(service.Spec, withCurrentCredentials(service, withCurrentReplicas(service, Spec)));
+  return isAsDeployed(service, view.get('revision', id)!.Spec);
+}
+
+/** Autoscaling, new credentials and rotations don't count, because a rollback keeps those. */
+export function isAsDeployed(service: Service, deployed: ServiceSpec): boolean {
+  const kept = withCurrentCredentials(service, withCurrentReplicas(service, deployed));
+  return sameServiceSpec(service.Spec, withVersionsOf(service.Spec, kept));
 }
 
 function failureOf(service: Service, { reason, task }: Fault): DeploymentFailure {

@@ -11,13 +11,27 @@ export interface StackDeployment {
   What?: string;
   /** The revisions of the stack's services after the deployment. */
   Revisions?: RevisionId[];
+  /** Their revisions just before the deployment, if those differ from the previous deployment's, as after `service update`. */
+  Before?: RevisionId[];
   Outcome?: DeploymentOutcome;
   /** The revisions that decide the outcome: those that are new, or that no good deployment had. */
   Watched?: RevisionId[];
   /** Whether the managers roll the stack back if this deployment fails. */
   RollsBack?: true;
+  /** The user of the API who has deployed. The managers roll back only with that user's present rights. */
+  User?: string;
   /** If this deployment is a rollback, the number of the deployment to which it returns. */
   ReturnsTo?: number;
+}
+
+/** Returns the revisions that the stack's rollbacks need. */
+export function revisionsOfDeployments(
+  deployments: readonly (Pick<StackDeployment, 'Revisions' | 'Before'> | undefined)[],
+): RevisionId[] {
+  return deployments.flatMap((deployment) => [
+    ...(deployment?.Revisions ?? []),
+    ...(deployment?.Before ?? []),
+  ]);
 }
 
 export type DeploymentOutcome =

@@ -167,7 +167,7 @@ async function undoCommands(context: Context, stack: string): Promise<string[]> 
   const [newest, ...earlier] = await fetchHistory(context, stack);
   if (!newest || newest.Outcome?.State === 'good') return [];
   const target = earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
-  if (target) return [`${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack}`];
+  if (target) return [`${shoal} stack rollback --to ${target.Number} ${stack}`];
   const services = await context.client().get<Service[]>('/services', { filters: servicesFilter(stack) });
   const wasUpdated = ({ PreviousSpec, UpdateStatus }: Service) =>
     PreviousSpec && Date.parse(UpdateStatus?.StartedAt ?? '') >= Date.parse(newest.At);

@@ -1,5 +1,5 @@
 /** shoal stack history and shoal stack rollback. */
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
@@ -14,7 +14,7 @@ import { fetchHistory, restoreLines } from './outcome.ts';
 
 interface RollbackFlags extends WaitFlags {
   readonly to?: string;
-  readonly skipJobs?: true;
+  readonly runJobs?: true;
 }
 
 export function addStackHistory(stack: Command, context: Context): void {
@@ -36,12 +36,14 @@ export function addStackRollback(stack: Command, context: Context): void {
     .description('roll back a stack to an earlier deployment')
     .argument('<stack>')
     .option('--to <number>', 'deployment to roll back to (default: the last good one in `stack history`)')
-    .option('--skip-jobs', 'give jobs their earlier spec without running them again');
+    .option('--run-jobs', 'run the earlier versions of jobs, which are otherwise skipped')
+    // The previous release documents this flag, and it asks for the default.
+    .addOption(new Option('--skip-jobs').conflicts('runJobs').hideHelp());
   waitOptions(command).action((name: string, flags: RollbackFlags) => rollBack(context, name, flags));
 }
 
 async function rollBack(context: Context, name: string, flags: RollbackFlags): Promise<void> {
-  const query = { to: flags.to, skipJobs: flags.skipJobs && 'true' };
+  const query = { to: flags.to, skipJobs: String(!flags.runJobs) };
   const done = await context.client().post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, query);
   printWarnings(done.Warnings);
   report(done);
@@ -52,7 +54,7 @@ async function rollBack(context: Context, name: string, flags: RollbackFlags): P
   await waitForStack(context, name, hasChanged ? number : undefined, flags).catch(async (cause) => {
     const { Outcome } = (await fetchHistory(context, name))[0]!;
     if (!isShoalError(cause) || Outcome?.State !== 'failed' || !Outcome.IsJob) throw cause;
-    const advice = `To go back without running jobs, run: ${shoal} stack rollback --skip-jobs --to ${ReturnsTo} ${name}`;
+    const advice = `To go back without running jobs, run: ${shoal} stack rollback --to ${ReturnsTo} ${name}`;
     throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
   });
 }

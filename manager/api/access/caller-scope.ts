@@ -13,7 +13,6 @@ import { checkRouteChanges } from '../../routes/change-checks.ts';
 import { checkDnsHookChanges } from '../../routes/dns-hook-checks.ts';
 import type { ManagedCluster } from '../api-host.ts';
 import type { RequestScope } from '../http/request.ts';
-import { checkRollbackTargets } from '../validation/safeguards.ts';
 import { checkVolumeOptions } from '../validation/volume-options.ts';
 import type { AuditTrail, Origin, Outcome } from './audit-trail.ts';
 import { filteredStore } from './filtered-store.ts';
@@ -63,7 +62,6 @@ export class CallerScope implements RequestScope {
       checkDnsHookChanges(store, changes);
       checkClusterSecrets(store, changes);
       checkVolumeOptions(store, changes);
-      checkRollbackTargets(store, caller, changes);
     };
     return {
       ...cluster,

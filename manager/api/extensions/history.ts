@@ -6,6 +6,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { StackDeployment } from '../../../proto/objects/stack.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { deployedStack, isRemovedStack } from '../../model/images/project-images.ts';
+import { withNewestSecrets } from '../../model/services/later-changes.ts';
 import { deployedByShoal, updateServiceChanges } from '../../model/services/service-changes.ts';
 import type { View } from '../../model/view.ts';
 import { deploymentsOf, inferredDeployments, type StackChanges } from '../../stack/deployments.ts';
@@ -112,19 +113,20 @@ async function planServiceRollback(host: ApiHost, request: Request) {
       `service ${service.Spec.Name} has no revision ${number}; available revisions: ${kept}`,
     );
   }
-  acceptServiceSpec(store, revision.Spec, service.ID);
+  const amended = withNewestSecrets(store, revision.Spec);
+  acceptServiceSpec(store, amended, service.ID);
   const author = { by: authorOf(request, cluster), what: `rollback to ${number}` };
-  const update = { rollbackTo: revision.ID };
+  const update = { rollbackTo: revision.ID, amended };
   const { changes } = updateServiceChanges(store, service, update, host.clock.now(), idMaker(host), author);
   return { cluster, changes: changes.map(deployedByShoal) };
 }
 
 function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => StackChanges {
   const to = query(request, 'to') === '' ? undefined : readNumber(query(request, 'to'));
-  const skipsJobs = strictFlag(request, 'skipJobs');
+  const runsJobs = query(request, 'skipJobs') !== '' && !strictFlag(request, 'skipJobs');
   return (cluster) => {
     const options = {
-      skipsJobs,
+      runsJobs,
       by: authorOf(request, cluster),
       now: host.clock.now(),
       newId: idMaker(host),

@@ -174,6 +174,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
         by: authorOf(request, cluster),
+        user: 'Certificate' in caller ? caller.Name : undefined,
         limitedUser: caller.Stacks.length > 0 ? caller.Name : undefined,
         now: host.clock.now(),
         newId: idMaker(host),

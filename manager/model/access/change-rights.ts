@@ -164,7 +164,7 @@ function refusalOfService(
 }
 
 /** No grant gives access to a secret that the cluster itself uses. */
-export function refusalOfSpec(
+function refusalOfSpec(
   view: View,
   caller: Caller,
   spec: ServiceSpec,

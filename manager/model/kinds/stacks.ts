@@ -1,6 +1,7 @@
 /** Declares how the store handles stacks and the objects that their services use: networks, secrets and configs. */
 import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import type { Config, Network, Secret, Stack } from '../../../proto/objects/objects.ts';
+import { revisionsOfDeployments } from '../../../proto/objects/stack.ts';
 import { by, partOfStack, type StoredKind, specDifferences, stackByLabel, unique } from './kind.ts';
 
 export const stack: StoredKind<Stack> = {
@@ -9,7 +10,7 @@ export const stack: StoredKind<Stack> = {
     name: by(['Spec'], ({ Spec }) => [Spec.Name]),
     /** Indexes stacks by the service revisions in their deployments. */
     revision: by(['Deployment', 'History'], ({ Deployment, History }) =>
-      unique([Deployment, ...History].flatMap((one) => one?.Revisions ?? [])),
+      unique(revisionsOfDeployments([Deployment, ...History])),
     ),
     image: by(['Images'], ({ Images }) =>
       (Images?.Tags ?? []).flatMap(({ Image }) => storedReferenceOf(Image) ?? []),

@@ -65,7 +65,9 @@ export function newVersion(
   requireNewest(kind, current);
   if (current.Spec.Data === Data) return { id: current.ID, services: [], changes: [] };
   const { id, changes } = replaceObject(view, kind, current, { ...current.Spec, Data }, newId);
-  const rotated = rotateServices(view, kind, current.ID, id, now, newId);
+  // A rollback may have left a service with an earlier version.
+  const replaced = [current, ...earlierVersions(view, kind, current.Spec.Name)].map(({ ID }) => ID);
+  const rotated = rotateServices(view, kind, replaced, id, now, newId);
   return { ...rotated, changes: [...changes, ...rotated.changes] };
 }
 
@@ -107,7 +109,7 @@ export function previousVersion(
   if (previous === undefined) {
     throw new ShoalError('failed-precondition', `${kind} ${Name} has no earlier version to go back to`);
   }
-  const rotated = rotateServices(view, kind, current.ID, previous.ID, now, newId);
+  const rotated = rotateServices(view, kind, [current.ID], previous.ID, now, newId);
   const restored = { ...previous, Spec: { ...previous.Spec, Name } };
   const renames = [keepAsEarlier(kind, current, earlier), { op: 'update', kind, object: restored } as Change];
   return { ...rotated, changes: [...renames, ...rotated.changes] };
@@ -154,9 +156,17 @@ function refersTo(spec: ServiceSpec, kind: DataKind, id: string): boolean {
 
 // ---------------------------------------------------------------- services
 
-function rotateServices(view: View, kind: DataKind, from: string, to: DataId, now: number, newId: NewId) {
-  const updates = view.find('service', kind, from).map((service) => {
-    const spec = withVersions(service.Spec, new Map([[from, to]]));
+function rotateServices(
+  view: View,
+  kind: DataKind,
+  from: readonly string[],
+  to: DataId,
+  now: number,
+  newId: NewId,
+) {
+  const users = new Set(from.flatMap((id) => view.find('service', kind, id)));
+  const updates = [...users].map((service) => {
+    const spec = withVersions(service.Spec, new Map(from.map((id) => [id, to])));
     return { service, ...rotateService(view, service, spec, now, newId) };
   });
   const services = updates.map(({ service, rotation }) => ({ service, rotation }));

@@ -76,12 +76,12 @@ export function createServiceChanges(
 
 /**
  * An update: to a new spec, to the previous spec (`docker service rollback`), or to any revision that is still
- * kept.
+ * kept. `amended` is that revision's spec with the later changes that the service keeps.
  */
 export type ServiceUpdate =
   | { readonly spec: ServiceSpec }
   | { readonly rollback: 'previous' }
-  | { readonly rollbackTo: RevisionId };
+  | { readonly rollbackTo: RevisionId; readonly amended?: ServiceSpec };
 
 /**
  * Returns the changes that update `service`. The store refuses them with 'out-of-sequence' if the service has changed since the
@@ -252,7 +252,10 @@ function targetOf(view: View, service: Service, update: ServiceUpdate, newId: Ne
         `service ${service.Spec.Name} has no revision ${update.rollbackTo}: it never existed, or is no longer kept`,
       );
     }
-    return { revision, changes: [] };
+    const { amended = revision.Spec } = update;
+    return sameServiceSpec(amended, revision.Spec)
+      ? { revision, changes: [] }
+      : newRevision(view, service, amended, newId);
   }
   if ('rollback' in update) {
     const kept = view.get('revision', service.Private.PreviousRevisionID);

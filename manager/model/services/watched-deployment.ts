@@ -22,7 +22,7 @@ export function undoCommand(view: View, { Spec, Private }: Service): string | un
   if (isFromDeploy && ReturnsTo !== undefined) return undefined;
   const target = stack?.History.find((one) => one.Outcome?.State === 'good');
   return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
-    ? `${shoal} stack rollback --skip-jobs --to ${target.Number} ${stack!.Spec.Name}`
+    ? `${shoal} stack rollback --to ${target.Number} ${stack!.Spec.Name}`
     : `${shoal} service rollback ${Spec.Name}`;
 }
 

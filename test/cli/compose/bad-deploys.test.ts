@@ -53,8 +53,8 @@ describe('a deploy that fails', function () {
     assert.equal(status, 1);
     assert.doesNotMatch(stderr, /service rollback/);
     assert.match(await daemon.out('stack', 'history', 'shop'), /\n2 .* failed: shop_api: .*\n1 .* good/);
-    const plain = await daemon.shoal('stack', 'rollback', '-d', 'shop');
-    assert.match(plain.stderr, /shop_migrate runs again.*--skip-jobs --to 1 shop/);
+    const withJobs = await daemon.shoal('stack', 'rollback', '--run-jobs', '-d', 'shop');
+    assert.match(withJobs.stdout, /Updating service shop_migrate/);
     await daemon.out(.../run: shoal (stack rollback .*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('shop'), good);
   });

@@ -4,86 +4,12 @@ import assert from 'node:assert/strict';
 import { deployedStack } from '../../../manager/model/images/project-images.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
-import { deploymentsOf } from '../../../manager/stack/deployments.ts';
-import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
-import { rollBackStack } from '../../../manager/stack/rollback.ts';
-import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { Task } from '../../../proto/objects/objects.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
-import { compile } from '../../cli/compose/compiler/files.ts';
 import { plain } from '../../plain.ts';
-import { World } from '../orchestrator/world/world.ts';
+import { Shop } from './shop.ts';
 
 const minuteMs = 60_000;
-
-class Shop extends World {
-  deploy(version: number, options: Partial<PlanOptions> = {}, more: object = {}): this {
-    const migrate = { image: `migrate:${version}`, deploy: { mode: 'replicated-job' } };
-    const labels = { 'shoal.depends-on': 'migrate:service_completed_successfully' };
-    const web = { image: `web:${version}`, deploy: { replicas: 2, labels } };
-    const compiled = compile(JSON.stringify({ services: { migrate, web, ...more } }));
-    const all = { prune: true, now: this.now, newId: this.newId as never, ...options };
-    this.apply(planStack(this.store, 'app', compiled, compiled.source, all).changes);
-    return this.settle();
-  }
-
-  rollBack(to: number | undefined, skipsJobs = false) {
-    const planned = rollBackStack(this.store, 'app', to, {
-      by: 'me',
-      now: this.now,
-      newId: this.newId as never,
-      skipsJobs,
-    });
-    this.apply(planned.changes);
-    return planned.summary;
-  }
-
-  idOf(name: string): string {
-    return this.store.find('service', 'name', `app_${name}`)[0]!.ID;
-  }
-
-  newest(name: string): Task {
-    return this.active(this.idOf(name)).at(-1)!;
-  }
-
-  get stack() {
-    return this.store.list('stack')[0]!;
-  }
-
-  /** Oldest first. */
-  get outcomes(): string {
-    return deploymentsOf(this.stack)
-      .map(({ Outcome }) => Outcome?.State)
-      .reverse()
-      .join(' ');
-  }
-
-  get serving(): string[] {
-    return this.running(this.idOf('web'))
-      .map((task) => this.image(task))
-      .sort();
-  }
-
-  /** Gives a task an address, and lets some of the nodes report it as closed. */
-  closePort({ ID, NodeID }: Task, reports = (node: string) => node === NodeID): this {
-    const NetworksAttachments = [{ Network: { ID: 'ingress' }, Addresses: ['10.0.0.9/24'] }] as never;
-    const statusOf = (node: NodeId) => ({
-      IsServing: true,
-      Problems: [],
-      ClosedAddresses: reports(node) ? ['10.0.0.9'] : [],
-    });
-    this.apply([
-      { op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } },
-      ...this.store
-        .list('node')
-        .map(
-          ({ ID: id }) => ({ op: 'merge', kind: 'node', id, fields: { RouteServer: statusOf(id) } }) as const,
-        ),
-    ]);
-    return this;
-  }
-}
 
 const guarded = { rollsBack: true };
 const old = ['web:1', 'web:1'];
@@ -175,10 +101,9 @@ describe('manager/stack: the outcome of a deployment', () => {
     shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
     shop.deploy(3).run().report(shop.newest('web').ID, 'failed').settle();
     assert.equal(shop.outcomes, 'good failed failed');
-    assert.match(
-      shop.rollBack(undefined).warnings.join(),
-      /app_migrate runs again.* --skip-jobs --to 1 app$/,
-    );
+    shop.rollBack(undefined);
+    assert.deepEqual(shop.runFor(10_000).serving, old);
+    assert.equal(shop.tasks(shop.idOf('migrate')).at(-1)!.Status.Message, 'skipped by a rollback');
   });
 
   it('advises undoing the whole deploy if that has changed several services', () => {
@@ -188,22 +113,22 @@ describe('manager/stack: the outcome of a deployment', () => {
     );
     assert.deepEqual(
       new Set(plain(commands.filter((one) => one?.includes('rollback')))),
-      new Set(['shoal stack rollback --skip-jobs --to 1 app']),
+      new Set(['shoal stack rollback --to 1 app']),
     );
-    shop.rollBack(1, true);
+    shop.rollBack(1);
     shop.run().report(shop.newest('web').ID, 'failed').runFor(2_000);
     assert.doesNotMatch(JSON.stringify(problemsOf(shop.store, shop.now)), /shoal \w+ rollback/);
   });
 
   it('ends a rollback that a job holds up, which then goes on without the job', () => {
-    shop.deploy(2).runFor(70_000, 5_000).rollBack(1);
+    shop.deploy(2).runFor(70_000, 5_000).rollBack(1, true);
     // The job's task gets no node.
     assert.equal(shop.pass(11 * minuteMs).outcomes, 'good good failed');
     assert.deepEqual(
       shop.stack.Deployment?.Outcome?.State === 'failed' && shop.stack.Deployment.Outcome.IsJob,
       true,
     );
-    shop.rollBack(1, true);
+    shop.rollBack(1);
     assert.deepEqual(shop.runFor(10_000).serving, old);
   });
 
@@ -241,7 +166,7 @@ describe('manager/stack: the outcome of a deployment', () => {
   it('keeps the last good deployment beyond the history’s limit', () => {
     for (let version = 2; version < 16; version++)
       shop.deploy(version).schedule().report(shop.newest('migrate').ID, 'failed').runFor(1_000);
-    shop.rollBack(undefined, true);
+    shop.rollBack(undefined);
     assert.equal(shop.stack.Deployment?.ReturnsTo, 1);
     assert.deepEqual(shop.runFor(10_000).serving, old);
   });

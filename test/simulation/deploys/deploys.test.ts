@@ -1,4 +1,4 @@
-/** Plays random deploys and rollbacks of a stack and of its services under faults. SHOAL_SEED and SHOAL_SEEDS choose other runs. */
+/** Plays random deploys, rollbacks, rotations, flags and a user's removal under faults. SHOAL_SEED and SHOAL_SEEDS choose other runs. */
 import assert from 'node:assert/strict';
 import { playDeploys } from './deploys.ts';
 
@@ -8,7 +8,7 @@ const seeds = Number(process.env.SHOAL_SEEDS ?? 12);
 describe('simulation: deploys and rollbacks', function () {
   this.timeout(Math.max(this.timeout(), seeds * 120_000));
 
-  it(`always end, and no automatic rollback undoes a later change, in ${seeds} clusters`, async () => {
+  it(`always end, and no rollback undoes a later change, in ${seeds} clusters`, async () => {
     let automatic = 0;
     for (let seed = firstSeed; seed < firstSeed + seeds; seed += 1) {
       const { faults, automaticRollbacks } = await playDeploys(seed);

@@ -1,13 +1,17 @@
-/** One cluster in which a user deploys good and bad releases with services of every mode, changes single services, and rolls back. */
+/** One cluster in which a user deploys good and bad releases with services of every mode, changes single services, rotates a secret, rolls back, and is removed. */
 import { compileCompose } from '../../../cli/compose/compose.ts';
-import type { Change } from '../../../manager/model/change.ts';
+import { changeOfUser, findUser } from '../../../manager/model/access/users.ts';
+import { type Change, newMeta } from '../../../manager/model/change.ts';
+import { newVersion } from '../../../manager/model/services/config-secret-versions.ts';
 import { managersAsAuthor, updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { explainUpdate } from '../../../manager/model/services/update-progress.ts';
 import type { View } from '../../../manager/model/view.ts';
 import { deploymentsOf } from '../../../manager/stack/deployments.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { rollBackStack } from '../../../manager/stack/rollback.ts';
-import { type NewId, newId } from '../../../proto/objects/ids.ts';
+import type { User } from '../../../proto/objects/access.ts';
+import { type NewId, newId, type SecretId } from '../../../proto/objects/ids.ts';
+import type { ServiceChangeRecord } from '../../../proto/objects/service.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
 import { SimulatedCluster } from '../cluster/cluster.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
@@ -15,7 +19,16 @@ import { Faults } from '../events/faults.ts';
 import { scopeOf } from '../scope.ts';
 
 const name = 'shop';
-const actions = 8;
+const actions = 12;
+const user = {
+  Name: 'ci',
+  Role: 'deploy',
+  Stacks: [],
+  Grants: [],
+  Certificate: { Fingerprint: 'f' },
+} as unknown as User;
+/** An option that only flags set, to the version of their change. */
+const flagLabel = 'shoal.route.wait';
 /** Longer than the deadline of a deployment and that of its rollback together. */
 const endBoundMs = 25 * 60_000;
 const modes = { web: 'replicated', agent: 'global', migrate: 'replicated-job', sweep: 'global-job' };
@@ -45,28 +58,47 @@ function releaseOf(random: SeededRandom, version: number): string {
     };
     return [
       service,
-      { ...good, ...(service === broken && pick(bad)), environment: { VERSION: String(version) }, deploy },
+      {
+        ...good,
+        ...(service === broken && pick(bad)),
+        environment: { VERSION: String(version) },
+        secrets: ['token'],
+        deploy,
+      },
     ];
   });
-  return JSON.stringify({ services: Object.fromEntries(services) });
+  const leftOut = version > 1 ? pick(['agent', 'sweep', undefined]) : undefined;
+  const named = services.filter(([service]) => service !== leftOut);
+  return JSON.stringify({ services: Object.fromEntries(named), secrets: { token: { external: true } } });
 }
 
 function actionOf(view: View, random: SeededRandom, version: number, now: number, ids: NewId): Change[] {
   const options = { by: 'user', now, newId: ids };
   const services = view.find('service', 'stack', name);
   const service = services[random.integer(services.length || 1)];
-  const draw = service ? random.integer(10) : 0;
+  const draw = service ? random.integer(14) : 0;
   if (draw < 6) {
     const source = releaseOf(random, version);
     const files = [{ path: 'compose.yaml', content: source }];
     const compiled = compileCompose({ files, environment: {}, readFile: () => undefined }, name);
     return planStack(view, name, compiled, source, {
       ...options,
-      prune: true,
+      prune: false,
+      user: findUser(view, 'name', user.Name)?.Name,
       rollsBack: random.integer(4) > 0,
     }).changes;
   }
-  if (draw < 8) return rollBackStack(view, name, undefined, { ...options, skipsJobs: draw === 6 }).changes;
+  if (draw < 8) return rollBackStack(view, name, undefined, { ...options, runsJobs: draw === 7 }).changes;
+  if (draw === 10) return [changeOfUser(view, user.Name, undefined)];
+  if (draw === 11) {
+    const [token] = view.find('secret', 'name', 'token');
+    return [...newVersion(view, 'secret', token!, btoa(String(version)), now, ids).changes];
+  }
+  if (draw > 11) {
+    const Labels = { ...service!.Spec.Labels, [flagLabel]: `${version}s` };
+    return updateServiceChanges(view, service!, { spec: { ...service!.Spec, Labels } }, now, ids, options)
+      .changes;
+  }
   const { TaskTemplate } = service!.Spec;
   const ContainerSpec = { ...TaskTemplate.ContainerSpec, Env: [`VERSION=${version}`] };
   const spec = { ...service!.Spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } };
@@ -85,13 +117,42 @@ function undoneChanges(view: View): string[] {
   return view.find('service', 'stack', name).flatMap(({ Spec, Private: { History = [] } }) =>
     History.flatMap(({ By, Update }, index) => {
       if (By !== managersAsAuthor.by || !Update?.Summary.startsWith('stack rollback')) return [];
-      const undone = History.slice(0, index).findLast((one) => one.By !== managersAsAuthor.by);
+      // A rotation has no author, and `lostChanges` checks that it stays.
+      const undone = History.slice(0, index).findLast(({ By }) => By !== managersAsAuthor.by && By !== '');
       // A change without effect on the spec doesn't end the watch.
       const isDeploy =
         !undone || undone.Update!.Summary.startsWith('stack deploy') || undone.Update!.Changes.length === 0;
       return isDeploy ? [] : `the managers undid "${undone.What}" of ${Spec.Name}`;
     }),
   );
+}
+
+/** No rollback of the stack, by whomever, may take a service back to an earlier secret or to an earlier value of the flag. */
+function lostChanges(view: View): string[] {
+  const versionsIn = ({ RevisionID }: ServiceChangeRecord) => {
+    const spec = view.get('revision', RevisionID)?.Spec;
+    const secret = view.get('secret', spec?.TaskTemplate.ContainerSpec.Secrets?.[0]?.SecretID);
+    const flag = Number(/\d+/.exec(spec?.Labels[flagLabel] ?? '0'));
+    return secret && { secret: Number(atob(secret.Spec.Data!)), flag };
+  };
+  return view.find('service', 'stack', name).flatMap(({ Spec, Private: { History = [] } }) =>
+    History.slice(1).flatMap((record, index) => {
+      const [before, after] = [History[index]!, record].map(versionsIn);
+      if (!before || !after || !record.Update?.Summary.startsWith('stack rollback')) return [];
+      const isLost = after.secret < before.secret || after.flag < before.flag;
+      return isLost
+        ? `a rollback took ${Spec.Name} from ${JSON.stringify(before)} to ${JSON.stringify(after)}`
+        : [];
+    }),
+  );
+}
+
+function rollbacksForRemovedUser(view: View, removedAtMs: number): string[] {
+  const deployments = view.list('stack').flatMap(deploymentsOf);
+  return deployments.flatMap(({ By, DeployedAt, Number: number }, index) => {
+    const isLate = By === managersAsAuthor.by && Date.parse(DeployedAt) > removedAtMs;
+    return isLate && deployments[index + 1]?.User ? `rollback ${number} has acted for a removed user` : [];
+  });
 }
 
 /** A service may keep waiting for a dependency that has failed, if it says so. */
@@ -136,17 +197,30 @@ export async function playDeploys(from: number): Promise<{ faults: string[]; aut
   const ids: NewId = () => newId(random);
   const faults = new Faults(cluster);
   await cluster.begin();
+  const token = { ...newMeta(ids<SecretId>()), Spec: { Name: 'token', Labels: {}, Data: btoa('0') } };
+  let removedAtMs = Number.POSITIVE_INFINITY;
+  const propose = (changesOf: (view: View) => Change[]) => {
+    const leader = cluster.leader();
+    if (!leader) return;
+    cluster
+      .ask(cluster.machine(leader.machine), async (manager) => {
+        await manager.propose(changesOf(manager.store));
+        if (!findUser(manager.store, 'name', user.Name))
+          removedAtMs = Math.min(removedAtMs, cluster.clock.now());
+      })
+      // A refusal, such as that of a rollback without a target, is an end too.
+      .catch(() => {});
+  };
+  propose((view) => [{ op: 'create', kind: 'secret', object: token }, changeOfUser(view, user.Name, user)]);
+  await cluster.pass(2_000);
+  const lost = new Set<string>();
   for (let version = 1; version <= actions; version += 1) {
     if (version === 3) faults.start();
-    const leader = cluster.leader();
-    // A refusal, such as that of a rollback without a target, is an end too.
-    if (leader)
-      cluster
-        .ask(cluster.machine(leader.machine), async (manager) => {
-          await manager.propose(actionOf(manager.store, random, version, cluster.clock.now(), ids));
-        })
-        .catch(() => {});
+    propose((view) => actionOf(view, random, version, cluster.clock.now(), ids));
     await cluster.pass(version === 1 ? 15_000 : 500 + random.integer(25_000));
+    // Old revisions are deleted, so this can't wait until the end.
+    const store = cluster.leader()?.manager.store;
+    for (const change of store ? lostChanges(store) : []) lost.add(change);
   }
   faults.healAll();
   const open = () => {
@@ -166,5 +240,11 @@ export async function playDeploys(from: number): Promise<{ faults: string[]; aut
     .list('stack')
     .flatMap(deploymentsOf)
     .filter(({ By }) => By === managersAsAuthor.by);
-  return { faults: [...open(), ...undoneChanges(store)], automaticRollbacks: automatic.length };
+  const wrong = [
+    ...undoneChanges(store),
+    ...lost,
+    ...lostChanges(store),
+    ...rollbacksForRemovedUser(store, removedAtMs),
+  ];
+  return { faults: [...open(), ...wrong], automaticRollbacks: automatic.length };
 }

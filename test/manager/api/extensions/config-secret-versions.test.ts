@@ -54,7 +54,9 @@ describe('api: versions of configs and secrets', () => {
       const { Version } = (await api.get('/services/web')).json;
       const back = await api.post(`/services/web/rollback?version=${Version.Index}&to=1`, {});
       assert.equal(back.status, 200, back.text);
-      assert.match((await api.get('/services/web')).text, new RegExp(`"${first}"`));
+      const newest = (await api.get(`/${kind}s/conf`)).json.ID;
+      const restored = JSON.stringify((await api.get('/services/web')).json.Spec);
+      assert.ok(restored.includes(kind === 'secret' ? newest : first), 'a replaced secret may have leaked');
       const second = `/${kind}s/conf@2`;
       assert.equal((await api.delete(second)).status, 204, 'one that no service has now may be taken away');
       const next = (await api.get('/services/web')).json.Version.Index;

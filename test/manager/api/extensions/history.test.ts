@@ -163,7 +163,7 @@ describe('api: histories', () => {
       [404, 'stack app has no deployment 7; available deployments: 3, 2, 1'],
     );
     const again = await api.post('/stacks/app/rollback?to=3', {});
-    assert.deepEqual([again.json.Updated, again.json.Unchanged.length], [[], 2]);
+    assert.deepEqual([again.json.Updated, again.json.Warnings.length], [[], 1]);
     assert.equal((await history('/stacks/app')).length, 3);
   });
 
