@@ -390,7 +390,17 @@ function failedUpdate(scene: Scene): Problem | undefined {
     ...takeoverCopy(scene, pausedBy?.Status.State),
     ...(Command ? [{ Text: 'to go back', Command }] : []),
   ]);
-  return paused && !isPausedByFinishedRun(scene) ? paused : undefined;
+  return paused && !isPausedByFinishedRun(scene) && !hasRecovered(scene) ? paused : undefined;
+}
+
+/** Going back would then undo an update that works, such as that of a database whose data was converted meanwhile. */
+function hasRecovered(scene: Scene): boolean {
+  const { view, service, slots, wanted, now } = scene;
+  const isDirty = dirtyTest(view, service);
+  const lasts = ({ Private }: Task) => !isRecent(Private.RunningSince ?? now, graceMs, now);
+  const works = (slot: SlotState) =>
+    runs(view, slot.task) && !isDirty(slot.task) && lasts(slot.task) && !isLooping(scene, slot);
+  return slots.length >= Math.max(1, wanted) && slots.every(works);
 }
 
 /** As in Docker, any early exit pauses an update. That does no harm if the update only started another run, and the run has succeeded. */
