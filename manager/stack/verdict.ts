@@ -1,13 +1,13 @@
 /** Decides whether a deployment is good or has failed, from the judgement of its services. In: the store and the time. Out: a verdict. Pure. */
 import type { RevisionId } from '../../proto/objects/ids.ts';
-import { type Service, type ServiceSpec, stackLabel } from '../../proto/objects/objects.ts';
+import { type Service, type ServiceSpec, stackLabel, type Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { DeploymentFailure, StackDeployment } from '../../proto/objects/stack.ts';
-import { isActive } from '../../proto/objects/task-state.ts';
+import { hasRunningContainer, isActive } from '../../proto/objects/task-state.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type Fault, faultFinders, hasRolledItselfBack } from '../model/judge/faults.ts';
+import { type Fault, faultFinders, hasExitedRepeatedly, hasRolledItselfBack } from '../model/judge/faults.ts';
 import {
   awaitedBy,
   isRunningJob,
@@ -18,11 +18,13 @@ import {
   probationMs,
   progressDeadlineMs,
 } from '../model/judge/judge.ts';
-import { sceneOf } from '../model/judge/replicas.ts';
+import { downNodeOf, type Scene, sceneOf } from '../model/judge/replicas.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
+import { endedByItself } from '../model/services/failures.ts';
 import { withVersionsOf } from '../model/services/later-changes.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
+import { graceMsOf } from '../model/services/stop-grace.ts';
 import { updateTimes } from '../model/services/update-progress.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
 import { explainTask } from '../model/task-reason.ts';
@@ -132,12 +134,10 @@ function overdueFailure(
   const scenes = judged.map(({ scene }) => scene);
   const slowness = scenes.map(({ service }) => {
     const { delayMs, monitorMs } = updateTimes(service);
-    return (
-      delayMs + monitorMs + (service.Spec.TaskTemplate.ContainerSpec.Healthcheck?.StartPeriod ?? 0) / 1e6
-    );
+    return delayMs + monitorMs;
   });
   // No task could start while the cluster had no leader.
-  const sinceMs = Math.max(progressMs, steadySince, lastJobEndMs(scenes));
+  const sinceMs = Math.max(progressMs, steadySince, lastJobEndMs(scenes), ...scenes.map(allowedWaitEndMs));
   if (now < sinceMs + progressDeadlineMs + Math.max(...slowness)) return undefined;
   const waiting = judged.flatMap(({ state, scene }) => (state === 'waiting' ? scene : []));
   const { service, replicas } =
@@ -150,4 +150,23 @@ function overdueFailure(
     : (service.UpdateStatus?.Message ?? 'it has too few tasks');
   const reason = `it is not ready after ${formatDurationMs(progressDeadlineMs)}: ${cause}`;
   return failureOf(service, { reason, task });
+}
+
+/**
+ * Returns the last time at which the service used a wait that its file or image allows. The engine ends the start of a container, by the times of
+ * its health check, which only the image may know. An old task has its grace period to stop.
+ */
+function allowedWaitEndMs(scene: Scene): number {
+  const { view, replicas, now } = scene;
+  const isStarting = (task: Task) =>
+    task.Status.State === 'starting' && hasRunningContainer(task) && !downNodeOf(view, task);
+  if (replicas.some((replica) => replica.tasks.some(isStarting) && !hasExitedRepeatedly(scene, replica)))
+    return now;
+  return replicas
+    .flatMap(({ slot }) => slot?.tasks ?? [])
+    .filter((task) => !isActive(task) && !endedByItself(task) && task.Private.RunningSince !== undefined)
+    .map(({ RevisionID, Private: { RetiredAt = 0, EndedAt = now } }) =>
+      Math.min(EndedAt, RetiredAt + graceMsOf(view.get('revision', RevisionID)?.Spec)),
+    )
+    .reduce((latestMs, endMs) => Math.max(latestMs, endMs), 0);
 }
