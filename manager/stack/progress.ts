@@ -10,18 +10,20 @@ import {
 import { nameInStack } from '../../proto/api/stacks.ts';
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
+import type { Service } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { deployedStack } from '../model/images/project-images.ts';
+import { hasRolledItselfBack } from '../model/judge/faults.ts';
 import { awaitedBy, type Judgement, judge, standards } from '../model/judge/judge.ts';
 import { hasExited, type Replica, type Scene, sceneOf, whyMissing } from '../model/judge/replicas.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import { deploymentsOf } from './deployments.ts';
-import { servicesOfStack, verdictOf } from './verdict.ts';
+import { isDeployed, servicesOfStack, verdictOf } from './verdict.ts';
 
 /** The leader stores a failure within this time, unless it is lost. */
 const storingMs = 5_000;
@@ -52,6 +54,7 @@ export function reportOf(view: View, wait: Wait, now: number): Report {
   const standard = goal === undefined || goal === 'outcome' ? 'healthy' : goal;
   const scenes = scenesOf(view, wait, deployment, now);
   const services = scenes.map(({ service }) => service);
+  if (goal === 'started' || goal === 'healthy') requireInPlace(view, wait, deployment, services);
   const named = services.filter((service) =>
     wait.awaited?.includes(nameInStack(wait.stack ?? '', service.Spec)),
   );
@@ -82,8 +85,44 @@ function deploymentOf(view: View, { stack: name, deployment: number }: Wait): St
   const deployments = stack ? deploymentsOf(stack) : [];
   if (number === undefined) return deployments[0];
   const found = deployments.find((deployment) => deployment.Number === number);
-  if (!found) throw new ShoalError('not-found', `stack ${name} has no deployment ${number}`);
-  return found;
+  if (found) return found;
+  throw new ShoalError(
+    'not-found',
+    stack ? `stack ${name} has no deployment ${number}` : `stack ${name} was removed`,
+  );
+}
+
+/** Throws if another command has removed, stopped or replaced what the client waits for. The services that run then prove nothing about its deploy. */
+function requireInPlace(
+  view: View,
+  wait: Wait,
+  deployment: StackDeployment | undefined,
+  services: readonly Service[],
+): void {
+  const { stack, services: names } = wait;
+  // A deployment's own failure says more.
+  if (stack === undefined || (wait.deployment !== undefined && deployment?.Outcome?.State === 'failed'))
+    return;
+  const overtaken = (name: string, verb: string) =>
+    new ShoalError(
+      'conflict',
+      `another command has ${verb} service ${name} while this one was waiting. To see the deploys, run: ${shoal} stack history ${stack}`,
+    );
+  const removed = names?.find((name) => !services.some(({ Spec }) => nameInStack(stack, Spec) === name));
+  if (removed) throw overtaken(removed, 'removed');
+  if (wait.deployment === undefined) return;
+  // `stack deploy` names no services, and leaves stopped ones alone.
+  const stopped = names && services.find(({ IsStopped }) => IsStopped);
+  if (stopped) throw overtaken(nameInStack(stack, stopped.Spec), 'stopped');
+  for (const id of deployment?.Watched ?? deployment?.Revisions ?? []) {
+    const revision = view.get('revision', id);
+    if (!revision || isDeployed(view, id)) continue;
+    const name = nameInStack(stack, revision.Spec);
+    const service = view.get('service', revision.ServiceID);
+    const isAwaited = names?.includes(name) ?? true;
+    if (isAwaited && !(service && hasRolledItselfBack(service)))
+      throw overtaken(name, service ? 'changed' : 'removed');
+  }
 }
 
 /** Services that don't exist are left out, because they may have been removed a moment ago. */

@@ -59,6 +59,25 @@ describe('a deploy that fails', function () {
     assert.deepEqual(await images('shop'), good);
   });
 
+  for (const [other, error] of [
+    [['up', '-d'], /another command has changed service app/],
+    [['down'], /another command has (stopped|removed) service app|stack raced-down was removed/],
+  ] as const)
+    it(`includes one that \`compose ${other[0]}\` overtakes`, async () => {
+      const name = `raced-${other[0]}`;
+      const app = { image: 'web', deploy: { placement: { constraints: ['node.role==${ROLE}'] } } };
+      project = new ProjectFolder(name, { 'compose.yaml': { services: { app } } });
+      const first = shoalCompose(daemon.socket, project.path, ['up', '--wait'], { ROLE: 'worker' });
+      await waitFor('the first deploy', 60_000, () => daemon.out('stack', 'history', name));
+      assert.equal(
+        (await shoalCompose(daemon.socket, project.path, [...other], { ROLE: 'manager' })).status,
+        0,
+      );
+      const { status, stderr } = await first;
+      assert.equal(status, 1);
+      assert.match(stderr, error);
+    });
+
   it('is not in the history if `up --wait` succeeds, although a container has exited meanwhile', async () => {
     const app = { image: 'web', restart: 'always', labels: { 'shoal.simulated.exit-after-ms': '4000' } };
     const db = {

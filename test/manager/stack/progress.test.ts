@@ -1,8 +1,10 @@
 /** What a waiting client is told, and that the history agrees, with the real orchestrator and tasks that the test controls. */
 
 import assert from 'node:assert/strict';
+import { problemsOf } from '../../../manager/problems/problems.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { reportOf } from '../../../manager/stack/progress.ts';
+import { removeStack } from '../../../manager/stack/removal.ts';
 import type { Goal, ServiceProgress } from '../../../proto/api/progress.ts';
 import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
 import { outcomeText } from '../../../proto/objects/stack.ts';
@@ -73,6 +75,46 @@ const unhealthy = {
 } as const;
 const noRestart = { restart_policy: { condition: 'none' } };
 const updated = (app: App, web = {}) => app.deploy(web).runFor(70_000, 5_000).deploy(web, 'web:2');
+const patient = (image: string) => ({ web: { image, stop_grace_period: '30m' } });
+const slowStop = (app: App) =>
+  app
+    .deploy({}, '', patient('web:1'))
+    .runFor(70_000, 5_000)
+    .deploy({}, '', patient('web:2'))
+    .become({ State: 'ready' });
+
+describe('manager/stack: a wait for a deployment that another command overtakes', () => {
+  const db = { db: { image: 'db' } };
+  const merge = (app: App, fields: object) =>
+    app.apply([{ op: 'merge', kind: 'service', id: app.idOf('web') as never, fields }]);
+  const cases: [title: string, overtake: (app: App) => unknown, error: RegExp | undefined][] = [
+    ['another deploy of the service', (app) => app.deploy({}, 'web:2', db), /has changed service web/],
+    ['a deploy of another service', (app) => app.deploy({}, 'web:1', { db: { image: 'db:2' } }), undefined],
+    ['a stop', (app) => merge(app, { IsStopped: true }), /has stopped service web/],
+    [
+      'the service’s removal',
+      (app) => app.apply([{ op: 'remove', kind: 'service', id: app.idOf('web') as never }]),
+      /has removed service web/,
+    ],
+    [
+      'the stack’s removal',
+      (app) => app.apply(removeStack(app.store, 'app').changes),
+      /stack app was removed/,
+    ],
+  ];
+  for (const [title, overtake, error] of cases)
+    it(`${error ? 'fails' : 'goes on'} after ${title}`, () => {
+      const app = new App().deploy({}, 'web:1', db);
+      const wait = { stack: 'app', services: ['web'], deployment: 1, askedAtMs: app.now, mostReplicas: 20 };
+      overtake(app);
+      app.runFor(2_000);
+      for (const goal of ['started', 'healthy'] as const) {
+        const state = () => reportOf(app.store, { ...wait, goal }, app.now).progress.State;
+        if (error) assert.throws(state, error);
+        else assert.equal(state(), 'ready');
+      }
+    });
+});
 
 describe('manager/stack: a wait and the history agree', () => {
   const db = { db: { image: 'db', deploy: quickRestart } };
@@ -110,6 +152,21 @@ describe('manager/stack: a wait and the history agree', () => {
     ],
     ['no progress for 10 minutes', (app) => app.deploy().pass(11 * 60_000), 'failed failed'],
     [
+      'a health check that the engine still waits for',
+      (app) =>
+        app
+          .deploy()
+          .become({ ...unhealthy, IsUnhealthy: undefined } as never)
+          .pass(40 * 60_000),
+      'waiting pending',
+    ],
+    [
+      'an old task that may take 30 minutes to stop',
+      (app) => slowStop(app).pass(35 * 60_000),
+      'waiting pending',
+    ],
+    ['an old task that outlasts its grace period', (app) => slowStop(app).pass(41 * 60_000), 'failed failed'],
+    [
       'a repeated deploy after the service has recovered',
       (app) => updated(app).run().crash().runFor(1_000).deploy({}, 'web:2'),
       'ready pending',
@@ -122,6 +179,17 @@ describe('manager/stack: a wait and the history agree', () => {
     const ahead = () => Object.assign(new App(), { skewMs: 1_500 });
     assert.equal(updated(ahead()).run().crash().web('started').State, 'failed');
     assert.equal(ahead().deploy(noRestart).become(rejected).web('started').State, 'failed');
+  });
+
+  it('a paused update is a problem only until all replicas have run the new spec for a while', () => {
+    const app = updated(new App()).run().crash().runFor(1_000);
+    const kinds = () =>
+      problemsOf(app.store, app.now).flatMap(({ Kind, Object: { Type } }) =>
+        Type === 'service' ? Kind : [],
+      );
+    assert.deepEqual(kinds(), ['update-stuck']);
+    app.runFor(20_000);
+    assert.deepEqual(kinds(), []);
   });
 
   it('the history keeps an exit from which the service has recovered', () => {
