@@ -16,6 +16,8 @@ const knownDriverOptions = [mtuOption, encryptedOption];
 /** The shortest allowed prefix per IP family. A larger subnet would make nodes lose their routes to other hosts. */
 const shortestPrefix = { 4: 8, 6: 7 } as const;
 export const largestSubnet = shortestPrefix[4];
+/** In IPv4, the network, its gateway and its broadcast take three addresses. */
+const smallestSubnet = 30;
 
 /** Checks a network's spec. Throws ShoalError, with SwarmKit's message where SwarmKit has one. */
 export function checkNetwork(spec: NetworkSpec): void {
@@ -78,6 +80,10 @@ function checkAddresses(config: IPAMConfig): void {
       `ipam configuration: subnet ${Subnet} is too large: nodes would no longer reach other hosts with addresses in it; the largest allowed subnet is /${shortestPrefix[subnet.family]}`,
     );
   }
+  if (subnet.family === 4 && subnet.prefixBits > smallestSubnet)
+    throw invalid(
+      `ipam configuration: subnet ${Subnet} has no address for a container: use a larger subnet, such as a /24`,
+    );
   const refuse = (what: string, value: string): never => {
     throw invalid(`ipam configuration: subnet ${Subnet} does not contain ${what} ${value}`);
   };

@@ -95,6 +95,8 @@ const networks: Row[] = [
     subnet('128.0.0.0/1'),
     /128\.0\.0\.0\/1 is too large: .*largest allowed subnet is \/8/,
   ],
+  ['one address for a container', subnet('11.0.0.0/30')],
+  ['no address for a container', subnet('11.0.0.0/31'), /11\.0\.0\.0\/31 has no address for a container/],
   ['all of IPv6', subnet('::/0'), /::\/0 is too large: .*largest allowed subnet is \/7/],
 ];
 
