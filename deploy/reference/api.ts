@@ -8,7 +8,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /stacks': 'Lists the stacks.',
     'GET /stacks/:name': 'Returns a stack with its objects.',
     'PUT /stacks/:name':
-      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment.',
+      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment. With `Original`, which has the stored `Source` and its compiled `Services`, the running services get only the differences from those.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
     'POST /stacks/:name/backup/prepare':
       'Records the data that this deploy would write to. Lists the `Volumes` to back up first, and the `Unsaved` data.',
@@ -19,14 +19,15 @@ export const extensions: Record<string, Record<string, string>> = {
       'Rolls back to the deployment `?to=N`, or else to the last good one. Jobs run only with `?skipJobs=false`.',
     'POST /stacks/:name/rollback/plan': 'Plans that rollback.',
     'DELETE /stacks/:name': 'Removes a stack.',
-    'POST /stacks/:name/remove/plan': 'Plans that removal, and lists the `KeptVolumes`.',
+    'POST /stacks/:name/remove/plan': 'Plans that removal, and lists the `Losses` and the `KeptVolumes`.',
   },
   'Services and tasks': {
     'POST /services/:id/plan': 'Plans an update of the service at `?version=V`.',
     'GET /services/:id/history': 'Lists the changes of a service.',
     'POST /services/:id/rollback': 'Rolls the service at `?version=V` back to the revision `?to=N`.',
     'POST /services/:id/rollback/plan': 'Plans that rollback.',
-    'POST /services/:id/remove/plan': 'Plans the removal of a service, and lists the `KeptVolumes`.',
+    'POST /services/:id/remove/plan':
+      'Plans the removal of a service, and lists the `Losses` and the `KeptVolumes`.',
     'POST /services/:id/rebalance': 'Moves tasks to less loaded nodes. `?dry-run=true` only lists the moves.',
     'GET /services/:id/runs': "Returns a job's schedule and runs.",
     'POST /services/:id/stop': 'Stops a service, which then has `IsStopped`.',

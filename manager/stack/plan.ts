@@ -64,6 +64,8 @@ export interface PlanOptions {
   readonly prune: boolean;
   /** Whether only some services of the files were selected. Such a deploy is recorded only if it changes a service. */
   readonly isPartial?: boolean;
+  /** Whether the specs come from edit.ts. Services then keep their versions of the secrets and configs that the request lacks. */
+  readonly isEdit?: boolean;
   /** See NewDeployment. */
   readonly rollsBack?: boolean;
   readonly user?: string | undefined;
@@ -177,10 +179,13 @@ class Plan {
 
   service(compiledSpec: ServiceSpec): void {
     const { Name } = compiledSpec;
-    const { now, newId, by, check } = this.#options;
+    const { now, newId, by, check, isEdit } = this.#options;
     const existing = this.#existing('service', Name);
     const kept =
-      existing && this.#compiled.keepVersions?.includes(Name) ? dataIdsOf(existing.Spec) : undefined;
+      existing && (isEdit || this.#compiled.keepVersions?.includes(Name))
+        ? dataIdsOf(existing.Spec)
+        : undefined;
+    if (isEdit) for (const given of this.#ids.keys()) kept?.delete(given);
     const referring = withIds(
       compiledSpec,
       (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),

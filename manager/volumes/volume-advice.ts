@@ -318,7 +318,7 @@ function copyRemedy(
 ): CopyRemedy {
   const use = lastUseOfCopy(volume, marker);
   const replaced = use?.isReplaced
-    ? ` and was replaced by a restore, an import or "${shoal} volume assign"`
+    ? ` (the volume has since got other data from a restore, an import or "${shoal} volume assign")`
     : '';
   const age = use ? `which was in use until ${timeText(use.until)}${replaced}` : 'whose age is unknown';
   const Text = `go back to ${copy}, ${age}, and discard all later changes`;

@@ -95,7 +95,9 @@ export interface Plan {
 
 /** The plan of a rollback or removal. */
 export interface RemovalPlan extends Plan {
-  /** The named volumes of the services that are removed. Their data stays. */
+  /** Describes what is deleted besides the listed objects. The previous release doesn't send it. */
+  readonly Losses?: readonly string[];
+  /** The named volumes of the services or the stack that are removed. Their data stays. */
   readonly KeptVolumes: readonly { readonly Name: string; readonly Node?: string }[];
 }
 

@@ -32,6 +32,8 @@ export interface CompiledStack {
   readonly keepVersions?: readonly string[];
   /** The values of the file's keys, which flags override. */
   readonly safeguards?: Safeguards;
+  /** Set for an edit of the stack's stored file. The managers then apply only the differences from these specs. */
+  readonly original?: { readonly Source: string; readonly Services: readonly ServiceSpec[] } | undefined;
 }
 
 export interface Safeguards {
@@ -126,6 +128,8 @@ export function deployBody(compiled: CompiledStack, prune: boolean) {
   return {
     Source: compiled.source,
     Prune: prune,
+    ...(compiled.safeguards?.rollbackOnFailure && { RollbackOnFailure: true }),
+    ...(compiled.original && { Original: compiled.original }),
     Compiled: {
       Services: compiled.services,
       Networks: compiled.networks,

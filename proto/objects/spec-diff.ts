@@ -117,6 +117,12 @@ const keys: Readonly<Record<string, (item: Record<string, unknown>) => string>> 
   Ports: ({ PublishedPort, TargetPort, Protocol }) => `${PublishedPort ?? ''}:${TargetPort}/${Protocol}`,
 };
 
+/** Returns the function that identifies an item of the list `field`, or undefined if the list is a single value, as a command is. */
+export function itemKeyOf(field: string): ((item: unknown) => string) | undefined {
+  if (Object.hasOwn(keys, field)) return (item) => keys[field]!(item as Record<string, unknown>);
+  return wordSets.test(field) ? String : undefined;
+}
+
 /** Compares lists item by item, so that equal items don't obscure the difference. Returns undefined if two items share a key. */
 function compareLists(
   path: string,
@@ -145,7 +151,7 @@ function sameStart(from: string, to: string): number {
   return Math.max(0, same - shownBefore);
 }
 
-function isMap(value: unknown): value is Record<string, unknown> {
+export function isMap(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 

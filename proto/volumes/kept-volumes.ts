@@ -63,7 +63,7 @@ export function withDeclaredVolumes(spec: ServiceSpec, declared: readonly string
   return mounts.length === mountsOf(spec).length ? spec : withMounts(spec, mounts);
 }
 
-function isAnonymous({ Type, Source, VolumeOptions }: Mount): boolean {
+export function isAnonymous({ Type, Source, VolumeOptions }: Mount): boolean {
   const { Name, Options = {} } = VolumeOptions?.DriverConfig ?? {};
   return Type === 'volume' && !Source && isLocalVolume(Name, Options);
 }

@@ -74,8 +74,7 @@ export async function deployStack(
   compiled: CompiledStack,
   flags: DeployFlags,
 ): Promise<{ routes: string[]; deployment: number | undefined }> {
-  const { body: plain, routes } = await requestOf(context, name, compiled, flags);
-  const asked = { ...plain, ...(flags.rollbackOnFailure && { RollbackOnFailure: true }) };
+  const { body: asked, routes } = await requestOf(context, name, { ...compiled, safeguards: flags }, flags);
   const body = flags.backupFirst ? await withBackups(context, name, compiled, asked, flags) : asked;
   const done = await context.client().put<DeployAnswer>(stackPath(name), body, {
     planVersion: flags.planVersion,

@@ -17,6 +17,7 @@ import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
 import type { StackChanges } from '../../stack/deployments.ts';
+import { applyEdit } from '../../stack/edit.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -90,7 +91,8 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
   });
   router.post('/stacks/:name/remove/plan', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    response.json(buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))));
+    const name = pathParameter(request, 'name');
+    response.json(buildStackPlan(cluster, removeStack(cluster.store, name), name));
   });
   router.delete('/stacks/:name', async (request, response) => {
     response.json(stackSummaryAnswer(await remove(host, request)));
@@ -131,9 +133,13 @@ async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
 }
 
 /** Builds the response that shows what a rollback or removal would do. */
-export function buildStackPlan(cluster: ManagedCluster, { changes, summary }: StackChanges): RemovalPlan {
+export function buildStackPlan(
+  cluster: ManagedCluster,
+  { changes, summary }: StackChanges,
+  removedStack?: string,
+): RemovalPlan {
   const answer = stackSummaryAnswer(summary);
-  return { ...answer, ...buildRemovalPlan(cluster, changes, answer) };
+  return { ...answer, ...buildRemovalPlan(cluster, changes, answer, removedStack) };
 }
 
 /** Commits a rollback or removal. With planVersion, it is refused unless its changes still match that plan. */
@@ -173,6 +179,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         ...readSafeguards(cluster.store, body),
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
+        isEdit: body.Original !== undefined,
         by: authorOf(request, cluster),
         user: 'Certificate' in caller ? caller.Name : undefined,
         limitedUser: caller.Stacks.length > 0 ? caller.Name : undefined,
@@ -198,12 +205,13 @@ function readCompiled(
   cluster: ManagedCluster,
   request: Request,
   name: string,
-  { Compiled, Source }: StackRequest,
+  { Compiled, Source, Original }: StackRequest,
 ): CompiledStack {
   const view = cluster.store;
   const warnings: string[] = [];
   const admin = adminLimitsOf(request, cluster, (warning) => warnings.push(warning));
   checkStackSize(view, name, Compiled, admin);
+  if (Original) checkStackSize(view, name, { ...Compiled, Services: Original.Services }, admin);
   const read = <T extends { Labels: Labels }>(
     part: keyof StackRequest['Compiled'],
     reader: (body: unknown, options: ReadOptions) => T,
@@ -214,10 +222,11 @@ function readCompiled(
       if (spec.Labels[stackLabel] === name) return spec;
       throw new ShoalError('invalid-argument', `${what}.Labels: ${stackLabel} must be "${name}"`);
     });
+  const asked = read('Services', readStackService);
+  const edit = Original && applyEdit(view, name, readOriginal(Original), asked);
+  warnings.push(...(edit?.warnings ?? []));
   const compiled = {
-    services: read('Services', (service, options) =>
-      withoutReplicas(readServiceSpec(service, options), service),
-    ),
+    services: edit?.services ?? asked,
     networks: read('Networks', readNetworkSpec),
     secrets: read('Secrets', readSecretSpec),
     configs: read('Configs', readConfigSpec),
@@ -231,8 +240,16 @@ function readCompiled(
   return compiled;
 }
 
-/** Removes the default replica count from `spec` if `body` has no count, so that the stack's plan chooses the count. */
-function withoutReplicas(spec: ServiceSpec, body: unknown): ServiceSpec {
+function readOriginal({ Source, Services }: NonNullable<StackRequest['Original']>) {
+  const services = Services.map((body, index) =>
+    readStackService(body, { what: `Original.Services[${index}]` }),
+  );
+  return { source: Source, services };
+}
+
+/** Leaves out the default replica count if `body` has no count, so that the stack's plan chooses the count. */
+function readStackService(body: unknown, options: ReadOptions): ServiceSpec {
+  const spec = readServiceSpec(body, options);
   const { Replicated } = (body as ServiceSpec).Mode ?? {};
   return Replicated && Replicated.Replicas === undefined ? { ...spec, Mode: { Replicated: {} } } : spec;
 }

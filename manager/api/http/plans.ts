@@ -11,10 +11,13 @@ import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { formatRoutes, routeLabel, routesOf } from '../../../proto/routes/route.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
+import { isAnonymous, mountsOf } from '../../../proto/volumes/kept-volumes.ts';
 import type { Change } from '../../model/change.ts';
+import { deployedStack } from '../../model/images/project-images.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
+import { hasData } from '../../model/volumes/operations.ts';
 import { withIds } from '../../stack/references.ts';
 import type { ManagedCluster } from '../api-host.ts';
 import { query } from './request.ts';
@@ -91,18 +94,34 @@ export function buildRemovalPlan(
   cluster: ManagedCluster,
   changes: readonly Change[],
   shown: unknown,
+  removedStack?: string,
 ): RemovalPlan {
   const { store } = cluster;
   const removals = changes.filter((change) => change.op === 'remove');
   const services = removals.flatMap(({ kind, id }) =>
     kind === 'service' ? [store.get('service', id)!] : [],
   );
-  const KeptVolumes = [...new Set(services.flatMap((service) => volumeNames(store, service)))].map((Name) => {
+  const ofStack =
+    removedStack === undefined ? [] : store.find('volume', 'stack', removedStack).filter(hasData);
+  const names = [
+    ...services.flatMap((service) => volumeNames(store, service)),
+    ...ofStack.map(({ Spec }) => Spec.Name),
+  ];
+  const KeptVolumes = [...new Set(names)].map((Name) => {
     const node = volumeNamed(store, Name)?.Hostname;
     return { Name, ...(node && { Node: node }) };
   });
   const Services = plannedServices(cluster, changes);
-  return { Version: planVersion(store, changes, shown, removals), Services, KeptVolumes };
+  const Losses = services.flatMap(anonymousVolumes);
+  if (removedStack !== undefined && deployedStack(store, removedStack))
+    Losses.push(`the stored file and the history of stack ${removedStack}, so no rollback can bring it back`);
+  return { Version: planVersion(store, changes, shown, removals), Services, Losses, KeptVolumes };
+}
+
+function anonymousVolumes({ Spec }: Service): string[] {
+  return mountsOf(Spec)
+    .filter(isAnonymous)
+    .map(({ Target }) => `the anonymous volumes of service ${Spec.Name} at ${Target}, with their data`);
 }
 
 function volumeNames(view: View, { ID, Spec }: Service): string[] {

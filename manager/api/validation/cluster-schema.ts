@@ -196,6 +196,8 @@ const stackRequest = z.strictObject({
   RollbackOnFailure: flag,
   /** The volumes whose last backup was made for this deploy. */
   BackedUp: texts,
+  /** Makes the deploy an edit of the stored file: its text before the edit, and the services that it compiles to. */
+  Original: z.strictObject({ Source: text, Services: list }).optional(),
 });
 
 /** Body of PUT /stacks/{name}. Its specs are read separately. */

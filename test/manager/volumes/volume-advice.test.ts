@@ -174,8 +174,8 @@ describe('the advice for a volume’s problem', function () {
     cluster.markDown('h3');
     const lines = ways().map((one) => remedyLine(one, clock.now()));
     assert.match(lines[0]!, /restore the backup.*45 minutes old/);
-    assert.match(lines[1]!, /the copy on h2, which .* was replaced.*is 5 minutes old/);
-    assert.match(lines[2]!, /the copy on h1, which .* was replaced.*30 minutes old/);
+    assert.match(lines[1]!, /the copy on h2, which .* has since got other data.*is 5 minutes old/);
+    assert.match(lines[2]!, /the copy on h1, which .* has since got other data.*30 minutes old/);
     assert.match(lines[3]!, /the old copy on h1, whose age is unknown/);
     await run(ways()[2]);
     assert.equal(problem(), undefined);
@@ -196,6 +196,7 @@ describe('the advice for a volume’s problem', function () {
     // A 0.3.0 manager does not record why a generation ended.
     cluster.changeVolume('orders', { Generation: 3 });
     assert.deepEqual(order(), ['backup', 'old copy on h3']);
+    assert.match(ways()[1]!.Text, /in use until [^(]* \(the volume has since got other data/);
     cluster.changeVolume('orders', { Generation: 2 });
     backUp('bb22');
     assert.deepEqual(order(), ['backup', 'old copy on h3']);

@@ -7,7 +7,7 @@ import { dumpFile } from '../../../../proto/volumes/backup-requests.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
-import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData, keptAs } from '../../../model/volumes/operations.ts';
 import { isMember, isSwap } from '../../../model/volumes/pairs.ts';
 import { usersOf } from '../../../model/volumes/users.ts';
@@ -90,6 +90,14 @@ export function volumeMove(view: View, volumes: readonly Volume[], target: Clust
   return { identity, effects };
 }
 
+function fateOfChanges(view: View, recorded: Volume | undefined): string {
+  if (recorded && !view.get('node', recorded.NodeID))
+    return `are not restored, and the cluster keeps no copy of them, because node ${recorded.Hostname} was removed`;
+  if (recorded && damageOf(view, recorded))
+    return `are lost, because node ${ownerName(view, recorded)} no longer has them`;
+  return `remain only ${recorded?.Path ? keptAs(recorded) : 'in an old copy, for a week'}`;
+}
+
 export function volumeRestore(
   view: View,
   restored: readonly { from: string; to: string; snapshot: Snapshot }[],
@@ -109,7 +117,7 @@ export function volumeRestore(
         recorded && recorded.NodeID !== target.ID
           ? ` The volume leaves node ${ownerName(view, recorded)}.`
           : '';
-      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Changes made since the snapshot remain only ${recorded?.Path ? keptAs(recorded) : 'in an old copy, for a week'}.`;
+      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Changes made since the snapshot ${fateOfChanges(view, recorded)}.`;
     }),
     ...about(
       userNames(view, names),

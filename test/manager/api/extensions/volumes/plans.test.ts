@@ -1,5 +1,10 @@
 /** Tests plans for removing and moving a volume, and requests that require a plan's version. */
 import assert from 'node:assert/strict';
+import { volumeRestore } from '../../../../../manager/api/extensions/volumes/intents.ts';
+import { deployBody } from '../../../../../proto/api/stacks.ts';
+import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
+import { stackLabel } from '../../../../../proto/objects/objects.ts';
+import { compile } from '../../../../cli/compose/compiler/files.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { TestApi } from '../../host.ts';
 import { TestVolumes } from './test-volumes.ts';
@@ -61,6 +66,35 @@ describe('api: plans for volumes', () => {
     const next = await plan('/swarm/volumes/db/move/plan');
     assert.match(next.Effects.join(' '), /^Moves db, wal from node h1 to node h3\..*start on h3: postgres\./);
     assert.deepEqual((await move(next.Version)).json.Volumes, ['db', 'wal']);
+  });
+
+  it('the plan for a restore promises an old copy only if a node still has the data', () => {
+    const snapshot = { id: 'aa11', mode: 'pause', together: [] } as unknown as Snapshot;
+    const effects = () =>
+      volumeRestore(api.host.store, [{ from: 'db', to: 'db', snapshot }], volumes.node('h2')).effects.join(
+        ' ',
+      );
+    assert.match(effects(), /remain only in an old copy/);
+    volumes.report('h1', 'db', 'none');
+    assert.match(effects(), /are lost, because node h1 no longer has them/);
+    volumes.removeNode('h1');
+    assert.match(effects(), /keeps no copy of them, because node h1 was removed/);
+  });
+
+  it('the plan for removing a stack lists its unused volumes, its anonymous volumes and its history', async () => {
+    await succeeds(api.put('/stacks/app', deployBody(compile('services: {web: {image: web}}'), false)));
+    volumes.record('app_unused', 'h2', 'app');
+    const Mounts = [{ Type: 'volume', Target: '/cache' }];
+    const TaskTemplate = { ContainerSpec: { Image: 'web', Mounts } };
+    await succeeds(
+      api.post('/services/create', { Name: 'app_old', Labels: { [stackLabel]: 'app' }, TaskTemplate }),
+    );
+    const { KeptVolumes, Losses } = await plan('/stacks/app/remove/plan');
+    assert.deepEqual(KeptVolumes, [{ Name: 'app_unused', Node: 'h2' }]);
+    assert.match(
+      Losses.join('\n'),
+      /^the anonymous volumes of service app_old at \/cache.*\n.*history of stack app/,
+    );
   });
 
   it("the plan for removing a node lists the node's volumes", async () => {
