@@ -36,6 +36,11 @@ export interface ComposeInput {
   readonly paths?: PlatformPath;
   /** Decides whether a secret or config stays unchanged in the cluster. Such an object is treated as external: it is not read and gets no spec. */
   readonly keeps?: KeepsData;
+  /**
+   * Set for an edit of a stack's stored file, whose directory is unknown. Relative bind mounts stay relative, and the `env_file` of the listed services is
+   * not read, because the managers keep what the edit doesn't change.
+   */
+  readonly edit?: { readonly keepsEnvFiles: (service: string) => boolean };
 }
 
 type ParserInput = Pick<ComposeInput, 'files' | 'environment'> & Partial<ComposeInput>;
@@ -105,12 +110,14 @@ export function compileTree(
 function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: string): CompiledStack {
   const file = {
     ...parsed.file,
-    services: mapValues(parsed.file.services ?? {}, (service) => withOptionsUnderDeploy(service)),
+    services: mapValues(parsed.file.services ?? {}, (service, key) =>
+      withOptionsUnderDeploy(input.edit?.keepsEnvFiles(key) ? { ...service, env_file: [] } : service),
+    ),
   };
   const scope = new Scope(
     stackName,
     { ...parsed, file },
-    { ...input, resolve: (name) => resolvePath(input, name) },
+    { ...input, isEdit: input.edit !== undefined, resolve: (name) => resolvePath(input, name) },
   );
   const entries = Object.entries(file.services);
   if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');

@@ -18,6 +18,8 @@ export interface ParsedCompose {
 interface Client {
   readonly environment: Variables;
   readonly readFile: ReadFile;
+  /** See ComposeInput.edit. */
+  readonly isEdit: boolean;
   /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
   readonly resolve: (name: string) => string;
 }

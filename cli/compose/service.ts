@@ -410,7 +410,7 @@ function bindSource(scope: Scope, path: Path, mount: ComposeMount): string {
     return '';
   }
   const source = scope.client.resolve(mount.source);
-  if (!source.startsWith('/')) {
+  if (!source.startsWith('/') && !scope.client.isEdit) {
     scope.error(
       path,
       `the source ${mount.source} must be an absolute path: the directory of the compose file is unknown here`,

@@ -29,6 +29,8 @@ export interface ServiceRow {
   Completed: number;
   /** The number of tasks that should be running. For a job, it is the number of tasks that should complete. */
   Desired: number;
+  /** Set if the service runs no tasks until it is started. */
+  IsStopped?: boolean;
   Ports: AddressedPort[];
   /** Absent when the service has no routes. */
   Routes?: ListedRoute[];

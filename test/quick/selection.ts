@@ -88,7 +88,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/daemon': ['daemon', 'shutdown-reason', 'socket-activation'],
   'cli/daemon/directory': ['truncated-files'],
   'cli/daemon/host-socket': ['host-relay'],
-  'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
+  'cli/dashboard': ['deploys', 'local-server', 'objects', 'page', 'routes', 'users'],
   'cli/diagnosis': ['advice'],
   'cli/image': ['commands', 'push-listener'],
   'cli/output': ['quoted-values'],

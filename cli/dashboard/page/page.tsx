@@ -3,12 +3,12 @@
 import { effect, type ReadonlySignal, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { notice, openDialog } from './actions/dialog.tsx';
-import { connection } from './data/api.ts';
+import { connection, lostAccess } from './data/api.ts';
 import { connectionProblem, followCluster, isAdmin, mayDeploy, user } from './data/cluster.ts';
 import { href, viewPath } from './data/view-path.ts';
 import { Users } from './objects/users.tsx';
 import { VolumeView } from './objects/volume-view.tsx';
-import { Badge, Missing, Problem, Sentence } from './parts/elements.tsx';
+import { Badge, Heading, Missing, Pending, Problem, Sentence } from './parts/elements.tsx';
 import { Audit } from './views/audit.tsx';
 import { Configs, Networks, Secrets } from './views/networks-secrets.tsx';
 import { Nodes, NodeView } from './views/nodes.tsx';
@@ -51,7 +51,7 @@ const colorScheme = signal(localStorage.getItem('colorScheme') ?? 'light dark');
 function Sidebar() {
   const me = user.value;
   const url = connection.value?.url;
-  const isLive = me && !connectionProblem.value;
+  const isLive = me && !connectionProblem.value && !lostAccess.value;
   return (
     <header>
       <div class="brand">
@@ -94,19 +94,44 @@ function View() {
   const [path = '', name] = viewPath.value;
   const section = sections.find((one) => one.path === path);
   if (!section) return <Missing what="such page" />;
+  if (section.isOffered?.value === false) return <NotOffered title={section.title} />;
   return name && section.One ? <section.One key={name} name={name} /> : <section.List />;
 }
 
-function Page() {
+function NotOffered({ title }: { title: string }) {
+  return (
+    <>
+      <Heading title={title} />
+      <p>The role {user.value?.Role} has no access to this page.</p>
+    </>
+  );
+}
+
+function Content() {
+  if (lostAccess.value)
+    return (
+      <>
+        <Heading title="No access" />
+        <Problem text={lostAccess.value} />
+      </>
+    );
   const problem = connectionProblem.value;
+  return (
+    <>
+      <Problem
+        text={problem && `Not connected, so this page may be out of date. Trying again.\n${problem}`}
+      />
+      {user.value ? <View /> : <Pending />}
+    </>
+  );
+}
+
+function Page() {
   return (
     <>
       <Sidebar />
       <main class="column">
-        <Problem
-          text={problem && `Not connected, so this page may be out of date. Trying again.\n${problem}`}
-        />
-        {user.value ? <View /> : <p class="empty">Loading…</p>}
+        <Content />
       </main>
       {openDialog.value}
       <div class="notice" role="status">

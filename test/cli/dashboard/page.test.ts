@@ -1,6 +1,7 @@
 /** Tests the page in a browser, in states that are hard to produce with real hosts. */
 
 import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
 import type { Browser, Page } from 'playwright-core';
 import { newId, type TaskId } from '../../../proto/objects/ids.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
@@ -146,8 +147,7 @@ configs: {site: {content: old}}`;
     await update('app_web', {}, { Mode: { Replicated: { Replicas: 3 } } });
     await press('Deploy');
     await alert('is out of date');
-    await press('Back');
-    await press('Show plan');
+    await plan().getByText('starts 3 tasks').waitFor();
     await confirm();
     assert.deepEqual([imageOf('app_web'), ...values()], ['web:2', 'hidden', 'rotated', 'new']);
 
@@ -241,6 +241,7 @@ configs: {site: {content: old}}`;
     await show(page, 'stacks/app');
     await press('Remove');
     await plan().getByText('remove secret app_key').waitFor();
+    await plan().getByText('remove the stored file and the history of stack app').waitFor();
     await create('app_two');
     await submit();
     await plan().getByText('remove service app_two').waitFor();
@@ -325,6 +326,25 @@ configs: {site: {content: old}}`;
     await checkView(page, 'services');
   });
 
+  it('searches more lines of a log than it loads at first, and says while it loads', async () => {
+    const lines = Array.from({ length: 2_000 }, (_, at) => `line ${at}.\n`);
+    const gate = new EventEmitter();
+    const opened = once(gate, 'open');
+    await page.route(/\/logs\?/, async (route) => {
+      await opened;
+      const tail = Number(new URL(route.request().url()).searchParams.get('tail'));
+      await route.fulfill({ contentType: 'text/plain', body: lines.slice(-tail).join('') });
+    });
+    await show(page, 'services/wiki_web/logs');
+    await page.getByText('No lines have arrived yet').waitFor();
+    gate.emit('open');
+    await page.getByText('of 1,000 lines').waitFor();
+    await page.getByLabel('Search logs').fill('500.');
+    await page.getByText('2 lines, among the last 2,000 lines').waitFor();
+    await checkView(page, 'search');
+    await page.unrouteAll();
+  });
+
   it('shows problems with their remedies, and labels a crash loop as such', async () => {
     const { host } = api;
     const nodes = (['reachable', 'unreachable'] as const).map((Reachability, at) => ({
@@ -379,6 +399,7 @@ configs: {site: {content: old}}`;
     const volumes = new TestVolumes(api);
     volumes.record('shop_db', 'h1', 'shop');
     volumes.record('shop_uploads', 'h2', 'shop');
+    volumes.record('shop_cache', 'h3', 'shop');
     const At = new Date(Date.now() - 3 * 3_600_000).toISOString();
     volumes.changeVolume('shop_db', { Backup: { LastSuccess: { At, Snapshot: 'a1', Bytes: 1 } } });
     await volumes.create('postgres', ['shop_db']);
@@ -388,6 +409,7 @@ configs: {site: {content: old}}`;
     await show(page, 'volumes');
     await rowWith(page, 'shop_db', 'ready', 'h1', '1.5 GiB', 'postgres', '3 h ago');
     await rowWith(page, 'shop_uploads', 'node down');
+    await rowWith(page, 'shop_cache', 'ready, no backup', 'one', 'never');
     await rowWith(page, 'jobs', 'needs a choice', 'nodes h1, h2 each have');
     await checkView(page, 'volumes');
     await page.getByRole('link', { name: 'postgres' }).click();

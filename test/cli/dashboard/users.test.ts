@@ -71,11 +71,17 @@ describe('dashboard: users with certificates', function () {
     );
     await show(page, 'services/shop_web/spec');
     assert.doesNotMatch((await page.getByText('"KEY').textContent()) ?? '', /swordfish/);
+    await show(page, 'secrets');
+    await page.getByText('The role view has no access to this page.').waitFor();
+    await page.clock.install();
     await daemon.out('user', 'rm', 'oncall');
-    await page
-      .getByRole('alert')
-      .getByText(/Not connected.*oncall/s)
-      .waitFor();
+    await page.getByRole('alert').getByText('the user was removed').waitFor();
+    assert.equal(await page.getByText('Trying again').count(), 0);
+    await checkView(page, 'no-access');
+    // Each refused request would add a record to the audit log.
+    await page.evaluate('requests = 0; fetch = () => new Promise(() => requests++); undefined');
+    await page.clock.runFor(60_000);
+    assert.equal(await page.evaluate('requests'), 0);
   });
 
   it('lets the deploy role use its own stack and a terminal, and shows refusals', async () => {
@@ -108,6 +114,14 @@ describe('dashboard: users with certificates', function () {
     await page.keyboard.press('Enter');
     await page.getByRole('button', { name: 'Deploy', exact: true }).click();
     await rowWith(page, 'shop_web', 'other');
+  });
+
+  it('offers no action on a secret that a limited user may only use', async () => {
+    await daemon.shoalWith('hush', 'secret', 'create', 'shared', '-');
+    const page = await pageOf('guest', '--role', 'deploy', '--stack', 'shop', '--grant', 'secret:shared');
+    await show(page, 'secrets');
+    await rowWith(page, 'shared');
+    assert.equal(await page.getByRole('button', { name: /^(Rotate|Remove)$/ }).count(), 0);
   });
 
   it('shows and filters the audit log for an admin', async () => {

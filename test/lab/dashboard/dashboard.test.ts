@@ -104,7 +104,7 @@ describe('lab: the dashboard', () => {
     assert.match(plan, /1 task would wait/);
     assert.equal(await shoal('service', 'ls', '-q'), '');
     await checkView(page, 'plan');
-    await confirm(/^env REGION=north shoal stack deploy --plan-version \w+ -c compose.yml shop$/);
+    await confirm(/^env REGION=VALUE shoal stack deploy --plan-version \w+ -c compose.yml shop$/);
     await prints('north', 'shop_web.1', 'sh', '-c', 'echo $REGION');
     await prints('first', 'shop_db.1', 'cat', '/run/secrets/password');
     await rowWith(page, 'shop_web', '2/2', '8080→80');

@@ -1,10 +1,12 @@
 /** Compiles a compose file in the browser with the CLI's compiler. The managers receive only the specs. */
 import { Buffer } from 'buffer/index.js';
-import type { ObjectName } from '../../../../proto/api/stacks.ts';
+import type { CompiledStack, ObjectName } from '../../../../proto/api/stacks.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
+import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { compileCompose, omittedSecret, parseCompose } from '../../../compose/compose.ts';
 import type { KeepsData } from '../../../compose/objects.ts';
-import { variableName } from './environment-edit.ts';
+import type { ComposeService } from '../../../compose/schema.ts';
+import { checkVariables, variableName } from './environment-edit.ts';
 
 // The compiler uses Node's Buffer.
 Object.assign(globalThis, { Buffer });
@@ -18,14 +20,24 @@ export interface DeployedStack {
 
 const baseName = (path: string) => path.split('/').at(-1)!;
 
+/** What the user has entered in the dialog. */
+export interface DeployForm {
+  readonly name: string;
+  readonly content: string;
+  readonly variables: readonly string[];
+  readonly files: readonly File[];
+  /** The stored file, if `content` is an edit of it. */
+  readonly original: string | undefined;
+}
+
+const inputOf = (content: string) => ({ files: [{ path: 'compose.yml', content }], environment: {} });
+
 /** In the result, `kept` lists the deployed secrets and configs for which the user gave no new content. */
 export async function compile(
-  name: string,
-  content: string,
-  variables: readonly string[],
-  files: readonly File[],
+  { name, content, variables, files, original }: DeployForm,
   deployed: DeployedStack | undefined,
-) {
+): Promise<CompiledStack & { kept: ObjectName[] }> {
+  checkVariables(variables);
   const contents = new Map<string, Uint8Array>();
   for (const file of files) contents.set(file.name, new Uint8Array(await file.arrayBuffer()));
   // Match files by base name, because browsers don't reveal a selected file's directory.
@@ -44,7 +56,7 @@ export async function compile(
       return [variableName(line), line.slice(line.indexOf('=') + 1)];
     }),
   );
-  const stored = definitionsIn(deployed?.Source);
+  const stored = definitionsIn(original ?? deployed?.Source);
   const kept: ObjectName[] = [];
   const keeps: KeepsData = (kind, key, Name, object) => {
     const exists = deployed?.[kind === 'secrets' ? 'Secrets' : 'Configs'].some((one) => one.Name === Name);
@@ -58,10 +70,19 @@ export async function compile(
     kept.push({ Kind: kind.slice(0, -1), Name });
     return true;
   };
-  const compiled = compileCompose(
-    { files: [{ path: 'compose.yml', content }], environment, readFile, keeps },
-    name,
-  );
+  const before = original === undefined ? undefined : compileOriginal(name, original);
+  const input = { ...inputOf(content), environment, readFile, keeps };
+  const keepsEnvFiles = (key: string) => {
+    const paths = envFilesOf(stored?.services?.[key]);
+    if (paths.length === 0) return false;
+    if (sameValue(paths, envFilesOf(edited?.services?.[key])))
+      return !paths.some((path) => contents.has(baseName(path)));
+    throw new Error(
+      `The cluster doesn't know which variables of ${key} came from its env_file, so an edit can't change that list. Deploy your own files with "${shoal} stack deploy".`,
+    );
+  };
+  const edited = before && parseCompose(input).file;
+  const compiled = compileCompose(before ? { ...input, edit: { keepsEnvFiles } } : input, name);
   if (compiled.refusals.length > 0) throw new Error(compiled.refusals.join('\n'));
   const omitted = compiled.secrets.find(({ Data }) => Data === btoa(omittedSecret));
   if (omitted)
@@ -71,14 +92,21 @@ export async function compile(
   const unused = Object.keys(environment)
     .filter((variable) => !content.includes(variable))
     .map((variable) => `The variable ${variable} has no effect, because the compose file does not use it.`);
-  return { ...compiled, warnings: [...unused, ...compiled.warnings], kept };
+  return { ...compiled, warnings: [...unused, ...compiled.warnings], original: before, kept };
+}
+
+function compileOriginal(name: string, Source: string): CompiledStack['original'] {
+  const withoutFiles = { readFile: () => undefined, keeps: () => true, edit: { keepsEnvFiles: () => true } };
+  return { Source, Services: compileCompose({ ...inputOf(Source), ...withoutFiles }, name).services };
+}
+
+function envFilesOf(service: ComposeService | undefined): string[] {
+  return (service?.env_file ?? []).map((entry) => (typeof entry === 'string' ? entry : entry.path));
 }
 
 function definitionsIn(content: string | undefined) {
   try {
-    return content
-      ? parseCompose({ files: [{ path: 'compose.yml', content }], environment: {} }).file
-      : undefined;
+    return content ? parseCompose(inputOf(content)).file : undefined;
   } catch {
     // The source may be unparsable, because API clients can store any text there.
     return undefined;

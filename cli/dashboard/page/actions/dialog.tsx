@@ -149,3 +149,23 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
     </dialog>
   );
 }
+
+/** A dialog that changes nothing. */
+export function InfoDialog({ title, children }: Parent & { title: string }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const onClose = () => {
+    openDialog.value = undefined;
+  };
+  return (
+    <dialog ref={dialog} aria-label={title} onClose={onClose}>
+      <form class="column">
+        <h2>{title}</h2>
+        {children}
+        <div class="buttons">
+          <Button label="Close" onClick={() => dialog.current?.close()} />
+        </div>
+      </form>
+    </dialog>
+  );
+}

@@ -4,6 +4,15 @@ export function variableName(variable: string): string {
   return variable.split('=', 1)[0]!;
 }
 
+/** `A = b` would set a variable that no program looks for. The message omits the value, which may be a password. */
+export function checkVariables(variables: readonly string[]): void {
+  const name = variables.map(variableName).find((name) => !/^\S+$/.test(name));
+  if (name !== undefined)
+    throw new Error(
+      `"${name}" is not the name of a variable: write NAME=VALUE, without spaces around the name.`,
+    );
+}
+
 /** Splits the text into lines, skipping empty lines and comments as in an env file. */
 export function linesOf(text: string): string[] {
   return text.split('\n').filter((line) => !/^\s*(#|$)/.test(line));
@@ -23,6 +32,7 @@ export function environmentEdit(before: readonly string[], text: string) {
     .filter((name) => !kept.includes(name));
   const replaced = [...removed, ...added.map(variableName)];
   return {
+    added,
     flags: [
       ...removed.flatMap((name) => ['--env-rm', name]),
       ...added.flatMap((line) => ['--env-add', line]),

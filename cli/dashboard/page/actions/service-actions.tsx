@@ -8,7 +8,7 @@ import { call, imageSources } from '../data/api.ts';
 import { isJob } from '../data/health.ts';
 import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';
-import { environmentEdit, environmentText } from './environment-edit.ts';
+import { checkVariables, environmentEdit, environmentText } from './environment-edit.ts';
 import { RemoveAction, RollBackAction } from './planned-change.tsx';
 import { changeSpec } from './spec-change.ts';
 
@@ -16,8 +16,16 @@ export function ServiceActions({ service }: { service: ServiceRow }) {
   const path = `/services/${service.ID}`;
   return (
     <>
-      {service.Mode.startsWith('Replicated') && <Action label="Scale" opens={() => <Scale {...service} />} />}
-      <Action label={isJob(service) ? 'Run now' : 'Restart'} opens={() => <Restart {...service} />} />
+      {service.IsStopped ? (
+        <Action label="Start" opens={() => <Start {...service} />} />
+      ) : (
+        <>
+          {service.Mode.startsWith('Replicated') && (
+            <Action label="Scale" opens={() => <Scale {...service} />} />
+          )}
+          <Action label={isJob(service) ? 'Run now' : 'Restart'} opens={() => <Restart {...service} />} />
+        </>
+      )}
       <RollBackAction kind="service" name={service.Name} />
       <RemoveAction kind="service" name={service.Name} />
       <Action
@@ -26,6 +34,18 @@ export function ServiceActions({ service }: { service: ServiceRow }) {
         opens={async () => <Update {...(await call<Service>('GET', path))} />}
       />
     </>
+  );
+}
+
+function Start({ ID, Name }: ServiceRow) {
+  const run = async () => {
+    await call('POST', `/services/${ID}/start`);
+    return `${Name} is starting.`;
+  };
+  return (
+    <Dialog title={`Start ${Name}`} verb="Start" command={['service', 'start', Name]} run={run}>
+      <p>If the service depends on other stopped services, its tasks wait until you start those too.</p>
+    </Dialog>
   );
 }
 
@@ -76,7 +96,7 @@ function Restart(service: ServiceRow) {
   );
 }
 
-function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
+function Update({ ID, IsStopped, Spec: { Name, TaskTemplate } }: Service) {
   const { Env = [] } = TaskTemplate.ContainerSpec;
   // Hide the digest. If the user changed only the tag, the old digest would still decide which image runs.
   const shown = withoutDigest(TaskTemplate.ContainerSpec.Image);
@@ -89,6 +109,7 @@ function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
   const flags = [...(setsImage ? ['--image', image] : []), ...edit.flags];
   const run = async () => {
     if (flags.length === 0) throw new Error('Change the image or a variable first.');
+    checkVariables(edit.added);
     let ofImage: string[] = [];
     const warnings = await changeSpec<Service>(`/services/${ID}`, async (spec) => {
       const { ContainerSpec } = spec.TaskTemplate;
@@ -99,7 +120,8 @@ function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
       spec.TaskTemplate = resolved.spec.TaskTemplate;
       ofImage = [...resolved.notes, ...resolved.warnings];
     });
-    return [`${Name} is updating.`, ...ofImage, warnings].join(' ');
+    const result = IsStopped ? `${Name} is updated, and stays stopped.` : `${Name} is updating.`;
+    return [result, ...ofImage, warnings].join(' ');
   };
   return (
     <Dialog title={`Update ${Name}`} verb="Update" command={['service', 'update', ...flags, Name]} run={run}>

@@ -4,7 +4,7 @@ import { computed, effect, signal, untracked } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
 import { type ImageSources, type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
-import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf } from '../../../../proto/runtime/errors.ts';
 import { withCommandsFor } from '../../../../proto/syntax/recommended-commands.ts';
 import { type Connection, connectionHeader } from '../../connection-header.ts';
 import { delay } from './clock.ts';
@@ -29,6 +29,9 @@ export function parseResponse(json: string) {
   return JSON.parse(json, (_key, value) => (typeof value === 'string' ? withCommands(value) : value));
 }
 
+/** Why the managers no longer accept the user's certificate. */
+export const lostAccess = signal('');
+
 /** Rejects with the daemon's error. */
 export async function open(path: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(urlOf(path), init).catch(() => {
@@ -36,7 +39,13 @@ export async function open(path: string, init: RequestInit = {}): Promise<Respon
   });
   connectionText.value = response.headers.get(connectionHeader) ?? connectionText.peek();
   if (response.ok) return response;
-  throw errorOfResponse(response.status, response.headers.get(errorCodeHeader), await response.text());
+  const error = errorOfResponse(
+    response.status,
+    response.headers.get(errorCodeHeader),
+    await response.text(),
+  );
+  if (error.code === 'unauthenticated') lostAccess.value = error.message;
+  throw error;
 }
 
 export async function call<T>(method: string, path: string, body?: unknown): Promise<T> {
@@ -69,7 +78,7 @@ document.addEventListener('visibilitychange', () => {
 
 /**
  * Runs `step` repeatedly, and returns a function that stops the loop. The loop pauses in hidden tabs, because all tabs share six connections to a
- * server.
+ * server. It ends when access is refused, because each refused request adds a record to the audit log.
  */
 export function repeat(
   pauseMs: number,
@@ -77,15 +86,16 @@ export function repeat(
   onError: (message: string) => void,
 ): () => void {
   return effect(() => {
-    if (!isVisible.value) return;
+    if (!isVisible.value || lostAccess.value) return;
     const abort = new AbortController();
     void untracked(async () => {
       while (!abort.signal.aborted) {
         // Abort each step when it ends, because a failed step may have left a stream open.
         const ended = new AbortController();
-        await step(AbortSignal.any([abort.signal, ended.signal])).catch(
-          (error) => abort.signal.aborted || onError(messageOf(error)),
-        );
+        await step(AbortSignal.any([abort.signal, ended.signal])).catch((error) => {
+          if (!abort.signal.aborted) onError(messageOf(error));
+          if (isShoalError(error, 'permission-denied')) abort.abort();
+        });
         ended.abort();
         await delay(pauseMs);
       }

@@ -20,7 +20,7 @@ function valueText(field: string, value: unknown, isNested = false): string {
   return isNested || text === '' ? `(${text})` : text;
 }
 
-export function changeText({ Field, From, To, Removed, Added = [], IsReordered }: FieldChange): string {
+function changeText({ Field, From, To, Removed, Added = [], IsReordered }: FieldChange): string {
   const object = /^(ContainerSpec\.(?:Secret|Config)s .*)\.(?:Secret|Config)ID$/.exec(Field)?.[1];
   if (object) return `${object}: another version`;
   if (IsReordered) return `${Field}: another order`;
@@ -37,12 +37,14 @@ function hiddenText({ Field, From, To, Removed, Added }: FieldChange): string {
   return [`${Field}:`, ...new Set(variables.map((pair: string) => pair.split('=')[0])), '(hidden)'].join(' ');
 }
 
+export function differenceLines(changes: readonly FieldChange[], showsValues: boolean): string[] {
+  return changes.map((change) => (change.MayBeSecret && !showsValues ? hiddenText : changeText)(change));
+}
+
 /** Formats a history entry, with a line for each difference. */
 export function changeLines({ Updates = [] }: Pick<HistoryEntry, 'Updates'>, showsValues: boolean): string[] {
   return Updates.flatMap(({ Summary, Changes }) => {
-    const [first, ...rest] = Changes.map((one) =>
-      (one.MayBeSecret && !showsValues ? hiddenText : changeText)(one),
-    );
+    const [first, ...rest] = differenceLines(Changes, showsValues);
     return [[Summary, first].filter(Boolean).join(': '), ...rest];
   });
 }

@@ -29,6 +29,8 @@ export const byId: { [K in RowKind]: Signal<ReadonlyMap<string, Rows[K]>> } = {
 };
 /** The logged-in user. Undefined until the cluster state has been loaded. */
 export const user = signal<Caller | undefined>(undefined);
+/** The last deployment that this page has made. */
+export const ownDeployment = signal<{ stack: string; number: number } | undefined>(undefined);
 const failure = signal('');
 let heardAt = now.value;
 

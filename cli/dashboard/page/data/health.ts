@@ -2,7 +2,8 @@
 
 import type { Rows } from '../../../../proto/api/overview.ts';
 import type { Problem, ProblemKind } from '../../../../proto/api/problems.ts';
-import { stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
+import { type ListedVolume, stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
+import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { problemsOf } from './problems.ts';
 
 /** The levels of urgency, the most urgent first. */
@@ -69,7 +70,10 @@ export function nodeHealth({ ID, State, Availability, Reason }: Rows['node']): H
   return Availability === 'active' ? { tone: 'good', word: State } : { tone: 'idle', word: Availability };
 }
 
-export function volumeHealth(State: VolumeState): Health {
+export function volumeHealth(volume: Pick<ListedVolume, 'Name' | 'State' | 'Mirrors' | 'Backup'>): Health {
+  const { Name, State, Mirrors = [], Backup } = volume;
+  const isOnlyCopy = Mirrors.length < 2 && !Backup?.LastSuccess && !isSlotPin(Name);
+  if (State === 'ready' && isOnlyCopy) return { tone: 'busy', word: 'ready, no backup' };
   const usable: Partial<Record<VolumeState, Health['tone']>> = {
     ready: 'good',
     reserved: 'idle',

@@ -1,9 +1,7 @@
-/** Form fields and dialogs that are shared by the actions on several kinds of objects. */
+/** Form fields and columns that are shared by the actions on several kinds of objects. */
 import type { ComponentChildren } from 'preact';
-import { useLayoutEffect, useRef } from 'preact/hooks';
-import { openDialog } from '../actions/dialog.tsx';
 import { mayDeploy } from '../data/cluster.ts';
-import { Button, type InputProps, type Parent } from '../parts/elements.tsx';
+import type { InputProps } from '../parts/elements.tsx';
 import type { Column } from '../parts/table.tsx';
 
 /** A selection field. `of` lists the value and the text of each option. */
@@ -24,26 +22,6 @@ export function Choice({
         ))}
       </select>
     </label>
-  );
-}
-
-/** A dialog that changes nothing. */
-export function InfoDialog({ title, children }: Parent & { title: string }) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => dialog.current?.showModal(), []);
-  const onClose = () => {
-    openDialog.value = undefined;
-  };
-  return (
-    <dialog ref={dialog} aria-label={title} onClose={onClose}>
-      <form class="column">
-        <h2>{title}</h2>
-        {children}
-        <div class="buttons">
-          <Button label="Close" onClick={() => dialog.current?.close()} />
-        </div>
-      </form>
-    </dialog>
   );
 }
 

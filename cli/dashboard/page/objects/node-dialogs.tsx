@@ -4,7 +4,7 @@ import { useRef, useState } from 'preact/hooks';
 import type { NodeRow } from '../../../../proto/api/overview.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
 import { shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
-import { Action, Dialog } from '../actions/dialog.tsx';
+import { Action, Dialog, InfoDialog } from '../actions/dialog.tsx';
 import { nodeReference } from '../actions/node-actions.tsx';
 import { changeSpec } from '../actions/spec-change.ts';
 import { call, withCommands } from '../data/api.ts';
@@ -12,7 +12,7 @@ import { isAdmin } from '../data/cluster.ts';
 import { labelsText } from '../data/text.ts';
 import { Button, TextArea } from '../parts/elements.tsx';
 import { checkLabels, labelEdits, mergeLabels } from './form-text.ts';
-import { Choice, InfoDialog } from './forms.tsx';
+import { Choice } from './forms.tsx';
 import { Remove } from './removal.tsx';
 
 export function NodeButtons({ node }: { node: NodeRow }) {

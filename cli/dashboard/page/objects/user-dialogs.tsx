@@ -4,11 +4,11 @@ import type { IssuedResponse, UserResponse } from '../../../../proto/api/users.t
 import { type Caller, grantForms, type UserRole } from '../../../../proto/objects/access.ts';
 import { dockerContext } from '../../../../proto/pki/docker-context.ts';
 import { shellLine } from '../../../../proto/syntax/shell-line.ts';
-import { Dialog, openDialog } from '../actions/dialog.tsx';
+import { Dialog, InfoDialog, openDialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
 import { Checkbox, CommandLine, Field, Sentence, Time } from '../parts/elements.tsx';
 import { flagIf, repeated, splitList } from './form-text.ts';
-import { Choice, InfoDialog } from './forms.tsx';
+import { Choice } from './forms.tsx';
 import { makeUserKey } from './user-key.ts';
 
 type Rights = Omit<Caller, 'Name'>;

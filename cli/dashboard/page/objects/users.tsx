@@ -4,10 +4,10 @@ import type { UserResponse } from '../../../../proto/api/users.ts';
 import { Action } from '../actions/dialog.tsx';
 import { useApi } from '../data/api.ts';
 import { now } from '../data/clock.ts';
-import { user as caller, isAdmin } from '../data/cluster.ts';
+import { user as caller } from '../data/cluster.ts';
 import type { Health } from '../data/health.ts';
 import { naturalOrder } from '../data/text.ts';
-import { Heading, Problem } from '../parts/elements.tsx';
+import { Heading, Pending, Problem } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
 import { Remove } from './removal.tsx';
@@ -19,17 +19,6 @@ function certificateHealth({ ExpiresAt, HasFormerRoot }: UserResponse): Health {
 }
 
 export function Users() {
-  // Only admins request the list, because each refused request adds a record to the audit log.
-  if (isAdmin.value) return <UserList />;
-  return (
-    <>
-      <Heading title="Users" />
-      <p>Only admins can see the users.</p>
-    </>
-  );
-}
-
-function UserList() {
   const [version, setVersion] = useState({});
   const { value, error } = useApi<UserResponse[]>('/users', version);
   const onChanged = () => setVersion({});
@@ -48,7 +37,7 @@ function UserList() {
       <Heading title="Users">
         <Action label="Create a user" opens={() => <CreateUser onChanged={onChanged} />} isPrimary />
       </Heading>
-      <Problem text={error} />
+      {value ? <Problem text={error} /> : <Pending error={error} />}
       {value && (
         <Table<UserResponse>
           noun="users"

@@ -15,7 +15,7 @@ import { useLoaded } from '../data/loading.ts';
 import { problems } from '../data/problems.ts';
 import { formatBytes } from '../data/text.ts';
 import { href } from '../data/view-path.ts';
-import { Facts, Heading, Problem, Sentence, Time } from '../parts/elements.tsx';
+import { Facts, Heading, Pending, Problem, Sentence, Time } from '../parts/elements.tsx';
 import { AdviceList, ProblemList } from '../parts/problem-list.tsx';
 import { idOf, Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
@@ -30,14 +30,11 @@ function useVolume(name: string) {
       try {
         setState({ volume: parseResponse(await (await open(volumePath(name), { signal })).text()) });
       } catch (error) {
-        if (!isShoalError(error) || !['not-found', 'permission-denied'].includes(error.code)) throw error;
-        setState(error.code === 'not-found' ? { isMissing: true } : { error: error.message });
-        // Stop polling, because each refused request adds a record to the audit log.
-        if (error.code === 'permission-denied') stop();
+        if (!isShoalError(error, 'not-found')) throw error;
+        setState({ isMissing: true });
       }
     };
-    const stop = repeat(1_000, read, (error) => setState((last) => ({ ...last, error })));
-    return stop;
+    return repeat(1_000, read, (error) => setState((last) => ({ ...last, error })));
   }, [name]);
   return state;
 }
@@ -50,7 +47,7 @@ export function VolumeView({ name }: { name: string }) {
   return (
     <>
       {volume ? <Details volume={volume} mayChange={mayChange} /> : <Heading title={name} />}
-      <Problem text={error} />
+      {volume || isMissing ? <Problem text={error} /> : <Pending error={error} />}
       {isMissing && <p>The cluster has no volume {name}. It may have been removed.</p>}
       {mayChange && (volume || isMissing) && !isSlotPin(name) && (
         <Snapshots name={name} version={volume?.Backup?.LastSuccess?.Snapshot} />
@@ -91,7 +88,7 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
   ];
   return (
     <>
-      <Heading title={Name} health={State === 'unrecorded' ? undefined : volumeHealth(State)}>
+      <Heading title={Name} health={State === 'unrecorded' ? undefined : volumeHealth({ ...volume, State })}>
         {mayChange && ID && !Operation && (
           <>
             <Action label="Move" opens={() => <MoveVolume volume={volume} />} />

@@ -67,6 +67,11 @@ export function Problem({ text }: { text: string | undefined }) {
   ) : null;
 }
 
+/** Stands in for data that has not arrived. */
+export function Pending({ error }: { error?: string | undefined }) {
+  return error ? <Problem text={error} /> : <p class="empty">Loading…</p>;
+}
+
 export function Time({ at }: { at: string | undefined }) {
   if (!at) return null;
   return (

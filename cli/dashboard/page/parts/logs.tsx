@@ -10,19 +10,29 @@ import { counted, matcher } from '../data/text.ts';
 import { Checkbox, CommandLine, Problem, Search } from './elements.tsx';
 
 const keptLines = 10_000;
+/** Without a search, fewer lines load faster. */
+const firstLines = 1_000;
 const shownLines = 500;
 
 type Line = LogLine & { readonly key: number; readonly source: string };
 
 export function Logs({ path, name, taskCount }: { path: string; name: string; taskCount: number }) {
   // The API applies `tail` to each task separately.
-  const [tail] = useState(Math.min(1_000, Math.ceil(keptLines / taskCount)));
+  const [searchedTail] = useState(Math.ceil(keptLines / Math.max(1, taskCount)));
+  const [tail, setTail] = useState(Math.min(firstLines, searchedTail));
   const { lines, error } = useLogs(path, tail);
   const [search, setSearch] = useState('');
   const [paused, setPaused] = useState<Line[]>();
   const box = useRef<HTMLDivElement>(null);
   const matches = matcher(search);
-  const found = (paused ?? lines).filter(({ source, text }) => matches(`${source} ${text}`));
+  const loaded = paused ?? lines;
+  const found = loaded.filter(({ source, text }) => matches(`${source} ${text}`));
+  const searchFor = (text: string) => {
+    setSearch(text);
+    if (tail === searchedTail) return;
+    setTail(searchedTail);
+    setPaused(undefined);
+  };
   useLayoutEffect(() => {
     if (!paused) box.current?.scrollTo(0, box.current.scrollHeight);
   }, [lines, paused, search]);
@@ -34,16 +44,21 @@ export function Logs({ path, name, taskCount }: { path: string; name: string; ta
     <>
       <Problem text={error} />
       <div class="toolbar">
-        <Search label="Search logs" value={search} onInput={setSearch} />
+        <Search label="Search logs" value={search} onInput={searchFor} />
         <Checkbox
           label="Follow"
           value={!paused}
           onInput={(follows) => setPaused(follows ? undefined : lines)}
         />
-        <small>
-          {found.length > shownLines && `The last ${shownLines} of `}
-          {counted(found.length, 'line')}
-        </small>
+        {loaded.length === 0 ? (
+          <small>No lines have arrived yet</small>
+        ) : (
+          <small>
+            {found.length > shownLines && `The last ${shownLines} of `}
+            {counted(found.length, 'line')}
+            {search && `, among the last ${counted(loaded.length, 'line')}`}
+          </small>
+        )}
       </div>
       <div
         class="logs"
@@ -92,7 +107,7 @@ function useLogs(path: string, tail: number) {
       }
     };
     return repeat(5_000, follow, setError);
-  }, [path]);
+  }, [path, tail]);
   return { lines, error };
 }
 

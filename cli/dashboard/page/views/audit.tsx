@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { AuditRecord } from '../../../../proto/objects/access.ts';
 import { useApi } from '../data/api.ts';
 import { stateHealth } from '../data/health.ts';
-import { Heading, Problem, Sentence } from '../parts/elements.tsx';
+import { Heading, Pending, Problem, Sentence } from '../parts/elements.tsx';
 import { type Column, healthColumn, idOf, Table, timeColumn } from '../parts/table.tsx';
 
 const limit = 500;
@@ -73,7 +73,7 @@ export function Audit() {
           <input type="datetime-local" name="until" />
         </label>
       </form>
-      <Problem text={error} />
+      {value ? <Problem text={error} /> : <Pending error={error} />}
       {value && (
         <Table noun="records" rows={value.toReversed()} keyOf={idOf} columns={columns} hasFilter={false} />
       )}

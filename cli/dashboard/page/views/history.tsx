@@ -11,13 +11,13 @@ import { changeLines } from '../data/change-text.ts';
 import { mayDeploy } from '../data/cluster.ts';
 import { stateHealth } from '../data/health.ts';
 import { href } from '../data/view-path.ts';
-import { Checkbox, Problem, readable } from '../parts/elements.tsx';
+import { Checkbox, Pending, readable } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';
 
 export function History({ kind, name, version }: Target & { version: number | string }) {
   const { value, error } = useApi<HistoryEntry[]>(`/${kind}s/${encodeURIComponent(name)}/history`, version);
   const [showsValues, setShowsValues] = useState(false);
-  if (!value) return <Problem text={error} />;
+  if (!value) return <Pending error={error} />;
   // A service's rollback creates no revision, so its history entry repeats the number of an earlier entry.
   const isReturn = (entry: HistoryEntry) => {
     const older = value.slice(value.indexOf(entry) + 1).map((one) => one.Number);
@@ -66,7 +66,7 @@ function durationMsOf({ StartedAt, EndedAt }: Run): number | undefined {
 
 export function Runs({ ID, Name, Version }: ServiceRow) {
   const { value, error } = useApi<RunsAnswer>(`/services/${ID}/runs`, Version);
-  if (!value) return <Problem text={error} />;
+  if (!value) return <Pending error={error} />;
   return (
     <Table<Run>
       noun="runs"

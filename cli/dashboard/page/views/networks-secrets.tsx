@@ -3,16 +3,16 @@
 import { useState } from 'preact/hooks';
 import type { NetworkRow, ServiceRow } from '../../../../proto/api/overview.ts';
 import type { Config, Service } from '../../../../proto/objects/objects.ts';
-import { Action } from '../actions/dialog.tsx';
+import { Action, InfoDialog } from '../actions/dialog.tsx';
 import { call, useApi } from '../data/api.ts';
 import { networks, type SecretRow, secrets, services, user } from '../data/cluster.ts';
 import { useLoaded } from '../data/loading.ts';
 import { formatBytes, labelsText, naturalOrder } from '../data/text.ts';
 import { href } from '../data/view-path.ts';
 import { CreateData, CreateNetwork, RotateSecret } from '../objects/creation.tsx';
-import { actionColumn, InfoDialog } from '../objects/forms.tsx';
+import { actionColumn } from '../objects/forms.tsx';
 import { Remove } from '../objects/removal.tsx';
-import { Heading, Problem } from '../parts/elements.tsx';
+import { Heading, Pending, Problem } from '../parts/elements.tsx';
 import { type Column, idOf, Table, timeColumn } from '../parts/table.tsx';
 
 const mostLinks = 10;
@@ -102,13 +102,14 @@ export function Secrets() {
           usersColumn(usersOf),
           ...actionColumn<SecretRow>(
             (secret) =>
-              !secret.Name.includes('@') && (
+              !secret.Name.includes('@') &&
+              isOwn(secret.Name) && (
                 <>
                   <Action
                     label="Rotate"
                     opens={() => <RotateSecret secret={secret} users={usersOf(secret)} />}
                   />
-                  {isOwn(secret.Name) && <Remove kind="secret" name={secret.Name} />}
+                  <Remove kind="secret" name={secret.Name} />
                 </>
               ),
           ),
@@ -147,7 +148,7 @@ export function Configs() {
           isPrimary
         />
       </Heading>
-      <Problem text={error ?? specs.error} />
+      {rows ? <Problem text={error ?? specs.error} /> : <Pending error={error} />}
       {rows && (
         <Table<Config>
           noun="configs"

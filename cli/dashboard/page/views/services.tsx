@@ -9,7 +9,7 @@ import { byId, services, tasks } from '../data/cluster.ts';
 import { isJob, mainProblem, serviceHealth, serviceReason } from '../data/health.ts';
 import { problemsOf } from '../data/problems.ts';
 import { href } from '../data/view-path.ts';
-import { Facts, Heading, Missing, Problem, readable, Sentence, Tabs, Time } from '../parts/elements.tsx';
+import { Facts, Heading, Missing, Pending, readable, Sentence, Tabs, Time } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { type Column, healthColumn, idOf, linkColumn, Table, timeColumn } from '../parts/table.tsx';
@@ -140,6 +140,6 @@ function Spec({ ID, Version }: ServiceRow) {
   return value ? (
     <pre class="card">{JSON.stringify(value.Spec, undefined, 2)}</pre>
   ) : (
-    <Problem text={error} />
+    <Pending error={error} />
   );
 }

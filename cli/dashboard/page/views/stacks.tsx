@@ -10,7 +10,7 @@ import { Heading, Missing, Tabs } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { UsageOf } from '../parts/usage.tsx';
-import { DeploymentNote, useProgress } from './deployment.tsx';
+import { DeploymentNotes, useProgress } from './deployment.tsx';
 import { History } from './history.tsx';
 import { ServiceTable } from './services.tsx';
 import { TaskTable } from './tasks.tsx';
@@ -71,7 +71,7 @@ export function StackView({ name }: { name: string }) {
         <RemoveAction kind="stack" name={name} />
         <DeployAction stack={name} />
       </Heading>
-      <DeploymentNote progress={progress} />
+      <DeploymentNotes stack={name} progress={progress} />
       <ProblemList problems={[...ids].flatMap(problemsOf)} />
       <Tabs
         of={{

@@ -8,7 +8,7 @@ import { useApi } from '../data/api.ts';
 import { byId, mayDeploy, nodeName, services, taskName, tasks } from '../data/cluster.ts';
 import { stateHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/view-path.ts';
-import { Facts, Heading, Problem, Sentence, Tabs } from '../parts/elements.tsx';
+import { Facts, Heading, Pending, Problem, Sentence, Tabs } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { type Column, healthColumn, idOf, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 
@@ -59,7 +59,7 @@ export function Tasks() {
 
 export function EndedTasks({ serviceId }: { serviceId: string }) {
   const { value, error } = useApi<ServiceWhy>(`/services/${serviceId}/why`);
-  if (!value) return <Problem text={error} />;
+  if (!value) return <Pending error={error} />;
   return (
     <Table<TaskWhy>
       noun="ended tasks"
@@ -82,7 +82,7 @@ export function TaskView({ name: id }: { name: string }) {
   const row = byId.task.value.get(id);
   const { value: task, error } = useApi<TaskWhy>(`${path}/why`, row);
   const { Spec, NetworksAttachments = [] } = useApi<InspectedTask>(path, row).value ?? {};
-  if (!task) return <Problem text={error} />;
+  if (!task) return <Pending error={error} />;
   const service = task.Name.split('.', 1)[0]!;
   const steps = task.Timeline.map((step, key) => ({ ...step, key }));
   const timeline = (

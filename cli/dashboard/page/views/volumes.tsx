@@ -1,14 +1,15 @@
 /** The volumes of the cluster, of a node or of a service. */
 import { useEffect, useState } from 'preact/hooks';
 import { copiesText, type ListedVolume, stateText, userName } from '../../../../proto/api/volumes.ts';
+import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { Action } from '../actions/dialog.tsx';
 import { call, useApi } from '../data/api.ts';
 import { volumeHealth } from '../data/health.ts';
 import { formatBytes, naturalOrder } from '../data/text.ts';
 import { FindSnapshots } from '../objects/volume-dialogs.tsx';
 import { NodeLink, UserLinks } from '../objects/volume-view.tsx';
-import { Heading, Problem } from '../parts/elements.tsx';
-import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
+import { Heading, Pending, Problem, Time } from '../parts/elements.tsx';
+import { type Column, healthColumn, linkColumn, Table } from '../parts/table.tsx';
 
 type Filters = { node?: [string]; service?: [string] };
 
@@ -33,16 +34,23 @@ type Row = Omit<ListedVolume, 'Size'> & { Size: number | undefined };
 
 const columns: Column<Row>[] = [
   linkColumn('Volume', 'volumes', ({ Name }) => Name),
-  healthColumn(({ State }) => volumeHealth(State)),
+  healthColumn<Row>(volumeHealth),
   { title: 'Node', value: ({ Node }) => Node, show: (row) => row.Node && <NodeLink {...row} /> },
-  { title: 'Copies', value: copiesText },
+  {
+    title: 'Copies',
+    value: (row) => copiesText(row) || (row.State === 'ready' && !isSlotPin(row.Name) ? 'one' : ''),
+  },
   { title: 'Size', value: ({ Size }) => Size, show: ({ Size }) => Size !== undefined && formatBytes(Size) },
   {
     title: 'Services',
     value: ({ Users }) => Users.map(userName).join(' '),
     show: ({ Users }) => <UserLinks Users={Users} />,
   },
-  timeColumn('Last backup', ({ Backup }) => Backup?.LastSuccess?.At),
+  {
+    title: 'Last backup',
+    value: ({ Backup }) => Backup?.LastSuccess?.At,
+    show: ({ Backup }) => (Backup?.LastSuccess ? <Time at={Backup.LastSuccess.At} /> : 'never'),
+  },
   { title: 'Reason', value: (row) => (row.State === 'busy' ? stateText(row) : row.Problem?.Message) },
 ];
 
@@ -53,7 +61,7 @@ export function Volumes() {
       <Heading title="Volumes">
         <Action label="Restore a removed volume" opens={() => <FindSnapshots />} />
       </Heading>
-      <Problem text={error} />
+      {rows ? <Problem text={error} /> : <Pending error={error} />}
       {rows && <Table noun="volumes" rows={rows} keyOf={({ Name }) => Name} columns={columns} />}
     </>
   );

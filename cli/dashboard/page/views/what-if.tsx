@@ -48,6 +48,7 @@ export function LossCard({ nodeId }: { nodeId: string }) {
       <h2>If this node is lost</h2>
       {error && <p>This can’t be told now: {error}</p>}
       {loss?.NoQuorum && <p>The managers have no quorum.</p>}
+      {!answer && !error && <p>Loading…</p>}
       {answer?.Services.length === 0 && <p>No service runs.</p>}
       {(answer && loss ? outcomeTexts(answer, loss) : []).map(({ outcome, heading, texts }) => (
         <p key={outcome}>

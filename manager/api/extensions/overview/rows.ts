@@ -86,6 +86,7 @@ function serviceRow(service: Service, view: View, now: number) {
     Running: status.RunningTasks,
     Completed: status.CompletedTasks,
     Desired: completions,
+    ...(service.IsStopped && { IsStopped: true }),
     Ports: addressedPorts(service),
     ...(hasRoutes(Spec) && { Routes: listedRoutesOf(view, service) }),
     Networks: [
