@@ -14,7 +14,7 @@ import { entryAddressesOf } from '../../proto/routes/settings.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { addTo } from '../../proto/runtime/grouping.ts';
-import type { Clock } from '../../proto/runtime/runtime.ts';
+import { type Clock, poll } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
 import type { View } from '../model/view.ts';
@@ -23,6 +23,11 @@ import { closedRoutePorts, portPaths, routePaths, routePorts } from './port-path
 import { judgePorts, type ProbedPath } from './port-verdicts.ts';
 
 const nodesAtATime = 200;
+/** keepalived starts and elects a holder within this time. */
+const electionMs = 6_000;
+const electionPollMs = 500;
+
+type Election = readonly [address: string, candidates: readonly NodeId[]];
 
 /** A regular run saves the probes from tasks on nodes whose self-tests have noticed nothing. `wireguard` adds the ports that encryption would need. */
 export type CheckScope = 'regular' | 'requested' | 'wireguard';
@@ -47,7 +52,8 @@ export class HostCheckRun {
       (address) => [address, entryCandidates(this.#store, address).map(({ ID }) => ID)] as const,
     );
     const candidates = elections.flatMap(([, ids]) => ids);
-    const hosts = await this.#onEach(idsOf(testers), (id) => this.#read(id, candidates.includes(id)));
+    const hosts = await this.#onEach(idsOf(testers), (id) => this.#read(id));
+    const entries = await this.#readEntries(elections);
     const asked: Hosts = {
       clock: this.#clock,
       ask: this.#ask,
@@ -82,6 +88,7 @@ export class HostCheckRun {
         const pem = Private.Certificate?.NeededReturnWithin ? undefined : Private.Certificate?.Pem;
         const host = {
           ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(pem) }),
+          Entry: entries.get(ID),
           Firewall: firewalls.get(ID),
           ProbeError: networks.errors.get(ID),
           Error: this.#errors.get(ID),
@@ -102,8 +109,27 @@ export class HostCheckRun {
     };
   }
 
-  async #read(NodeID: NodeId, mayHoldEntry: boolean): Promise<HostCheck> {
-    const { entry_json } = mayHoldEntry ? await this.#ask(NodeID, { read_entry: true }) : {};
+  /** Waits for elections that are under way, as just after an address was set. Their lack of a holder is no fault. */
+  #readEntries(elections: readonly Election[]): Promise<Map<NodeId, HostCheck['Entry']>> {
+    const candidates = [...new Set(elections.flatMap(([, ids]) => ids))];
+    const read = async (id: NodeId): Promise<HostCheck['Entry']> => {
+      const { entry_json } = await this.#ask(id, { read_entry: true });
+      return entry_json ? JSON.parse(entry_json) : undefined;
+    };
+    return poll(
+      { clock: this.#clock, everyMs: electionPollMs, timeoutMs: electionMs },
+      () => this.#onEach(candidates, read),
+      (entries) =>
+        elections.every(([address, ids]) => {
+          const able = ids
+            .flatMap((id) => entries.get(id) ?? [])
+            .filter(({ HasKeepalived }) => HasKeepalived);
+          return able.length === 0 || able.some(({ Held }) => Held.includes(address));
+        }),
+    );
+  }
+
+  async #read(NodeID: NodeId): Promise<HostCheck> {
     const state = await this.#ask(NodeID, { read_state: true });
     const { disks = [], unmeasured_disk, certificate_pem, next_kernel_fault } = state;
     const askedAtMs = this.#clock.monotonicMs();
@@ -114,7 +140,6 @@ export class HostCheckRun {
       Clock: { AheadMs: now_ms + WithinMs - this.#clock.now(), WithinMs },
       // Uses the certificate that the node reports, because the node may have failed to save the last issued certificate.
       Certificate: lifetimeOf(certificate_pem),
-      ...(entry_json ? { Entry: JSON.parse(entry_json) } : {}),
       ...(next_kernel_fault ? { NextKernelFault: next_kernel_fault } : {}),
       ...(unmeasured_disk ? { UnmeasuredDisk: unmeasured_disk } : {}),
       Disks: disks.map((disk) => ({

@@ -101,8 +101,8 @@ function addressProblems(address: string, candidates: readonly Candidate[]): Pro
       Text: 'follow the advice for these nodes',
     });
   return found(
-    'has no holder: the nodes are still electing one, or their interfaces on its LAN are down',
-    readOnly('if that lasts longer than 5 s, see why', 'journalctl -t Keepalived_vrrp', running.name),
+    'has no holder: the nodes have elected none, perhaps because their interfaces on its LAN are down',
+    readOnly('to see why', 'journalctl -t Keepalived_vrrp', running.name),
   );
 }
 

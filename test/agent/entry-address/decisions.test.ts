@@ -117,7 +117,7 @@ describe('entry addresses', () => {
     ['one holder', [holder, backup], /^$/],
     ['one holder and a node that is down', [holder, undefined], /^$/],
     ['two holders', [holder, holder], /held by a, b at once.*on a: iptables -I INPUT -p 112 -s 192.0.2.2 /s],
-    ['an election', [backup, backup], /no holder: the nodes are still electing/],
+    ['an election without a result', [backup, backup], /no holder: the nodes have elected none/],
     ['an unchecked node', [backup, undefined], /no holder, unless it is on b/],
     ['no keepalived', [bare, bare], /does not run on a, b.*on b: apt-get install -y keepalived/s],
     ['no candidate', [], /no node can hold it a, b: not chosen .* --label-rm shoal.routes NODE/],

@@ -250,6 +250,8 @@ describe('lab: an entry address', () => {
 
   it('gives up the address when its node leaves', async () => {
     await first.shoal('swarm', 'update', '--entry-address', ipv4);
+    // The election that has just begun is no problem.
+    assert.doesNotMatch(await doctor(), /has no holder/);
     await oneHolder(ipv4, [second]);
     await second.shoal('swarm', 'leave', '--force');
     assert.deepEqual([holders(ipv4, [second]), await keepalivedPids(second)], [[], '']);
