@@ -92,7 +92,9 @@ export async function lastLogLines(context: Context, taskId: string, count: numb
   response.once('close', () => timer.cancel());
   const chunks: Buffer[] = [];
   if (isTerminal) for await (const chunk of response) chunks.push(chunk);
-  else for await (const { data } of frames(response)) chunks.push(data);
+  else
+    for await (const { stream, data } of frames(response))
+      if (stream !== streamNumbers.system) chunks.push(data);
   const text = Buffer.concat(chunks).toString().trimEnd();
   return text === '' ? [] : text.split(/\r?\n/).slice(-count);
 }
