@@ -12,7 +12,13 @@ import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { plural } from '../../proto/syntax/wording.ts';
 import { isDnsHookJob } from '../model/dns-hook.ts';
 import { taggedImages } from '../model/images/image-use.ts';
-import { hasRolledItselfBack, isLooping, policyOf, refusingPolicy } from '../model/judge/faults.ts';
+import {
+  hasRolledItselfBack,
+  hasUpdateRecovered,
+  isLooping,
+  policyOf,
+  refusingPolicy,
+} from '../model/judge/faults.ts';
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
@@ -395,12 +401,8 @@ function failedUpdate(scene: Scene): Problem | undefined {
 
 /** Going back would then undo an update that works, such as that of a database whose data was converted meanwhile. */
 function hasRecovered(scene: Scene): boolean {
-  const { view, service, slots, wanted, now } = scene;
-  const isDirty = dirtyTest(view, service);
-  const lasts = ({ Private }: Task) => !isRecent(Private.RunningSince ?? now, graceMs, now);
-  const works = (slot: SlotState) =>
-    runs(view, slot.task) && !isDirty(slot.task) && lasts(slot.task) && !isLooping(scene, slot);
-  return slots.length >= Math.max(1, wanted) && slots.every(works);
+  const isDirty = dirtyTest(scene.view, scene.service);
+  return !scene.slots.some(({ task }) => isDirty(task)) && hasUpdateRecovered(scene);
 }
 
 /** As in Docker, any early exit pauses an update. That does no harm if the update only started another run, and the run has succeeded. */

@@ -19,11 +19,13 @@ import {
   type ServiceSpec,
   stackLabel,
 } from '../../proto/objects/objects.ts';
+import { isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../model/change.ts';
+import { hasUpdateRecovered } from '../model/judge/faults.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { blockedUpdateWarning } from '../model/services/blocked-replacement.ts';
 import {
@@ -37,6 +39,7 @@ import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import {
   createServiceChanges,
   deployedByShoal,
+  resumed,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
@@ -197,7 +200,11 @@ class Plan {
     );
     const spec = existing ? withAutoscaledReplicas(existing, resolved) : resolved;
     if (existing && sameServiceSpec(existing.Spec, spec)) {
-      this.#summary.unchanged.push({ kind: 'service', name: Name });
+      // Continuing an update whose new tasks still fail would stop another old task at each repetition.
+      const resumes = isPaused(existing) && hasUpdateRecovered({ view: this.#view, service: existing, now });
+      if (resumes)
+        this.#changes.push({ op: 'update', kind: 'service', object: resumed(existing, now, 'by a deploy') });
+      this.#summary[resumes ? 'updated' : 'unchanged'].push({ kind: 'service', name: Name });
       this.#revisions.push(existing.Private.RevisionID);
       return;
     }

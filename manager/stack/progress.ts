@@ -45,7 +45,10 @@ export interface Report {
 export function withPendingDeployment(view: View, wait: Wait): Wait {
   if (wait.deployment !== undefined || wait.goal !== 'healthy') return wait;
   const current = deploymentOf(view, wait);
-  return current?.Outcome?.State === 'pending' ? { ...wait, deployment: current.Number } : wait;
+  // The command may just have changed a service, and the leader may not yet have noticed that this replaces the deployment.
+  const isPending =
+    current?.Outcome?.State === 'pending' && current.Watched?.every((id) => isDeployed(view, id));
+  return isPending ? { ...wait, deployment: current.Number } : wait;
 }
 
 export function reportOf(view: View, wait: Wait, now: number): Report {
@@ -186,9 +189,10 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
   };
 }
 
-/** A service that has failed the awaited deployment has failed the wait too, even if it runs at the moment. */
+/** A service that has failed the awaited deployment has failed the wait too, even if it runs at the moment. For `started`, it is enough that it has started. */
 function withOutcome(service: ServiceProgress, wait: Wait, deployment?: DeploymentProgress): ServiceProgress {
-  const outcome = wait.goal === 'healthy' && wait.deployment !== undefined ? deployment?.Outcome : undefined;
+  const isConcerned = wait.goal === 'healthy' || (wait.goal === 'started' && service.State === 'waiting');
+  const outcome = isConcerned && wait.deployment !== undefined ? deployment?.Outcome : undefined;
   const hasFailed = outcome?.State === 'failed' && outcome.Service === service.Name;
   return hasFailed && service.State !== 'failed'
     ? { ...service, State: 'failed', Reason: outcome.Reason }

@@ -13,8 +13,9 @@ import { routesOf } from '../../../proto/routes/route.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
+import { dirtyTest } from '../services/dirty-task.ts';
 import { endedByItself, failuresWith, lostSince, runsPeriodically } from '../services/failures.ts';
-import { runs, type SlotState } from '../services/slot-states.ts';
+import { runs, type SlotState, slotStates } from '../services/slot-states.ts';
 import { hasClosedPort } from '../services/watched-deployment.ts';
 import { isRecent } from '../stored-time.ts';
 import type { View } from '../view.ts';
@@ -48,7 +49,7 @@ export const faultFinders: Record<FaultKind, (scene: Scene) => Fault | undefined
   stopped: ({ service }) => service.IsStopped && stopped(service),
   unhealthy,
   'update-paused': updatePaused,
-  'update-failed': (scene) => (isHarmlessPause(scene) ? undefined : updatePaused(scene)),
+  'update-failed': updateFailed,
   'rolled-back': rolledBack,
   'gave-up': (scene) => {
     const fault = staysDown(scene);
@@ -111,6 +112,11 @@ function updatePaused({ view, service }: Scene): Fault | undefined {
   return { reason, task: view.get('task', service.Private.PausedBy) };
 }
 
+function updateFailed(scene: Scene): Fault | undefined {
+  const fault = isHarmlessPause(scene) ? undefined : updatePaused(scene);
+  return fault && { ...fault, advice: [{ Text: 'if its new tasks recover, repeat the deploy to continue' }] };
+}
+
 /** If the update has reached every replica, its pause leaves nothing undone. It then counts only if a crash since the change has caused it. */
 function isHarmlessPause({ view, service, replicas, sinceMs }: Scene): boolean {
   if (!replicas.every(({ slot, tasks }) => slot && tasks.includes(slot.task))) return false;
@@ -120,6 +126,17 @@ function isHarmlessPause({ view, service, replicas, sinceMs }: Scene): boolean {
     (pausedBy !== undefined && isIntendedExit(service, pausedBy)) ||
     replicas.some(({ task }) => task?.Status.IsUnhealthy)
   );
+}
+
+/** Whether the replicas that an update has reached have worked for a while, whatever has paused it. */
+export function hasUpdateRecovered(scene: Pick<Scene, 'view' | 'service' | 'now'>): boolean {
+  const { view, service, now } = scene;
+  const isDirty = dirtyTest(view, service);
+  const updated = slotStates(view, service).filter(({ tasks }) => tasks.some((task) => !isDirty(task)));
+  const lasts = ({ Private }: Task) => !isRecent(Private.RunningSince ?? now, loopMarginMs, now);
+  const works = (slot: SlotState) =>
+    runs(view, slot.task) && !isDirty(slot.task) && lasts(slot.task) && !isLooping(scene, slot);
+  return updated.length > 0 && updated.every(works);
 }
 
 /** Only the failure action `rollback` leaves a service without a previous spec. */

@@ -108,7 +108,7 @@ export function updateServiceChanges(
   checkSameService(service, target.revision.Spec);
   if (!isRollback && isCredentialsOnly(service.Spec, target.revision.Spec)) {
     return withCredentialsOf(
-      isPausedByRejection(view, service) ? resumed(service, now) : service,
+      isPausedByRejection(view, service) ? resumed(service, now, 'with new registry credentials') : service,
       target,
       buildChangeRecord(target.revision, now, author, 'new registry credentials'),
     );
@@ -190,12 +190,12 @@ function isPausedByRejection(view: View, service: Service): boolean {
   return tasks.some((task) => isAttempt(service, task) && task.Status.State === 'rejected');
 }
 
-function resumed(service: Service, now: number): Service {
+export function resumed(service: Service, now: number, cause: string): Service {
   const isRollback = service.UpdateStatus?.State === 'rollback_paused';
   const UpdateStatus: UpdateStatus = {
     State: isRollback ? 'rollback_started' : 'updating',
     StartedAt: timestamp(now),
-    Message: `${isRollback ? 'rollback' : 'update'} resumed with new registry credentials`,
+    Message: `${isRollback ? 'rollback' : 'update'} resumed ${cause}`,
   };
   return { ...service, UpdateStatus };
 }

@@ -192,6 +192,20 @@ describe('manager/stack: a wait and the history agree', () => {
     assert.deepEqual(kinds(), []);
   });
 
+  it('a repeated deploy continues a paused update, but only once its new task has recovered', () => {
+    const three = { replicas: 3, update_config: { delay: '5s' } };
+    const app = updated(new App(), three).run().crash();
+    assert.match(app.web().Advice[0]!.Text, /repeat the deploy/);
+    assert.equal(app.runFor(1_000).deploy(three, 'web:2').runFor(20_000).count, '1/3');
+    assert.equal(app.deploy(three, 'web:2').runFor(20_000).verdicts, 'ready pending');
+  });
+
+  it('`compose up -d` ends when its deployment fails for lack of progress', () => {
+    const app = new App().deploy({ placement: { constraints: ['node.labels.gpu==yes'] } });
+    assert.equal(app.pass(9 * 60_000).progress('started').State, 'waiting');
+    assert.equal(app.pass(2 * 60_000).progress('started').State, 'failed');
+  });
+
   it('the history keeps an exit from which the service has recovered', () => {
     const { Deployment } = new App().deploy().crash().runFor(70_000, 5_000).progress();
     assert.equal(outcomeText(Deployment?.Outcome), 'good, after a failure: app_web: exit 7');
