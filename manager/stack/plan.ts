@@ -22,6 +22,7 @@ import {
 import { isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
+import { optionPrefix } from '../../proto/options/service-options.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../model/change.ts';
@@ -51,6 +52,7 @@ import {
   type StackChanges,
   withDeployment,
 } from './deployments.ts';
+import { fileSettingsOf, withFlagSettings, withSettingsOf } from './flag-settings.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
 
@@ -116,6 +118,24 @@ export function networkCreation(id: NetworkId, Spec: NetworkSpec): Change {
   return { op: 'create', kind: 'network', object: { ...newMeta(id), Spec, IPAMOptions } };
 }
 
+/** The files don't show the labels that `spec` has kept, so an error names those labels. */
+function checkMerged(
+  spec: ServiceSpec,
+  ofFiles: ServiceSpec,
+  check: SpecChecks['service'] | undefined,
+): void {
+  try {
+    check?.(spec);
+  } catch (error) {
+    const kept = Object.keys(spec.Labels).filter(
+      (label) => label.startsWith(optionPrefix) && !(label in ofFiles.Labels),
+    );
+    if (!isShoalError(error) || kept.length === 0) throw error;
+    const advice = `The deploy keeps ${kept.join(', ')}, which the files don't set. To remove a label, run: ${shoal} service update --label-rm LABEL ${spec.Name}`;
+    throw new ShoalError(error.code, `${error.message}\n${advice}`, { cause: error });
+  }
+}
+
 class Plan {
   readonly #view: View;
   readonly #stackName: string;
@@ -130,6 +150,8 @@ class Plan {
   readonly #versions = new Map<string, SecretId | ConfigId>();
   /** Revisions of the services in the files. */
   readonly #revisions: RevisionId[] = [];
+  /** The new `FileSettings` of each service, by its name. */
+  readonly #fileSettings = new Map<string, string[]>();
 
   constructor(view: View, stackName: string, compiled: CompiledStack, options: PlanOptions) {
     this.#view = view;
@@ -190,7 +212,7 @@ class Plan {
         : undefined;
     if (isEdit) for (const given of this.#ids.keys()) kept?.delete(given);
     const referring = withIds(
-      compiledSpec,
+      this.#withFlagSettings(compiledSpec, existing),
       (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),
     );
     const resolved = withDataRules(
@@ -215,7 +237,7 @@ class Plan {
     }
     this.#attempt('service', Name, () => {
       // Unresolved references are reported already; further checks would only repeat them.
-      if (this.#problems.length === 0) check?.service?.(spec);
+      if (this.#problems.length === 0) checkMerged(spec, compiledSpec, check?.service);
       const conflict = describePortConflict(this.#view, spec, existing?.ID);
       if (conflict) throw new ShoalError('invalid-argument', conflict);
       const author = { by: by ?? '', what: 'stack deploy' };
@@ -228,6 +250,18 @@ class Plan {
       const warning = blockedUpdateWarning(this.#view, spec);
       if (warning) this.#summary.warnings.push(warning);
     });
+  }
+
+  #withFlagSettings(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
+    const { keepVersions = [], asDeployed = [], services } = this.#compiled;
+    const earlier = existing ? fileSettingsOf(this.#view, existing) : [];
+    const isEdited = existing && this.#options.isEdit;
+    const isFromFiles = !isEdited && !keepVersions.includes(spec.Name) && !asDeployed.includes(spec.Name);
+    const settings = isFromFiles ? withSettingsOf(spec, earlier) : earlier;
+    this.#fileSettings.set(spec.Name, settings);
+    return existing && isFromFiles
+      ? withFlagSettings(spec, existing.Spec.Labels, new Set(settings), services)
+      : spec;
   }
 
   /** Reports dependency cycles, whose services would never start. */
@@ -309,16 +343,23 @@ class Plan {
     }
   }
 
-  /** An unchanged service gets the mark too. That alone is no new deployment, so this comes after `stack`. */
+  /** An unchanged service gets the mark and its new `FileSettings` too. That alone is no new deployment, so this comes after `stack`. */
   markDeployed(name: string): void {
     const existing = this.#view.find('service', 'name', name)[0];
-    if (existing?.Private.IsDeployedByShoal) return;
-    const at = this.#changes.findIndex(
-      (change) => change.kind === 'service' && 'object' in change && change.object.Spec.Name === name,
-    );
-    if (at >= 0) this.#changes[at] = deployedByShoal(this.#changes[at]!);
-    else if (existing)
-      this.#changes.push(deployedByShoal({ op: 'update', kind: 'service', object: existing }));
+    const FileSettings = this.#fileSettings.get(name)!;
+    const marked = (change: Change, service: Service) => {
+      const object = { ...service, Private: { ...service.Private, FileSettings } };
+      return deployedByShoal({ ...change, object } as Change);
+    };
+    for (const [at, change] of this.#changes.entries()) {
+      if (change.kind !== 'service' || !('object' in change) || change.object.Spec.Name !== name) continue;
+      this.#changes[at] = marked(change, change.object);
+      return;
+    }
+    if (!existing) return;
+    const known = new Set(fileSettingsOf(this.#view, existing));
+    if (!existing.Private.IsDeployedByShoal || FileSettings.some((setting) => !known.has(setting)))
+      this.#changes.push(marked({ op: 'update', kind: 'service', object: existing }, existing));
   }
 
   /** A short description of this deployment. */

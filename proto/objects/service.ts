@@ -39,6 +39,8 @@ export interface Service extends Meta<ServiceId> {
     PreviousRevisionID?: RevisionId;
     /** Set for good once `shoal` has created, updated or deployed the service. Its tasks then get safer defaults than Swarm's. */
     IsDeployedByShoal?: true;
+    /** The `shoal.*` settings that the files of its stack set, or used to set. A deploy keeps all others (manager/stack/flag-settings.ts). */
+    FileSettings?: string[];
     /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
     History?: ServiceChangeRecord[];
     /** Set if `shoal` created the service, which then follows the rules of `compose up` for data (manager/model/volumes/rules.ts). */

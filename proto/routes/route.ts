@@ -97,7 +97,7 @@ export function routeFinder(routes: readonly Route[]): (name: string) => Route |
   };
 }
 
-export function isRestricted({ allow, passwords }: Route): boolean {
+export function isRestricted({ allow, passwords }: Partial<Route>): boolean {
   return allow !== undefined || passwords !== undefined;
 }
 

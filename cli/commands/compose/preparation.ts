@@ -135,11 +135,11 @@ export async function prepareStack(
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
   const restarted = new Set([...forced, ...inCluster(startingServices(before, selected, oneOff))]);
-  const keepVersions = services
-    .map(({ Name }) => Name)
-    .filter((name) => !isApplied(name) && !restarted.has(name));
+  const unapplied = services.map(({ Name }) => Name).filter((name) => !isApplied(name));
+  const keepVersions = unapplied.filter((name) => !restarted.has(name));
+  const asDeployed = unapplied.filter((name) => restarted.has(name));
   return {
-    compiled: { ...compiled, services, source, keepVersions },
+    compiled: { ...compiled, services, source, keepVersions, asDeployed },
     before,
     selected,
     project: chosen,

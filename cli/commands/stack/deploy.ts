@@ -55,8 +55,8 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-function keepQuery({ keepVersions = [] }: CompiledStack) {
-  return { keep: keepVersions.join(',') || undefined };
+function keepQuery({ keepVersions = [], asDeployed = [] }: CompiledStack) {
+  return { keep: keepVersions.join(',') || undefined, asDeployed: asDeployed.join(',') || undefined };
 }
 
 /** The flags override the keys of the file. */

@@ -173,7 +173,12 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
     const { changes, summary: named } = planStack(
       cluster.store,
       name,
-      { ...compiled, services, keepVersions: query(request, 'keep').split(',') },
+      {
+        ...compiled,
+        services,
+        keepVersions: query(request, 'keep').split(','),
+        asDeployed: query(request, 'asDeployed').split(','),
+      },
       body.Source,
       {
         ...readSafeguards(cluster.store, body),

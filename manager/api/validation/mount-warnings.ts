@@ -88,7 +88,7 @@ function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
   });
 }
 
-/** Warns about lost backup labels. A deploy replaces all labels, even labels set with flags. `before` is the store before the change. */
+/** Warns about lost backup labels. `docker stack deploy` replaces all labels, even labels set with flags. `before` is the store before the change. */
 function endedBackups(before: View, { ID, Spec }: Service): MountWarning[] {
   const former = before.get('service', ID)?.Spec.Labels ?? {};
   const lost = Object.keys(former).filter((label) => backupLabel.test(label) && !(label in Spec.Labels));

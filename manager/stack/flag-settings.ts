@@ -1,0 +1,123 @@
+/**
+ * Keeps the `shoal.*` settings that a service got from flags. In: the spec from the files, and the deployed service. Out: the spec to deploy, and
+ * the names of the settings that belong to the files. Pure.
+ *
+ * Each label is one setting, except for `shoal.route`. There, each route is a setting, and so is each option of a route.
+ */
+import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
+import { optionLabel, optionPrefix } from '../../proto/options/service-options.ts';
+import {
+  formatRoutes,
+  isRestricted,
+  parseEntries,
+  type Route,
+  routeFinder,
+  routeLabel,
+  routeName,
+  routesOf,
+} from '../../proto/routes/route.ts';
+import { deployedStack } from '../model/images/project-images.ts';
+import { stackByLabel } from '../model/kinds/kind.ts';
+import type { View } from '../model/view.ts';
+import { deploymentsOf } from './deployments.ts';
+
+/** These labels describe the ports and mounts, which a deploy replaces. */
+const neverKept = (['publishAddresses', 'files.writable', 'files.userOwned'] as const).map(optionLabel);
+const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords'] as const;
+/** Limits the settings that the files no longer have, because some projects have new host names for each branch. */
+const mostFormerSettings = 200;
+
+function plainSettings(labels: Labels): string[] {
+  return Object.keys(labels).filter(
+    (label) => label.startsWith(optionPrefix) && label !== routeLabel && !neverKept.includes(label),
+  );
+}
+
+function routeSetting(route: Route, option?: string): string {
+  return option ? `${routeName(route)} ${option}` : routeName(route);
+}
+
+function settingsOf(labels: Labels): string[] {
+  const ofRoutes = routesOf(labels).flatMap((route) => [
+    routeSetting(route),
+    ...routeOptions.filter((option) => route[option]).map((option) => routeSetting(route, option)),
+  ]);
+  return [...plainSettings(labels), ...ofRoutes];
+}
+
+/** Returns the settings that the files have given the service so far. */
+export function fileSettingsOf(view: View, service: Service): string[] {
+  return service.Private.FileSettings ?? settingsOfDeployments(view, service);
+}
+
+/**
+ * A service without the record still has its revisions in the stack's history. A deploy of other services records revisions from flags too, so
+ * only those count that were made at the time of their deployment, or else the oldest.
+ */
+function settingsOfDeployments(view: View, service: Service): string[] {
+  const stack = deployedStack(view, stackByLabel(service) ?? '');
+  const own = new Map(view.find('revision', 'service', service.ID).map((one) => [one.ID, one.Spec]));
+  const recorded = (stack ? deploymentsOf(stack) : []).flatMap(({ Revisions = [], DeployedAt }) =>
+    Revisions.filter((id) => own.has(id)).map((id) => ({ id, DeployedAt })),
+  );
+  const deployed = recorded.filter(({ id, DeployedAt }) =>
+    service.Private.History?.some(({ RevisionID, At }) => RevisionID === id && At === DeployedAt),
+  );
+  const revisions = deployed.length > 0 ? deployed : recorded.slice(-1);
+  return [...new Set(revisions.flatMap(({ id }) => settingsOf(own.get(id)!.Labels)))];
+}
+
+/** Adds the settings of `spec` to the `earlier` settings of the files. */
+export function withSettingsOf(spec: ServiceSpec, earlier: readonly string[]): string[] {
+  const present = new Set(settingsOf(spec.Labels));
+  return [...present, ...earlier.filter((name) => !present.has(name)).slice(0, mostFormerSettings)];
+}
+
+/** Adds those of the `deployed` labels to `spec` that are not among the `fileSettings`. `specs` are all services of the deploy. */
+export function withFlagSettings(
+  spec: ServiceSpec,
+  deployed: Labels,
+  fileSettings: ReadonlySet<string>,
+  specs: readonly ServiceSpec[],
+): ServiceSpec {
+  const kept = plainSettings(deployed).filter((label) => !fileSettings.has(label));
+  const routes = withFlagRoutes(spec.Labels, routesOf(deployed), fileSettings, specs);
+  const Labels = {
+    ...spec.Labels,
+    ...Object.fromEntries(kept.map((label) => [label, deployed[label]!])),
+    ...(routes && { [routeLabel]: formatRoutes(routes) }),
+  };
+  return { ...spec, Labels };
+}
+
+/** Returns undefined if the label stays as the files have it. */
+function withFlagRoutes(
+  labels: Labels,
+  deployed: readonly Route[],
+  fileSettings: ReadonlySet<string>,
+  specs: readonly ServiceSpec[],
+): Route[] | undefined {
+  // An invalid entry must reach the check of the spec.
+  if (parseEntries(labels[routeLabel] ?? '').some((entry) => 'fault' in entry)) return undefined;
+  const inFiles = routesOf(labels);
+  const named = new Map(inFiles.map((route) => [routeName(route), route]));
+  let successorOf: ReturnType<typeof routeFinder> | undefined;
+  const kept = new Map<string, Route>();
+  for (const route of deployed) {
+    const name = routeName(route);
+    const options = routeOptions.filter((one) => route[one] && !fileSettings.has(routeSetting(route, one)));
+    const ofFlags = Object.fromEntries(options.map((option) => [option, route[option]]));
+    const inFile = named.get(name);
+    if (inFile) {
+      if (options.length > 0 && !inFile.redirect) kept.set(name, { ...inFile, ...ofFlags });
+    } else if (!fileSettings.has(name)) kept.set(name, route);
+    else if (isRestricted(ofFlags)) {
+      // The files have dropped the route. If another route got its requests, they would lose their protection.
+      successorOf ??= routeFinder(specs.flatMap(({ Labels }) => routesOf(Labels)));
+      if (successorOf(name)) kept.set(name, route);
+    }
+  }
+  if (kept.size === 0) return undefined;
+  const added = [...kept.values()].filter((route) => !named.has(routeName(route)));
+  return [...inFiles.map((route) => kept.get(routeName(route)) ?? route), ...added];
+}
