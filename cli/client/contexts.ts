@@ -7,7 +7,13 @@ import { dirname, join } from 'node:path';
 import { defaultSocket } from '../../proto/engine/socket-paths.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { savedHost, savedHostFile, saveHost } from './saved-connection.ts';
+import {
+  type SavedContext,
+  savedContext,
+  savedContextFile,
+  savedHostFile,
+  saveHost,
+} from './saved-connection.ts';
 
 export interface ClusterContext {
   readonly name: string;
@@ -33,7 +39,6 @@ const metaFolder = () => join(dockerFolder(), 'contexts', 'meta');
 const digestOf = (name: string) => createHash('sha256').update(name).digest('hex');
 const metaFile = (name: string) => join(metaFolder(), digestOf(name), 'meta.json');
 const tlsFolder = (name: string) => join(dockerFolder(), 'contexts', 'tls', digestOf(name));
-const currentFile = () => join(dirname(savedHostFile()), 'context');
 const lastManagerFile = (name: string) => join(dirname(savedHostFile()), 'last-manager', name);
 
 /** Lists the contexts that name a Shoal cluster. */
@@ -108,7 +113,7 @@ export async function saveContext(
   for (const [file, content] of Object.entries(certificates ?? {}))
     await write(join(tlsFolder(name), 'docker', file), content);
   await write(metaFile(name), JSON.stringify(meta));
-  if (wasCurrent) await useContext(name);
+  if (wasCurrent) await useContext(name, savedContext());
 }
 
 /** Removing the current context also removes the saved connection. */
@@ -120,23 +125,30 @@ export async function removeContext(name: string): Promise<void> {
       `context ${name} is the docker CLI's current context: first run "docker context use default"`,
     );
   }
-  const saved = currentContext()?.name === name ? [savedHostFile(), currentFile()] : [];
-  for (const path of [...saved, dirname(metaFile(name)), tlsFolder(name), lastManagerFile(name)])
+  if (currentContext()?.name === name) await useLocalDaemon();
+  for (const path of [dirname(metaFile(name)), tlsFolder(name), lastManagerFile(name)])
     await rm(path, { recursive: true, force: true });
 }
 
 /** Makes a context current, and its first manager the saved connection. The docker CLI's current context stays. */
-export async function useContext(name: string): Promise<void> {
+export async function useContext(
+  name: string,
+  { isSelected }: Pick<SavedContext, 'isSelected'> = {},
+): Promise<void> {
   const host = requireContext(name).managers[0]!;
-  await write(currentFile(), JSON.stringify({ name, host }));
+  await write(savedContextFile(), JSON.stringify({ name, host, isSelected }));
   await saveHost(host);
 }
 
-/** A context is current only until someone writes another host into the saved connection. */
+/** Removes the saved connection. */
+export async function useLocalDaemon(): Promise<void> {
+  for (const path of [savedHostFile(), savedContextFile()]) await rm(path, { force: true });
+}
+
 export function currentContext(): ClusterContext | undefined {
-  const { name, host } = readJson<{ name?: string; host: string }>(currentFile()) ?? { host: '' };
-  const context = name && host === savedHost() ? findContext(name) : undefined;
-  return context?.managers.includes(host) ? context : undefined;
+  const saved = savedContext();
+  const context = saved && findContext(saved.name);
+  return saved && context?.managers.includes(saved.host) ? context : undefined;
 }
 
 /** The manager that the client last switched to, and when. */

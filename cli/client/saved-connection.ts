@@ -29,16 +29,40 @@ export async function saveHost(host: string): Promise<void> {
   await replaceFile(savedHostFile(), `${host}\n`);
 }
 
+/** The context that the saved connection belongs to. */
+export interface SavedContext {
+  readonly name: string;
+  readonly host: string;
+  /** Whether the user has asked for this context, which setup also saves without being asked. */
+  readonly isSelected?: boolean | undefined;
+}
+
+export function savedContextFile(): string {
+  return join(dirname(savedHostFile()), 'context');
+}
+
+/** A context is saved only until someone writes another host into the saved connection. */
+export function savedContext(): SavedContext | undefined {
+  let saved: SavedContext | null;
+  try {
+    saved = JSON.parse(readFileSync(savedContextFile(), 'utf8'));
+  } catch {
+    return undefined;
+  }
+  return saved?.name && saved.host === savedHost() ? saved : undefined;
+}
+
 export interface ChosenHost {
   readonly text: string;
   /** For the saved connection, the line that errors end with. Otherwise it is empty. */
   readonly origin: string;
 }
 
-/** The order is `flag` (the value of -H), SHOAL_HOST, the local socket if it exists, and the saved connection. */
+/** The order is `flag` (the value of -H), SHOAL_HOST, a selected context, the local socket if it exists, and the saved connection. */
 export function chooseHost(flag: string | undefined, localHost = defaultHost): ChosenHost {
   const named = flag ?? (process.env.SHOAL_HOST || undefined);
-  const saved = named === undefined && isAbsent(localHost.replace('unix://', '')) ? savedHost() : undefined;
+  const saved =
+    named === undefined && usesSavedHost(localHost.replace('unix://', '')) ? savedHost() : undefined;
   if (saved === undefined) return { text: named ?? localHost, origin: '' };
   if (/\n|\s#/.test(saved))
     throw new ShoalError(
@@ -53,7 +77,11 @@ export function chooseHost(flag: string | undefined, localHost = defaultHost): C
 
 /** The daemon that a command without flags and variables reaches, if there is one. */
 export function usualHost(): string | undefined {
-  return isAbsent(defaultSocket) ? savedHost() : defaultHost;
+  return usesSavedHost(defaultSocket) ? savedHost() : defaultHost;
+}
+
+function usesSavedHost(localSocket: string): boolean {
+  return isAbsent(localSocket) || savedContext()?.isSelected === true;
 }
 
 /** A socket in a folder that the user may not enter counts as present, so that the command doesn't go to another cluster. */

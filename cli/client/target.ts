@@ -17,7 +17,7 @@ export interface Target {
   readonly origin: string;
 }
 
-/** Flags come before variables, and those before the local socket and the saved connection. A host that is named with a context must belong to it. */
+/** Flags come before variables, and those before the saved settings and the local socket. A host that is named with a context must belong to it. */
 export function chooseTarget(flags: { host?: string; context?: string }): Target {
   const { SHOAL_HOST, SHOAL_CONTEXT } = process.env;
   const hasFlag = flags.host !== undefined || flags.context !== undefined;

@@ -51,7 +51,7 @@ export function makeProgram(): Command {
     .version(packageVersion(), '-v, --version')
     .option(
       '-H, --host <host>',
-      `daemon to connect to (default: $SHOAL_HOST, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
+      `daemon to connect to (default: $SHOAL_HOST, the selected context, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
     )
     .option(
       '-c, --context <context>',

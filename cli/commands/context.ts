@@ -21,9 +21,10 @@ import {
   removeContext,
   saveContext,
   useContext,
+  useLocalDaemon,
 } from '../client/contexts.ts';
 import { readCertificate } from '../client/hosts.ts';
-import { chooseTarget, clientFor, defaultCertPath } from '../client/target.ts';
+import { clientFor, defaultCertPath } from '../client/target.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 
 export function addContextCommands(program: Command): void {
@@ -51,15 +52,15 @@ export function addContextCommands(program: Command): void {
   context
     .command('use')
     .description('select the cluster for later commands')
-    .argument('<context>')
+    .argument('<context>', 'a context, or default for the daemon on this machine')
     .action(async (name: string) => {
-      await useContext(name);
+      await (name === 'default' ? useLocalDaemon() : useContext(name, { isSelected: true }));
       print(name);
-      const target = chooseTarget({});
-      if (target.context?.name === name) return;
-      printNote(
-        `Warning: SHOAL_HOST, SHOAL_CONTEXT or a local daemon comes first, so commands without --context still go to ${target.context?.name ?? target.hosts[0]}`,
-      );
+      const named = process.env.SHOAL_CONTEXT || process.env.SHOAL_HOST;
+      if (named && named !== name)
+        printNote(
+          `Warning: SHOAL_HOST and SHOAL_CONTEXT come first, so commands without --context still go to ${named}`,
+        );
     });
   removeCommand(context, 'remove contexts from this machine; their clusters keep running')
     .argument('<context...>')

@@ -12,7 +12,7 @@ import {
   saveContext,
   useContext,
 } from '../client/contexts.ts';
-import { chooseHost, savedHost } from '../client/saved-connection.ts';
+import { chooseHost, savedContext, savedHost } from '../client/saved-connection.ts';
 import { clientFor } from '../client/target.ts';
 import type { ContextPlan, KnownClusters } from './context-plan.ts';
 
@@ -105,12 +105,14 @@ export async function saveConnection(
   const isSameCluster = cluster.managers.some(({ ID }) => ID === strangerId);
   const other = savedOther ? `cluster ${savedOther}` : !isSameCluster && stranger;
 
+  const wasSelected = savedContext()?.isSelected;
   if (isReused) await removeContext(name);
   await saveContext({ name, clusterId: cluster.id, managers });
   await forgetElsewhere(cluster);
   // A saved tcp:// host stays even in this cluster, because its user may have fewer rights on purpose.
   const isChosen = replaces || !(other || stranger?.startsWith('tcp://'));
-  if (isChosen && currentContext()?.name !== name) await useContext(name);
+  if (replaces || (isChosen && currentContext()?.name !== name))
+    await useContext(name, { isSelected: replaces || wasSelected });
   print(`Context ${name} has the managers ${managers.join(', ')}.`);
   if (lacking.length > 0)
     print(

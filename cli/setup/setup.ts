@@ -1,5 +1,6 @@
 /** Sets up a cluster over ssh. In: hosts, and the release to install. Out: a cluster that has all of them, and a saved connection. */
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
+import { defaultHost } from '../../proto/engine/socket-paths.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { ignoring, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -186,7 +187,9 @@ async function createCluster({ fleet, release }: Run, { host, address }: Join, e
       joinHostPort(address!, clusterPort),
       ...(encrypts ? ['--encrypt'] : []),
     ];
-    await remote.run(detached(shell('init', 'shoal swarm init "$@" >/dev/null', ...flags)));
+    // Root may have selected another cluster's context on this host.
+    const init = `shoal -H ${defaultHost} swarm init "$@" >/dev/null`;
+    await remote.run(detached(shell('init', init, ...flags)));
     await fleet.untilReady(remote, remote, release.version);
   });
   return host;

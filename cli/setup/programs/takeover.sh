@@ -92,7 +92,7 @@ case $step in
     start_docker
     ;;
   keep)
-    reference=$(DOCKER_HOST=unix://$socket shoal image push --quiet "$1")
+    reference=$(DOCKER_HOST=unix://$socket shoal -H unix:///run/shoal/shoal.sock image push --quiet "$1")
     engine image rm "$1" >/dev/null 2>&1 || true
     echo "$reference"
     ;;

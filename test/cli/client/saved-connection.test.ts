@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { saveContext, useContext } from '../../../cli/client/contexts.ts';
 import { chooseHost, saveHost } from '../../../cli/client/saved-connection.ts';
 import { defaultHost } from '../../../proto/engine/socket-paths.ts';
 import { runProgram, runShoal } from '../clusters/daemon.ts';
@@ -50,6 +51,25 @@ describe('the saved connection', function () {
     }
     await saveHost('unix:///a b.sock');
     assert.equal(chooseHost(undefined, `unix://${home}/none`).text, 'unix:///a b.sock');
+  });
+
+  it('comes before the local socket only while the user has selected its context', async () => {
+    writeFileSync(join(home, 'local.sock'), '');
+    const chosen = () => chooseHost(undefined, `unix://${home}/local.sock`).text;
+    const use = (name: string) => runShoal(['context', 'use', name], { env: { HOME: home } });
+    const prod = { name: 'prod', clusterId: 'id1', managers: ['ssh://m1'] };
+    await saveContext(prod);
+    await useContext('prod');
+    assert.match(chosen(), /local\.sock/);
+    assert.equal((await use('prod')).stderr, '');
+    assert.equal(chosen(), 'ssh://m1');
+    await saveContext({ ...prod, managers: ['ssh://m2'] });
+    assert.equal(chosen(), 'ssh://m2');
+    await saveHost('ssh://other');
+    assert.match(chosen(), /local\.sock/);
+    await use('prod');
+    await use('default');
+    assert.match(chosen(), /local\.sock/);
   });
 
   describe('on a machine without a daemon', () => {
