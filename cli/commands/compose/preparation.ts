@@ -43,6 +43,8 @@ export interface PreparationFlags extends BuildFlags, ImportFlags {
 
 export interface PreparedStack {
   readonly compiled: CompiledStack;
+  /** The specs of the selected services as the files define them, even if the deploy leaves those services as they are. */
+  readonly ofFiles: readonly ServiceSpec[];
   readonly before: StackState;
   /** `selected` lists the services being deployed, by their names in the compose file. Logs are shown for the subset `attached`. */
   readonly selected: readonly string[];
@@ -128,18 +130,17 @@ export async function prepareStack(
     deployed,
     {
       recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
+      keepsReplicas: oneOff !== undefined,
       removes: (name) => orphans.includes(name),
     },
   );
   const isApplied = (name: string) =>
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
-  const restarted = new Set([...forced, ...inCluster(startingServices(before, selected, oneOff))]);
-  const unapplied = services.map(({ Name }) => Name).filter((name) => !isApplied(name));
-  const keepVersions = unapplied.filter((name) => !restarted.has(name));
-  const asDeployed = unapplied.filter((name) => restarted.has(name));
+  const restarted = new Set([...forced, ...inCluster(oneOff ? [] : startingServices(before, selected))]);
   return {
-    compiled: { ...compiled, services, source, keepVersions, asDeployed },
+    compiled: { ...compiled, services, source, ...unappliedOf(services, isApplied, restarted) },
+    ofFiles: specs,
     before,
     selected,
     project: chosen,
@@ -153,12 +154,24 @@ export async function prepareStack(
   };
 }
 
-/** As under Compose, a container that starts gets the edited files, also with --no-recreate. */
-function startingServices(stack: StackState, selected: readonly string[], oneOff?: string): string[] {
+function unappliedOf(
+  services: readonly ServiceSpec[],
+  isApplied: (name: string) => boolean,
+  restarted: ReadonlySet<string>,
+): Pick<CompiledStack, 'keepVersions' | 'asDeployed'> {
+  const names = services.map(({ Name }) => Name).filter((name) => !isApplied(name));
+  return {
+    keepVersions: names.filter((name) => !restarted.has(name)),
+    asDeployed: names.filter((name) => restarted.has(name)),
+  };
+}
+
+/** As under Compose, a container that `up` starts gets the edited files, also with --no-recreate. */
+function startingServices(stack: StackState, selected: readonly string[]): string[] {
   return stack.services
     .filter((one) => one.service.IsStopped || needsNewRun(one))
     .map(({ name }) => name)
-    .filter((name) => selected.includes(name) && name !== oneOff);
+    .filter((name) => selected.includes(name));
 }
 
 interface CompileOptions {

@@ -1,10 +1,12 @@
-/** shoal compose run: deploys a service's dependencies, and runs a one-off container from the service's current definition. */
+/** shoal compose run: starts a service's dependencies, and runs a one-off container from the service's current definition. */
 
 import type { Command } from 'commander';
-import type { Safeguards } from '../../../proto/api/stacks.ts';
+import type { CompiledStack, Safeguards } from '../../../proto/api/stacks.ts';
 import { imageOf } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
+import { routeSecretNames, serviceOption } from '../../../proto/options/service-options.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { isAnonymousVolumeOf } from '../../compose/project/project.ts';
@@ -12,12 +14,12 @@ import { safeguardsOf } from '../../compose/safeguards.ts';
 import { withContainer } from '../../flags/service-flags.ts';
 import { printNote } from '../../output/output.ts';
 import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
-import { deployStack } from '../stack/deploy.ts';
+import { deployStack, fetchPlan } from '../stack/deploy.ts';
 import { backupFirstOptions } from '../stack/outcome.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
-import { type PreparationFlags, prepareStack } from './preparation.ts';
+import { type PreparationFlags, type PreparedStack, prepareStack } from './preparation.ts';
 import { deployOptions, waitForRemoved } from './up.ts';
 import { waitUntil } from './waiting.ts';
 
@@ -26,14 +28,15 @@ type Flags = RunFlags & Omit<PreparationFlags, 'recreate'> & Pick<Safeguards, 'b
 export function addRun(compose: Command, context: Context): void {
   const command = backupFirstOptions(deployOptions(runCommand(compose)));
   command.action(async (name: string, words: string[], given: Flags) => {
-    const flags = { ...given, recreate: true };
+    // The files may be older than the deployed services, so a dependency that exists stays as it is.
+    const flags = { ...given, recreate: false };
     const prepared = await prepareStack(context, compose.opts<ProjectFlags>(), [name], flags, name);
-    const { compiled, before, prune } = prepared;
+    const { before, prune } = prepared;
     const selected = prepared.selected.filter((one) => one !== name);
     const { [name]: _, ...services } = prepared.project.services;
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
     // Standard output belongs to the container, so that it can be redirected to a file.
-    const { deployment } = await deployStack(context, before.name, compiled, {
+    const { deployment } = await deployStack(context, before.name, withoutRouteSecrets(prepared), {
       ...flags,
       prune,
       resolveImage: 'never',
@@ -44,6 +47,7 @@ export function addRun(compose: Command, context: Context): void {
       backupFirst: flags.backupFirst ?? safeguardsOf(prepared.project).backupFirst,
       oneOff: withNewAnonymousVolumes(prepared.oneOffSpec!, before.name, name),
     });
+    await noteDifferences(context, prepared);
     await startExited(context, before, selected, printNote);
     const oneOffSpec = await prepared.resolveOneOff();
     const dependencies = serviceOption(oneOffSpec.Labels, 'dependsOn');
@@ -57,6 +61,37 @@ export function addRun(compose: Command, context: Context): void {
     const Spec = withNewAnonymousVolumes(oneOffSpec, before.name, name);
     await runOneOff(context, { Spec }, words, flags, access.headersOf(imageOf(Spec)));
   });
+}
+
+/** A route always uses the newest version of its passwords or certificate, so a new version would change a deployed service. */
+function withoutRouteSecrets({ compiled, before }: PreparedStack): CompiledStack {
+  const used = new Set(before.services.flatMap(({ service }) => routeSecretNames(service.Spec.Labels)));
+  return { ...compiled, secrets: compiled.secrets.filter(({ Name }) => !used.has(Name)) };
+}
+
+/** Names the dependencies that `up` would change. */
+async function noteDifferences(context: Context, prepared: PreparedStack): Promise<void> {
+  const { before, ofFiles, project, known } = prepared;
+  const stateOf = (name: string) => before.services.find(({ service }) => service.Spec.Name === name);
+  const services = ofFiles.filter(({ Name }) => stateOf(Name));
+  if (services.length === 0) return;
+  const complete = imageVolumeStep(context, before, project.services, known, {
+    dryRun: true,
+    recreate: true,
+  });
+  const compiled = { ...prepared.compiled, services, keepVersions: [] };
+  const request = { resolveImage: 'never', complete } as const;
+  // The container can run even if `up` would be refused.
+  const plan = await fetchPlan(context, before.name, compiled, request, { isQuiet: true }).catch((error) => {
+    if (!isShoalError(error)) throw error;
+  });
+  const names = services
+    .filter(({ Name }) => plan?.Updated.some((one) => one.Kind === 'service' && one.Name === Name))
+    .map(({ Name }) => stateOf(Name)!.name);
+  if (names.length > 0)
+    printNote(
+      `The files differ from the deployed ${names.join(', ')}, which run does not change. To see how, run: ${shoal} compose up --dry-run ${names.join(' ')}`,
+    );
 }
 
 /** As under Compose, the container doesn't share the anonymous volumes of the service's replicas. */

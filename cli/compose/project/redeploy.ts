@@ -20,6 +20,8 @@ export interface DeployedService {
 export interface RedeployRules {
   /** `always` replaces the service's tasks. `never` keeps the service's spec unchanged. */
   recreate(name: string): 'always' | 'changed' | 'never';
+  /** Whether `never` keeps the number of replicas too, unless that is 0. */
+  readonly keepsReplicas?: boolean;
   /** Whether the service is removed when the new specs lack it. */
   removes(name: string): boolean;
 }
@@ -34,7 +36,9 @@ export function specsToDeploy(
     const before = deployed.get(spec.Name);
     if (!before) return spec;
     const recreate = rules.recreate(spec.Name);
-    const next = recreate === 'never' ? { ...before.spec, Mode: spec.Mode } : spec;
+    const keepsReplicas = rules.keepsReplicas && before.spec.Mode.Replicated?.Replicas !== 0;
+    const kept = keepsReplicas ? withoutCount(before.spec) : { ...before.spec, Mode: spec.Mode };
+    const next = recreate === 'never' ? kept : spec;
     // Compose restarts exited containers. A scheduled job waits for its next run instead.
     const isDue = before.hasExited && !(optionLabel('cron') in next.Labels);
     if (recreate !== 'always' && !isDue)
@@ -45,9 +49,13 @@ export function specsToDeploy(
   const others = [...deployed.values()]
     .map(({ spec }) => spec)
     .filter(({ Name }) => !specs.some((spec) => spec.Name === Name) && !rules.removes(Name))
-    // Omit the replica count, so that the service keeps its current count, even if autoscaling set it.
-    .map((spec) => (spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec));
+    .map(withoutCount);
   return [...selected, ...others];
+}
+
+/** Omits the replica count, so that the service keeps its current count, even if autoscaling set it. */
+function withoutCount(spec: ServiceSpec): ServiceSpec {
+  return spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec;
 }
 
 /** Any change of a job's spec ends its run. So the labels that `up` adds for mounted files wait for a deploy while the job doesn't run. */

@@ -176,6 +176,8 @@ describe('shoal compose', function () {
 
     project.write('compose.yaml', file('two'));
     await failure('run web');
+    assert.deepEqual([await entries(), await source()], [1, first]);
+    await out('up -d db');
     assert.deepEqual([await entries(), await source()], [2, first.replace('VERSION: one', 'VERSION: two')]);
     await out('up -d --no-deps web');
     await out('up -d');

@@ -115,6 +115,40 @@ describe('shoal compose: some services of a project', function () {
     );
   });
 
+  it('run starts what is missing or stopped, and changes no deployed service', async () => {
+    const fileWith = (db: object, more = {}) => ({
+      services: {
+        db: { volumes: ['./db.conf:/db.conf:ro'], ...db },
+        ...more,
+        tool: { image: 'job:exit-0', depends_on: ['db', 'site', ...Object.keys(more)] },
+        site: { image: 'web', scale: 0, labels: { 'shoal.route': 'site.example=80 passwords=staff' } },
+      },
+      secrets: { staff: { file: 'staff.txt' } },
+    });
+    const login = (name: string) => `${name}:$2y$05$${'a'.repeat(53)}\n`;
+    const files = { 'db.conf': 'new', 'staff.txt': login('ann') };
+    project = new ProjectFolder('behind', {
+      'compose.yaml': fileWith({ image: 'db:17', scale: 2 }),
+      ...files,
+    });
+    await out('up -d');
+    assert.doesNotMatch((await compose('run -T tool')).stderr, /differ/);
+    const deployed = async () => [
+      await daemon.out('service', 'inspect', '--format', '{{json .Spec}}', 'behind_db'),
+      await daemon.out('secret', 'inspect', '--format', '{{.ID}}', 'behind_staff'),
+    ];
+    const before = await deployed();
+    project.write('compose.yaml', fileWith({ image: 'db:16' }, { cache: { image: 'web' } }));
+    project.write('db.conf', 'old');
+    project.write('staff.txt', login('former'));
+    const { stderr } = await compose('run -T tool');
+    assert.match(stderr, /Creating service behind_cache/);
+    assert.match(stderr, /files differ from the deployed db, .* compose up --dry-run db$/m);
+    await out('stop db');
+    assert.match((await compose('run -T tool')).stderr, /Starting service behind_db/);
+    assert.deepEqual(await deployed(), before);
+  });
+
   it('start succeeds if the files ask for no replica', async () => {
     const services = { app: { image: 'web', scale: 0 }, other: { image: 'web', deploy: { replicas: 0 } } };
     project = new ProjectFolder('none', { 'compose.yaml': { services } });

@@ -76,6 +76,13 @@ export const allowed: readonly Allowed[] = [
     explains: (difference, outcome) => commandOf(outcome) === 'crash' && isOldFile(difference),
   },
   {
+    // The deployed dependencies may have other programs, data and replicas than those of the files.
+    reason: 'never changes a deployed dependency',
+    note: /which run does not change/,
+    needsDown: true,
+    explains: (_, outcome) => commandOf(outcome) === 'run',
+  },
+  {
     reason: 'also start stopped dependencies',
     note: /Starting service/,
     explains: (difference, outcome) =>
