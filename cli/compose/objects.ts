@@ -10,6 +10,7 @@ export function buildNetworkSpecs(scope: Scope): NetworkSpec[] {
   const services = Object.values(scope.file.services ?? {});
   const used = new Set(
     services.flatMap((service) => {
+      if (service.network_mode === 'none') return [];
       const names = Object.keys(service.networks ?? {});
       return names.length > 0 ? names : ['default'];
     }),

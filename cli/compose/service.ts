@@ -122,14 +122,15 @@ function isRepeated(service: ComposeService | undefined): boolean {
   return policy ? (policy.condition ?? 'any') === 'any' : !service.restart?.startsWith('on-failure');
 }
 
-/** Whether ignoring the key changes nothing. Services always reach each other on every port and by their own names. */
+/** Whether the key has its effect after all. Services always reach each other on every port and by their own names. */
 function worksAnyway(key: IgnoredKey, name: string, service: ComposeService): boolean {
+  if (key === 'network_mode') return service.network_mode === 'none';
   return key === 'expose' || (key === 'container_name' && service.container_name === name);
 }
 
 function networkModeMessage(mode: unknown): string {
   const consequence = "ignored: the service is on the stack's networks and reaches other hosts through them";
-  return ['host', 'none', 'bridge'].includes(String(mode))
+  return ['host', 'bridge'].includes(String(mode))
     ? `${consequence}; use \`${shoal} compose up\`, or join an external network with name: ${mode}`
     : `${consequence}, so its traffic bypasses a VPN in the other container; tasks can't share a network stack, not even with \`${shoal} compose up\`, so run both programs in one container`;
 }
@@ -281,6 +282,14 @@ function healthOf(scope: Scope, path: Path, health: ComposeService['healthcheck'
 
 function networksOf(scope: Scope, key: string, service: ComposeService): NetworkAttachmentConfig[] {
   const joined = Object.entries(service.networks ?? {});
+  if (service.network_mode === 'none') {
+    if (joined.length > 0 || service.ports?.length)
+      scope.error(
+        ['services', key, 'network_mode'],
+        "with none, a service can't have networks or ports: remove those, or this key",
+      );
+    return [{ Target: 'none' }];
+  }
   const entries = joined.length > 0 ? joined : ([['default', {}]] as [string, (typeof joined)[number][1]][]);
   const attachments = entries.map(([name, config]) => {
     const path = ['services', key, 'networks', name];

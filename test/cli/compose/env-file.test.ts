@@ -85,7 +85,7 @@ describe('shoal stack with a Compose project', () => {
     const completed = { condition: 'service_completed_successfully' };
     const { stderr } = await config({
       db: { image: 'db', container_name: 'shop-db', restart: 'always', expose: [5432] },
-      sealed: { image: 'db', container_name: 'sealed', network_mode: 'none' },
+      sealed: { image: 'db', container_name: 'sealed', network_mode: 'host' },
       migrate: { image: 'db', restart: 'no' },
       seed: { image: 'db', restart: 'on-failure' },
       app: { image: 'app', depends_on: { migrate: completed, seed: completed } },

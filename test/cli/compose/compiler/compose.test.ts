@@ -125,6 +125,16 @@ describe('compose: files', () => {
     );
   });
 
+  it('are not needed for network_mode: none, which is obeyed', () => {
+    const { services, networks, warnings } = compile(web('network_mode: none'));
+    assert.deepEqual(
+      [services[0]!.TaskTemplate.Networks, networks, warnings],
+      [[{ Target: 'none' }], [], []],
+    );
+    for (const line of ['ports: ["80:80"]', 'networks: [default]'])
+      assert.throws(() => compile(web('network_mode: none', line)), /can't have networks or ports/);
+  });
+
   it('say that an ignored network_mode takes a service out of its VPN', () => {
     assert.match(compile(web('network_mode: service:vpn')).warnings.join(), /its traffic bypasses a VPN/);
   });
