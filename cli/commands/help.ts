@@ -48,7 +48,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
   'swarm init': swarmFlags,
   'swarm update': swarmFlags,
   'stack deploy': {
-    'Common options': 'compose-file env-file detach prune quiet plan-version help',
+    'Common options': 'compose-file env-file detach prune quiet message show-values plan-version yes help',
     Images: 'resolve-image with-registry-auth',
     Safeguards: safeguardFlags,
   },
@@ -58,9 +58,10 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     Safeguards: 'backup-first no-backup-first',
   },
   'compose up': {
-    'Common options': 'detach wait wait-timeout dry-run show-values format plan-version import-mounts help',
+    'Common options':
+      'detach wait wait-timeout dry-run show-values format plan-version import-mounts message yes help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
-    Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
+    Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes',
     Safeguards: safeguardFlags,
     Logs: 'timestamps no-color no-log-prefix',
   },

@@ -8,11 +8,13 @@ export const extensions: Record<string, Record<string, string>> = {
     'GET /stacks': 'Lists the stacks.',
     'GET /stacks/:name': 'Returns a stack with its objects.',
     'PUT /stacks/:name':
-      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. List other services whose specs come from the cluster instead of the files in `?asDeployed=`, so that later deploys still keep their settings from flags. The body may have `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment. With `Original`, which has the stored `Source` and its compiled `Services`, the running services get only the differences from those.',
+      'Deploys a compiled stack, completely or not at all. With `?partial=true`, only a changed service adds to the history. The services in `?keep=A,B` keep their versions of secrets and configs. List other services whose specs come from the cluster instead of the files in `?asDeployed=`, so that later deploys still keep their settings from flags. The response has the `Changes` of each updated service. The body may have `Origin`, `Inputs`, `RollbackOnFailure`, and in `BackedUp` the volumes whose last snapshots belong to this deployment. With `Original`, which has the stored `Source` and its compiled `Services`, the running services get only the differences from those.',
     'POST /stacks/:name/plan': 'Plans that deploy.',
     'POST /stacks/:name/backup/prepare':
       'Records the data that this deploy would write to. Lists the `Volumes` to back up first, and the `Unsaved` data.',
-    'GET /stacks/:name/history': 'Lists the deployments, each with its `Outcome` and `Backups`.',
+    'GET /stacks/:name/history': 'Lists the deployments, each with its `Origin`, `Outcome` and `Backups`.',
+    'GET /stacks/:name/inputs':
+      "Returns the `Repository` of the stack's last deploy and the names of its `Variables`, which a deploy sends as `Inputs`.",
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",
     'POST /stacks/:name/images': 'Stores a list of `Image` and `Platforms` for those tags.',
     'POST /stacks/:name/rollback':

@@ -4,11 +4,13 @@ import type { StackSummary } from '../../proto/api/stacks.ts';
 import type { RevisionId, StackId } from '../../proto/objects/ids.ts';
 import type { Service, Stack } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import type {
-  DeployBackup,
-  DeploymentFailure,
-  DeploymentOutcome,
-  StackDeployment,
+import {
+  type DeployBackup,
+  type DeploymentFailure,
+  type DeploymentOutcome,
+  type DeployOrigin,
+  originText,
+  type StackDeployment,
 } from '../../proto/objects/stack.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../model/change.ts';
@@ -41,6 +43,7 @@ export interface NewDeployment {
   /** The revisions of the services that the deployment is about, also if it doesn't change them. */
   readonly revisions: readonly RevisionId[];
   readonly user?: string | undefined;
+  readonly origin?: DeployOrigin | undefined;
   readonly rollsBack?: boolean | undefined;
   readonly returnsTo?: number | undefined;
   readonly backups?: readonly Omit<DeployBackup, 'Deployment'>[] | undefined;
@@ -61,10 +64,13 @@ export function withDeployment(view: View, stored: Stack, source: string, deploy
   const services = servicesOfStack(view, stack.Spec.Name);
   const Before = revisionsOf(services);
   const isAsRecorded = sameValue(Before.toSorted(), current.toSorted());
+  const target = returnsTo && deploymentsOf(stack).find((one) => one.Number === returnsTo);
+  const Origin = target ? target.Origin : deployment.origin;
   const next = pushed(stack, source, {
     DeployedAt: timestamp(now),
     By: by,
     What: what,
+    ...(originText(Origin) !== '' && { Origin: Origin! }),
     Revisions: revisionsOf(afterChanges(stack, services, changes)),
     ...(!isAsRecorded && { Before }),
     Outcome: { State: 'pending' },
@@ -178,6 +184,11 @@ function withPresentState(view: View, stack: Stack, now: number): Stack {
 /** Returns the newest good deployment before the current one. */
 export function lastGoodDeployment(stack: Stack): StackDeployment | undefined {
   return stack.History.find(isGood);
+}
+
+/** Returns the origin of the services that run now. */
+export function originOf(stack: Stack): DeployOrigin | undefined {
+  return (deploymentsOf(stack).find(({ Origin }) => !Origin?.IsOfRun) ?? stack.Deployment)?.Origin;
 }
 
 /** Returns all stored deployments, newest first. */

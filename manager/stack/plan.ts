@@ -6,7 +6,7 @@
  * found before anything changes, and are reported with their lines.
  */
 
-import type { CompiledStack, StackObjectKind } from '../../proto/api/stacks.ts';
+import type { CompiledStack, DeployRecord, StackObjectKind } from '../../proto/api/stacks.ts';
 import type { ConfigId, NetworkId, NewId, RevisionId, SecretId } from '../../proto/objects/ids.ts';
 import {
   type Config,
@@ -71,6 +71,7 @@ export interface PlanOptions {
   readonly isPartial?: boolean;
   /** Whether the specs come from edit.ts. Services then keep their versions of the secrets and configs that the request lacks. */
   readonly isEdit?: boolean;
+  readonly record?: DeployRecord;
   /** See NewDeployment. */
   readonly rollsBack?: boolean;
   readonly user?: string | undefined;
@@ -108,6 +109,7 @@ export function planStack(
   if (options.prune) plan.prune();
   plan.rotateOthers(compiled.services);
   plan.stack(source);
+  plan.recordInputs();
   for (const { Name } of compiled.services) plan.markDeployed(Name);
   return plan.finish();
 }
@@ -322,6 +324,7 @@ class Plan {
     if (isUnchanged && existing.Deployment?.Outcome?.State !== 'failed') return;
     const deployment = {
       by: this.#options.by ?? '',
+      origin: this.#options.record?.Origin,
       what: isUnchanged ? 'tried again without a change' : this.#describeChanges(),
       now: this.#options.now,
       changes: this.#changes,
@@ -341,6 +344,18 @@ class Plan {
       const object = withDeployment(this.#view, existing, source, deployment);
       this.#changes.push({ op: 'update', kind: 'stack', object });
     }
+  }
+
+  /** The inputs are stored even without a new deployment, because the next deploy would otherwise stop for the same reason. */
+  recordInputs(): void {
+    const existing = this.#view.find('stack', 'name', this.#stackName)[0];
+    const Inputs = { ...existing?.Inputs, ...this.#options.record?.Inputs };
+    if (sameValue(Inputs, existing?.Inputs ?? {})) return;
+    const last = this.#changes.at(-1);
+    if (last?.kind === 'stack' && 'object' in last)
+      this.#changes[this.#changes.length - 1] = { ...last, object: { ...last.object, Inputs } };
+    else if (existing)
+      this.#changes.push({ op: 'merge', kind: 'stack', id: existing.ID, fields: { Inputs } });
   }
 
   /** An unchanged service gets the mark and its new `FileSettings` too. That alone is no new deployment, so this comes after `stack`. */

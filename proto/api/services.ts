@@ -2,7 +2,7 @@
 
 import type { ContainerSpec, CronRun } from '../objects/objects.ts';
 import type { DescribedUpdate, FieldChange } from '../objects/service.ts';
-import type { DeployBackup, DeploymentOutcome } from '../objects/stack.ts';
+import type { DeployBackup, DeploymentOutcome, DeployOrigin } from '../objects/stack.ts';
 import type { Problem } from './problems.ts';
 import type { ListedRoute } from './routes.ts';
 
@@ -22,6 +22,7 @@ export interface HistoryEntry {
   /** Whether all services of a pending deployment run. */
   readonly IsReady?: true | undefined;
   readonly ReturnsTo?: number | undefined;
+  readonly Origin?: DeployOrigin | undefined;
   readonly Backups?: readonly DeployBackup[] | undefined;
 }
 

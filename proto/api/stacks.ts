@@ -9,6 +9,8 @@ import {
   type ServiceSpec,
   stackLabel,
 } from '../objects/objects.ts';
+import type { FieldChange } from '../objects/service.ts';
+import type { DeployOrigin, StackInputs } from '../objects/stack.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { projectServiceLabel } from '../syntax/host-directory.ts';
 
@@ -104,6 +106,14 @@ export interface DeployAnswer {
   Warnings?: readonly string[] | null;
   /** The number of the deployment that a deploy has made. */
   Deployment?: number | undefined;
+  /** What a deploy has changed in each updated service, by the service's name. */
+  Changes?: Record<string, FieldChange[]>;
+}
+
+/** The parts of a deploy's body that describe where it comes from. The stored inputs keep each field that `Inputs` lacks. */
+export interface DeployRecord {
+  readonly Origin?: DeployOrigin | undefined;
+  readonly Inputs?: StackInputs | undefined;
 }
 
 /** The response to `POST /stacks/NAME/backup/prepare`. */

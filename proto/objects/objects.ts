@@ -9,7 +9,7 @@ import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Problem } from './problem.ts';
 import type { Driver, Labels, Platform } from './service-spec.ts';
-import type { DeployBackup, StackDeployment } from './stack.ts';
+import type { DeployBackup, StackDeployment, StackInputs } from './stack.ts';
 import type { BackupState, RequestedCheck, TargetFault } from './volume.ts';
 
 export type * from './image.ts';
@@ -118,6 +118,7 @@ export interface Stack extends Meta<StackId> {
   /** The current deployment. Absent before the first deploy, and after a removal. */
   Deployment?: Omit<StackDeployment, 'Source'>;
   Backups?: DeployBackup[];
+  Inputs?: StackInputs;
   /** The image for each tag of a Compose project, oldest tag first, and the last image of each service by its name. */
   Images?: { Tags: ProjectImage[]; Deployed: Record<string, string> };
 }

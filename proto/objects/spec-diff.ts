@@ -44,6 +44,12 @@ export function lineWithoutVariables(change: FieldChange): string {
   ].join(' ');
 }
 
+/** Like lineWithoutVariables, but also hides other values that may contain a password, such as commands. */
+export function lineWithoutSecrets(change: FieldChange): string {
+  const { Field, MayBeSecret } = change;
+  return lineWithoutVariables(MayBeSecret && Field !== 'ContainerSpec.Env' ? { Field } : change);
+}
+
 export function updateLine({ Summary, Changes }: DescribedUpdate, lineOf = changeLine): string {
   return [Summary, Changes.map(lineOf).join('; ')].filter(Boolean).join(': ');
 }

@@ -9,6 +9,8 @@ export interface StackDeployment {
   Number?: number;
   By?: string;
   What?: string;
+  /** A rollback has the origin of the deployment to which it returns. */
+  Origin?: DeployOrigin;
   /** The revisions of the stack's services after the deployment. */
   Revisions?: RevisionId[];
   /** Their revisions just before the deployment, if those differ from the previous deployment's, as after `service update`. */
@@ -32,6 +34,34 @@ export function revisionsOfDeployments(
     ...(deployment?.Revisions ?? []),
     ...(deployment?.Before ?? []),
   ]);
+}
+
+/** The checkout from which a deployment was made, as its client has described it. */
+export interface DeployOrigin {
+  readonly Commit?: string | undefined;
+  readonly Branch?: string | undefined;
+  readonly Subject?: string | undefined;
+  /** Whether tracked files had changes that were not committed. */
+  readonly IsDirty?: boolean | undefined;
+  readonly Message?: string | undefined;
+  /** Set if `compose run` has made the deployment. The services that existed then are not from this checkout. */
+  readonly IsOfRun?: boolean | undefined;
+}
+
+/** What the client of a stack's last deploy had besides the files. The next client compares its own with this. */
+export interface StackInputs {
+  readonly Repository?: Repository | undefined;
+  /** The names of the variables that the files use, and that were set. */
+  readonly Variables?: readonly string[] | undefined;
+  /** The names of the variables that only a `.env` file had, which was not read. */
+  readonly UnreadVariables?: readonly string[] | undefined;
+}
+
+export interface Repository {
+  /** Each has the form `HOST/PATH`. */
+  readonly Remotes: readonly string[];
+  /** The project's directory within the repository. */
+  readonly Path: string;
 }
 
 export type DeploymentOutcome =
@@ -69,4 +99,10 @@ export function outcomeText(outcome: DeploymentOutcome | undefined): string {
     return `good, after a failure: ${outcome.Failure.Service}: ${outcome.Failure.Reason}`;
   if (outcome?.State !== 'failed') return outcome?.State ?? '';
   return `${outcome.IsRolledBack ? 'failed and rolled back' : 'failed'}: ${outcome.Service}: ${outcome.Reason}`;
+}
+
+/** Returns a text such as `3f2a1bc (main, dirty) Fix the cart`. It is empty if the origin is unknown. */
+export function originText({ Commit, Branch, IsDirty, Subject, Message }: DeployOrigin = {}): string {
+  const details = [Branch, IsDirty && 'dirty'].filter(Boolean).join(', ');
+  return [Commit?.slice(0, 7), details && `(${details})`, Message || Subject].filter(Boolean).join(' ');
 }

@@ -109,6 +109,12 @@ export const fieldLimits: readonly FieldLimit[] = [
     what: '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`',
   },
   { most: 4_096, unit: 'characters', fields: labels('shoal.*'), what: 'any other label `shoal.*`' },
+  {
+    most: 1_000,
+    unit: 'characters',
+    fields: ['Origin.*', 'Inputs.*', 'Repository.*'],
+    what: "a deploy's `--message`, and each name that a deploy records, such as that of a variable or a remote",
+  },
   // This is the longest path in Linux.
   {
     most: 4_096,

@@ -1,7 +1,7 @@
 /** The only module that runs Docker Compose, which reads a project's files and builds its images. Only a build needs an engine. */
 
 import { type SpawnSyncOptions, spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -121,6 +121,26 @@ export class ComposePlugin {
   /** Returns the project, without substituting variables if some are missing. */
   asFarAsReadable(): Project {
     return this.withAllProfiles() ?? this.#config(this.#projectFlags(), ['--no-interpolate']).project;
+  }
+
+  get hasGivenName(): boolean {
+    return Boolean(this.#flags.projectName || process.env.COMPOSE_PROJECT_NAME);
+  }
+
+  /** Returns the project's text with its variables, including the files that it includes. */
+  textsAsWritten(): string[] {
+    try {
+      return [
+        JSON.stringify(this.#config(this.#projectFlags(), ['--no-interpolate', '--no-consistency']).project),
+      ];
+    } catch (error) {
+      if (!isShoalError(error, 'invalid-argument')) throw error;
+    }
+    // Compose fails if the path of an included file has a variable. Then only the project's own files can be read.
+    const usual = defaultFiles.flatMap((name) => [name, name.replace('.', '.override.')]);
+    const paths =
+      this.#flags.file ?? this.#filesOfEnvironment() ?? usual.map((name) => join(this.directory(), name));
+    return [this.#input, ...paths.filter(existsSync).map((path) => readFileSync(path, 'utf8'))];
   }
 
   /** Builds the images of `services` for `platform`, with Compose's output on standard error. Returns false when the build fails. */

@@ -27,6 +27,7 @@ import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { stackPath } from '../stack/deploy.ts';
 import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
+import { requireOwnProject } from './project-inputs.ts';
 import { fetchStack, type ServiceState, type StackState, servicesNamed, stopOrder } from './stack-state.ts';
 
 interface DownFlags {
@@ -74,6 +75,7 @@ async function down(
   const name = flags.volumes ? undefined : givenName(context, projectFlags);
   const plugin = name === undefined ? new ComposePlugin(context, projectFlags) : undefined;
   const project = plugin?.project(names);
+  if (plugin) await requireOwnProject(context, plugin, project!.name);
   const stack = await fetchStack(context, name ?? project!.name, project);
   const known = flags.removeOrphans ? plugin?.withAllProfiles()?.services : undefined;
   if (flags.removeOrphans && plugin && !known) throw unknownOrphans();

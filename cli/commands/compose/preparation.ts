@@ -3,7 +3,7 @@
  * remembers from now on. No service is changed here.
  */
 
-import type { CompiledStack } from '../../../proto/api/stacks.ts';
+import type { CompiledStack, DeployRecord } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
@@ -23,15 +23,17 @@ import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
 import { stackPath } from '../stack/deploy.ts';
+import type { InputFlags } from '../stack/last-inputs.ts';
 import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, type BuildRequest, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { type ImportConsent, type ImportFlags, importConsent, runImports } from './mounts/imports.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
+import { checkProjectInputs } from './project-inputs.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
-export interface PreparationFlags extends BuildFlags, ImportFlags {
+export interface PreparationFlags extends BuildFlags, ImportFlags, InputFlags {
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
   readonly recreate: boolean;
@@ -45,6 +47,7 @@ export interface PreparedStack {
   readonly compiled: CompiledStack;
   /** The specs of the selected services as the files define them, even if the deploy leaves those services as they are. */
   readonly ofFiles: readonly ServiceSpec[];
+  readonly record: DeployRecord;
   readonly before: StackState;
   /** `selected` lists the services being deployed, by their names in the compose file. Logs are shown for the subset `attached`. */
   readonly selected: readonly string[];
@@ -75,14 +78,12 @@ export async function prepareStack(
   const chosen = withFlags(plugin.project(named), named, flags);
   const whole = plugin.withAllProfiles();
   const stackName = chosen.name;
+  const extent = oneOff ? 'run' : named.length > 0 || !flags.recreate ? 'part' : 'whole';
+  const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
   let before = await fetchStack(context, stackName);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
-  const allowsImports = importConsent(context, flags);
-  const translated = await compileServices(context, plugin, before, chosen, largest, {
-    named,
-    oneOff,
-    allowsImports,
-  });
+  const options = { named, oneOff, allowsImports: importConsent(context, flags) };
+  const translated = await compileServices(context, plugin, before, chosen, largest, options);
   const { project, notes, known, imports, compiled, allServices } = translated;
   let { deployed } = translated;
   await checkExternalVolumes(context, project, compiled.services);
@@ -141,6 +142,7 @@ export async function prepareStack(
   return {
     compiled: { ...compiled, services, source, ...unappliedOf(services, isApplied, restarted) },
     ofFiles: specs,
+    record,
     before,
     selected,
     project: chosen,

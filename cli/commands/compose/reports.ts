@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import type { Usage } from '../../../proto/api/overview.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { type DeployOrigin, originText } from '../../../proto/objects/stack.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
@@ -52,7 +53,8 @@ export function addReports(compose: Command, context: Context): void {
 
 async function listProjects(context: Context, flags: ListOptions & { all?: boolean }): Promise<void> {
   const services = await fetchServices(context, [`label=${projectServiceLabel}`, `label=${stackLabel}`]);
-  const rows: { name: string; status: string }[] = [];
+  const stacks = await context.client().get<{ Name: string; Origin?: DeployOrigin }[]>('/stacks');
+  const rows: { name: string; status: string; origin: string }[] = [];
   for (const name of new Set(services.map(({ Spec }) => Spec.Labels[stackLabel]!))) {
     const replicas = (await fetchStack(context, name)).services.flatMap(replicasOf);
     const states = groupBy(
@@ -60,15 +62,21 @@ async function listProjects(context: Context, flags: ListOptions & { all?: boole
       ({ state }) => state,
     );
     const counts = [...states].map(([state, all]) => `${state}(${all.length})`);
-    if (flags.all || counts.length > 0) rows.push({ name, status: counts.sort().join(', ') });
+    const origin = originText(stacks.find(({ Name }) => Name === name)?.Origin);
+    if (flags.all || counts.length > 0) rows.push({ name, status: counts.sort().join(', '), origin });
   }
   const columns: Column<(typeof rows)[number]>[] = [
     { heading: 'NAME', field: 'Name', value: ({ name }) => name },
     { heading: 'STATUS', field: 'Status', value: ({ status }) => status },
+    { heading: 'ORIGIN', field: 'Origin', value: ({ origin }) => origin },
   ];
   // Unlike Docker's other lists, Compose prints this one as a single JSON array.
   if (flags.format === 'json' && !flags.quiet)
-    printExact(JSON.stringify(rows.map(({ name, status }) => ({ Name: name, Status: status }))));
+    printExact(
+      JSON.stringify(
+        rows.map(({ name, status, origin }) => ({ Name: name, Status: status, Origin: origin })),
+      ),
+    );
   else printList(rows, columns, ({ name }) => name, flags);
 }
 

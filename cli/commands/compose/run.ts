@@ -41,6 +41,7 @@ export function addRun(compose: Command, context: Context): void {
       prune,
       resolveImage: 'never',
       complete,
+      record: prepared.record,
       isPartial: true,
       detach: true,
       keepsStdoutFree: true,

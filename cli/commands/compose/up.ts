@@ -15,6 +15,7 @@ import { waitFor } from '../progress/wait.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { chosenSafeguards, deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
+import { messageOption } from '../stack/last-inputs.ts';
 import { awaitOutcome, safeguardOptions, withUndoAdvice } from '../stack/outcome.ts';
 import { noteWhatIf } from '../what-if.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
@@ -33,7 +34,6 @@ interface UpFlags extends PreparationFlags, DisplayFlags, Safeguards {
   readonly waitTimeout?: string;
   readonly format?: string;
   readonly renewAnonVolumes?: boolean;
-  readonly yes?: boolean;
   readonly resolveImage: boolean;
 }
 
@@ -67,7 +67,11 @@ export function addUp(compose: Command, context: Context): void {
         .conflicts(['recreate', 'planVersion'])
         .implies({ forceRecreate: true }),
     )
-    .option('-y, --yes', 'do not ask before -V removes volumes')
+    .option(
+      '-y, --yes',
+      'deploy without variables that the last deploy had set, and do not ask before -V removes volumes',
+    )
+    .option(...messageOption)
     .option('--no-recreate', 'do not change the containers of services that exist')
     .option('--scale <service=replicas>', 'set the number of replicas of a service', collect)
     .addOption(
@@ -165,6 +169,7 @@ async function up(
   }
   const { routes, deployment } = await deployStack(context, before.name, compiled, {
     ...request,
+    record: prepared.record,
     isPartial: services.length > 0,
     detach: true,
   });

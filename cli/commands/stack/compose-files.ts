@@ -50,43 +50,49 @@ export function composeInput(flags: ComposeFlags) {
   const envFiles = (flags.envFile ?? []).map(readEnvFile);
   const { variables: environment, warnings } = withDotEnv(definedOnly(process.env), envFiles);
   printWarnings(warnings);
-  if (envFiles.length === 0)
-    warnOfDotEnv(
-      join(folder, '.env'),
-      files.map(({ content }) => content),
-      environment,
+  const texts = files.map(({ content }) => content);
+  const unread = envFiles.length === 0 ? unreadDotEnv(join(folder, '.env'), texts, environment) : undefined;
+  if (unread)
+    printNote(
+      `${unread.path} is not read, so its values of ${unread.names.join(', ')} are not used: add --env-file ${unread.path}, or use \`${shoal} compose up\``,
     );
-  return { files, folder, environment, readFile };
+  return { files, folder, environment, readFile, unread };
 }
+
+export type StackFiles = ReturnType<typeof composeInput>;
 
 /** Reads a file to which a compose file refers. */
 export function readFile(path: string): Buffer | undefined {
   return existsSync(resolve(path)) ? readFileSync(resolve(path)) : undefined;
 }
 
-function warnOfDotEnv(
+/** A `.env` file with the variables that the compose files use, and that the shell lacks. */
+export interface UnreadDotEnv {
+  readonly path: string;
+  readonly content: string;
+  readonly names: readonly string[];
+}
+
+function unreadDotEnv(
   path: string,
   composeTexts: readonly string[],
   shell: Readonly<Record<string, string>>,
-): void {
-  let dotEnv: string;
+): UnreadDotEnv | undefined {
+  let content: string;
   try {
-    dotEnv = readFileSync(path, 'utf8');
+    content = readFileSync(path, 'utf8');
   } catch {
     // The user didn't name this file, so an error in it must not stop the deploy.
-    return;
+    return undefined;
   }
-  const names = unreadVariables(dotEnv, composeTexts, shell);
-  if (names.length === 0) return;
-  printNote(
-    `${path} is not read, so its values of ${names.join(', ')} are not used: add --env-file ${path}, or use \`${shoal} compose up\``,
-  );
+  const names = unreadVariables(content, composeTexts, shell);
+  return names.length > 0 ? { path, content, names } : undefined;
 }
 
 /** Compiles the compose files and prints the warnings. Throws when the files can't be deployed. */
-export async function compileStack(name: string, flags: ComposeFlags): Promise<CompiledStack> {
+export async function compileStack(name: string, input: StackFiles): Promise<CompiledStack> {
   const { compileCompose } = await compiler();
-  const compiled = compileCompose(composeInput(flags), name);
+  const compiled = compileCompose(input, name);
   if (compiled.refusals.length > 0) throw new ShoalError('not-supported', compiled.refusals.join('\n'));
   printWarnings(compiled.warnings);
   return compiled;

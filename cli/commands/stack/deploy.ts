@@ -4,6 +4,7 @@ import type { Plan } from '../../../proto/api/services.ts';
 import {
   type CompiledStack,
   type DeployAnswer,
+  type DeployRecord,
   deployBody,
   type ObjectName,
   type Safeguards,
@@ -11,10 +12,11 @@ import {
 } from '../../../proto/api/stacks.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { changeLine, lineWithoutSecrets } from '../../../proto/objects/spec-diff.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
-import { print, printExact, printNote } from '../../output/output.ts';
+import { oneLine, print, printExact, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 import { failedWait } from '../progress/wait.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
@@ -42,6 +44,8 @@ export type DeployFlags = RequestFlags &
   WaitFlags &
   Safeguards & {
     readonly planVersion?: string;
+    readonly record?: DeployRecord;
+    readonly showValues?: boolean;
     /** Whether only some services of the files were selected. */
     readonly isPartial?: boolean;
     /** Print the changes on standard error, and nothing if there are none. */
@@ -76,14 +80,18 @@ export async function deployStack(
 ): Promise<{ routes: string[]; deployment: number | undefined }> {
   const { body: asked, routes } = await requestOf(context, name, { ...compiled, safeguards: flags }, flags);
   const body = flags.backupFirst ? await withBackups(context, name, compiled, asked, flags) : asked;
-  const done = await context.client().put<DeployAnswer>(stackPath(name), body, {
-    planVersion: flags.planVersion,
-    partial: flags.isPartial ? 'true' : undefined,
-    ...keepQuery(compiled),
-  });
+  const done = await context.client().put<DeployAnswer>(
+    stackPath(name),
+    { ...body, ...flags.record },
+    {
+      planVersion: flags.planVersion,
+      partial: flags.isPartial ? 'true' : undefined,
+      ...keepQuery(compiled),
+    },
+  );
   printWarnings(done.Warnings);
   if (flags.keepsStdoutFree) printChanges(done, printNote);
-  else report(done);
+  else report(done, flags.showValues);
   const deployment = done.Deployment;
   if (!flags.rollbackOnFailure || deployment === undefined)
     await waitForStack(context, name, deployment, flags).catch(withUndoAdvice(context, name));
@@ -198,16 +206,17 @@ export async function waitForStack(
   else if (end.State === 'failed') throw failedWait(end);
 }
 
-function printChanges(done: DeployAnswer, say: (line: string) => void): void {
-  const printAll = (verb: string, names: readonly ObjectName[]): void => {
-    for (const { Kind, Name } of names) say(`${verb} ${Kind} ${Name}`);
-  };
-  printAll('Creating', done.Created);
-  printAll('Updating', done.Updated);
-  printAll('Removing', done.Removed);
+function printChanges(done: DeployAnswer, say: (line: string) => void, showValues = false): void {
+  for (const { Kind, Name } of done.Created) say(`Creating ${Kind} ${Name}`);
+  for (const { Kind, Name } of done.Updated) {
+    say(`Updating ${Kind} ${Name}`);
+    const changes = (Kind === 'service' && done.Changes?.[Name]) || [];
+    for (const line of changes.map(showValues ? changeLine : lineWithoutSecrets)) say(`    ${oneLine(line)}`);
+  }
+  for (const { Kind, Name } of done.Removed) say(`Removing ${Kind} ${Name}`);
 }
 
-export function report(done: DeployAnswer): void {
-  printChanges(done, print);
+export function report(done: DeployAnswer, showValues = false): void {
+  printChanges(done, print, showValues);
   if (done.Created.length + done.Updated.length + done.Removed.length === 0) print('Nothing to change.');
 }

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
-import { outcomeText } from '../../../proto/objects/stack.ts';
+import { originText, outcomeText } from '../../../proto/objects/stack.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
@@ -19,7 +19,10 @@ interface RollbackFlags extends WaitFlags {
 
 export function addStackHistory(stack: Command, context: Context): void {
   addHistory(stack, context, 'stacks', {
-    columns: [{ heading: 'OUTCOME', field: 'Outcome', value: ({ Outcome }) => outcomeText(Outcome) }],
+    columns: [
+      { heading: 'ORIGIN', field: 'Origin', value: ({ Origin }) => originText(Origin) },
+      { heading: 'OUTCOME', field: 'Outcome', value: ({ Outcome }) => outcomeText(Outcome) },
+    ],
     afterTable: printRestoreCommands,
   });
 }

@@ -29,6 +29,8 @@ import {
   printPlan,
   stackPath,
 } from './deploy.ts';
+import { checkInputs } from './deploy-inputs.ts';
+import { type InputFlags, messageOption } from './last-inputs.ts';
 import { safeguardOptions } from './outcome.ts';
 import { addStackHistory, addStackRollback } from './rollback.ts';
 
@@ -115,15 +117,20 @@ function addDeploy(stack: Command, context: Context): void {
     .description('deploy a new stack or update an existing stack atomically')
     .argument('<stack>')
     .option('--prune', 'prune services that are no longer referenced')
+    .option('-y, --yes', 'deploy without variables that the last deploy or .env has set')
+    .option(...messageOption)
+    .option(...showValuesOption)
     .option(
       '--plan-version <version>',
       'deploy only if the plan still has this version, which `stack plan` prints',
     );
   waitOptions(safeguardOptions(composeOptions(registryOptions(command)))).action(
-    async (name: string, flags: ComposeFlags & DeployFlags) => {
-      const compiled = await compileStack(name, flags);
+    async (name: string, flags: ComposeFlags & DeployFlags & InputFlags) => {
+      const input = composeInput(flags);
+      const compiled = await compileStack(name, input);
       await deployStack(context, name, compiled, {
         ...flags,
+        record: await checkInputs(context, name, { compiled, input }, flags),
         ...chosenSafeguards(flags, compiled.safeguards),
       });
     },
@@ -139,7 +146,10 @@ function addPlan(stack: Command, context: Context): void {
   composeOptions(registryOptions(command))
     .option(...showValuesOption)
     .option('--format <format>', 'output format: json')
-    .action(async (name: string, flags: ComposeFlags & PlanFlags) =>
-      printPlan(context, name, await compileStack(name, flags), flags),
-    );
+    .action(async (name: string, flags: ComposeFlags & PlanFlags) => {
+      const input = composeInput(flags);
+      const compiled = await compileStack(name, input);
+      await checkInputs(context, name, { compiled, input }, { dryRun: true });
+      await printPlan(context, name, compiled, flags);
+    });
 }

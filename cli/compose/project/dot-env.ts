@@ -2,6 +2,7 @@
  * Reads the files of `stack deploy --env-file`, which have the format of Compose's `.env`: quotes, comments, `export` and
  * variables in values. `stack deploy` doesn't require the Compose plugin, so it can't use the plugin's parser. Pure.
  */
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { interpolate, type Variables } from '../interpolate.ts';
 
@@ -56,13 +57,45 @@ function templateOf(single?: string, double?: string, plain?: string): string | 
   return text?.replace(/\$\$|\$(?![{A-Za-z_])/g, '$$$$');
 }
 
+/** Returns every word of the compose files that may name a variable. Only a word that an environment has is known to be one. */
+export function usedVariables(composeTexts: readonly string[]): string[] {
+  const text = composeTexts.join('\n').replace(/^[ \t]*#.*|\$\$/gm, '');
+  const uses = [
+    /\$\{?(\w+)/g,
+    // A name without a value, as in `environment: [NAME]` or `NAME:`, takes its value from the environment too.
+    /(?:[-[,]|environment:)[ \t]*["']?(\w+)["']?[ \t]*(?=\r?$|[\],}#])/gm,
+    /\b(\w+)["']?:[ \t]*(?:null|~)?(?=[ \t]*(?:\r?$|[,}#]))/gm,
+  ];
+  return [...new Set(uses.flatMap((use) => [...text.matchAll(use)].map(([, name]) => name!)))];
+}
+
 /** Returns the variables in a `.env` file that the compose files use and that `shell` doesn't set. */
 export function unreadVariables(dotEnv: string, composeTexts: readonly string[], shell: Variables): string[] {
-  const text = composeTexts.join('\n').replace(/^\s*#.*|\$\$/gm, '');
-  // A name without a value, as in `environment: [NAME]`, takes its value from the environment too.
-  const uses =
-    /\$\{?(\w+)|(?:[-[,]|environment:)[ \t]*["']?(\w+)["']?[ \t]*(?=$|[\],}])|^[ \t]*(\w+):[ \t]*$/gm;
-  const used = new Set([...text.matchAll(uses)].flatMap((match) => match.slice(1)));
+  const used = new Set(usedVariables(composeTexts));
   const defined = [...dotEnv.matchAll(/^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*[=:]/gm)].map((match) => match[1]!);
   return [...new Set(defined)].filter((name) => used.has(name) && !Object.hasOwn(shell, name));
+}
+
+/** Whether the `running` specs are like the specs `without` some variables, wherever those variables make a difference. */
+export function doesWithout(
+  running: readonly ServiceSpec[],
+  withValues: readonly ServiceSpec[],
+  without: readonly ServiceSpec[],
+): boolean {
+  const valuesOf = (specs: readonly ServiceSpec[]) =>
+    new Set(specs.flatMap((spec) => leavesOf(spec, spec.Name)));
+  const [present, given, defaults] = [valuesOf(running), valuesOf(withValues), valuesOf(without)];
+  return (
+    [...given].every((value) => defaults.has(value) || !present.has(value)) &&
+    [...defaults].every((value) => given.has(value) || present.has(value))
+  );
+}
+
+/** Lists each value with its path. A running image has a digest, so only the label with the image's name is compared. */
+function leavesOf(value: unknown, path: string): string[] {
+  if (Array.isArray(value)) return value.flatMap((item) => leavesOf(item, path));
+  if (typeof value !== 'object' || value === null) return [`${path}=${value}`];
+  return Object.entries(value).flatMap(([key, field]) =>
+    key === 'Image' ? [] : leavesOf(field, `${path}.${key}`),
+  );
 }

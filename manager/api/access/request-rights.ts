@@ -127,6 +127,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /stacks': 'view',
   'GET /stacks/:name': 'view',
   'GET /stacks/:name/history': 'view',
+  'GET /stacks/:name/inputs': 'view',
   'GET /stacks/:name/images': 'view',
   'POST /stacks/:name/images': 'deploy',
   'PUT /stacks/:name': 'deploy',

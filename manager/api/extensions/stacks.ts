@@ -9,6 +9,7 @@ import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
 import { type CompiledStack, checkStackName } from '../../../proto/api/stacks.ts';
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
+import { checkLimits } from '../../../proto/options/limits.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import { deployedStack, isRemovedStack } from '../../model/images/project-images.ts';
@@ -16,12 +17,12 @@ import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
-import type { StackChanges } from '../../stack/deployments.ts';
+import { originOf, type StackChanges } from '../../stack/deployments.ts';
 import { applyEdit } from '../../stack/edit.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
-import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
+import { buildPlan, buildRemovalPlan, requireShownPlan, updatedFields } from '../http/plans.ts';
 import {
   adminLimitsOf,
   authorOf,
@@ -74,6 +75,11 @@ export function addStackHandlers(router: Router, host: ApiHost): void {
       throw new ShoalError('not-found', `stack ${name} not found`);
     response.json({ ...summary(store, name), ...contents(store, name) });
   });
+  router.get('/stacks/:name/inputs', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    // The volumes of a removed project are still there, so its inputs still count.
+    response.json(store.find('stack', 'name', pathParameter(request, 'name'))[0]?.Inputs ?? {});
+  });
   router.put('/stacks/:name', async (request, response) => {
     response.json(await deploy(host, request));
   });
@@ -105,7 +111,8 @@ async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
   const { answer, changes } = await commitPlanned(host, request, async (cluster) => {
     const planned = await plan(cluster);
     requireShownPlan(request, () => buildPlan(cluster, planned.changes, planned.answer));
-    return planned;
+    const Changes = updatedFields(cluster.store, planned.changes);
+    return { ...planned, answer: { ...planned.answer, Changes } };
   });
   return { ...answer, Deployment: deployedBy(changes)?.Deployment?.Number };
 }
@@ -161,6 +168,8 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
   const name = pathParameter(request, 'name');
   checkStackName(name);
   const body = readStack(uncheckedBody(request));
+  const record = { Origin: body.Origin, Inputs: body.Inputs };
+  checkLimits(record, 'body');
   const credentials = registryAuthOf(request);
   const { caller } = scopeOf(request);
   return async (cluster: ManagedCluster) => {
@@ -182,6 +191,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       body.Source,
       {
         ...readSafeguards(cluster.store, body),
+        record,
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
         isEdit: body.Original !== undefined,
@@ -294,12 +304,14 @@ function summary(view: View, name: string): Record<string, unknown> {
     Deployment: _present,
     Images: _images,
     Backups: _backups,
+    Inputs: _inputs,
     ...withObject
   } = stack ?? {};
   return {
     ...withObject,
     Name: name,
     Orchestrator: 'Swarm',
+    Origin: stack && originOf(stack),
     Services: view.find('service', 'stack', name).length,
     Networks: view.find('network', 'stack', name).length,
     Secrets: view.find('secret', 'stack', name).length,

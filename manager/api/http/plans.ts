@@ -134,6 +134,21 @@ function volumeNames(view: View, { ID, Spec }: Service): string[] {
 /** The kinds of objects whose ids are in a service's spec. */
 const referencedKinds = ['network', 'secret', 'config'];
 
+function referencedOf(changes: readonly Change[]): Change[] {
+  return changes.filter(({ kind, op }) => op === 'create' && referencedKinds.includes(kind));
+}
+
+/** Returns the fields that a plan would show for each service that `changes` update, by the service's name. */
+export function updatedFields(view: View, changes: readonly Change[]): Record<string, FieldChange[]> {
+  const referenced = referencedOf(changes);
+  const specs = changes.flatMap((one) =>
+    one.kind === 'service' && one.op === 'update' ? one.object.Spec : [],
+  );
+  const fieldsOf = (spec: ServiceSpec) =>
+    differences(view, { Action: 'update', Name: spec.Name }, spec, referenced).map(shortened);
+  return Object.fromEntries(specs.map((spec) => [spec.Name, fieldsOf(spec)]));
+}
+
 function plannedServices(cluster: ManagedCluster, changes: readonly Change[]): Plan['Services'] {
   const previews = changes.length === 0 ? [] : cluster.preview(changes);
   const specs = new Map(
@@ -143,7 +158,7 @@ function plannedServices(cluster: ManagedCluster, changes: readonly Change[]): P
         : [],
     ),
   );
-  const referenced = changes.filter(({ kind, op }) => op === 'create' && referencedKinds.includes(kind));
+  const referenced = referencedOf(changes);
   return previews.map((one) => {
     const fields = differences(cluster.store, one, specs.get(one.Name), referenced);
     return { ...one, Differences: fields.map(changeLine), Changes: fields.map(shortened) };
@@ -169,7 +184,7 @@ function planVersion(view: View, changes: readonly Change[], shown: unknown, eff
 
 function differences(
   view: View,
-  preview: ServicePreview,
+  preview: Pick<ServicePreview, 'Action' | 'Name'>,
   next: ServiceSpec | undefined,
   changes: readonly Change[],
 ): FieldChange[] {

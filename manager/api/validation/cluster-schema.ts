@@ -186,7 +186,7 @@ export const networkSpec = z.strictObject({
 
 const list = z.array(z.unknown()).optional().default([]);
 
-const stackRequest = z.strictObject({
+export const stackRequest = z.strictObject({
   Source: text,
   /** `Places` maps `kind name` (such as `network shop_back`) to the object's position in the compose files, for error messages. */
   Compiled: z.strictObject({ Services: list, Networks: list, Secrets: list, Configs: list, Places: map }),
@@ -198,6 +198,23 @@ const stackRequest = z.strictObject({
   BackedUp: texts,
   /** Makes the deploy an edit of the stored file: its text before the edit, and the services that it compiles to. */
   Original: z.strictObject({ Source: text, Services: list }).optional(),
+  Origin: z
+    .strictObject({
+      Commit: optionalText,
+      Branch: optionalText,
+      Subject: optionalText,
+      IsDirty: flag,
+      Message: optionalText,
+      IsOfRun: flag,
+    })
+    .optional(),
+  Inputs: z
+    .strictObject({
+      Repository: z.strictObject({ Remotes: z.array(text).min(1), Path: text }).optional(),
+      Variables: texts,
+      UnreadVariables: texts,
+    })
+    .optional(),
 });
 
 /** Body of PUT /stacks/{name}. Its specs are read separately. */

@@ -137,7 +137,10 @@ describe('shoal compose', function () {
     assert.deepEqual(await names('/services', 'parts'), ['parts_db']);
     assert.doesNotMatch(await out('--profile debug up -d'), /Updating/);
     project.write('compose.yaml', { services });
-    assert.equal(await out('up -d --force-recreate web'), 'Updating service parts_web');
+    assert.match(
+      await out('up -d --force-recreate web'),
+      /^Updating service parts_web\n +ForceUpdate: .* → 1$/,
+    );
     assert.deepEqual([await starts('parts_web'), await starts('parts_db')], [2, 1]);
     assert.equal(await out('up -d --no-deps --remove-orphans web'), 'Removing service parts_old');
     await daemon.out('stack', 'rollback', '-d', '--to', '3', 'parts');

@@ -273,6 +273,22 @@ describe('dashboard: edits and deploys', function () {
     assert.equal((await specs()).get('news_web')!.TaskTemplate.ContainerSpec.Image, 'web:1');
   });
 
+  it('shows the origin of each deployment as text', async () => {
+    writeFiles(daemon.folder, { 'noted.yml': 'services: {web: {image: web}}' });
+    await daemon.out(
+      'stack',
+      'deploy',
+      '-d',
+      '-c',
+      join(daemon.folder, 'noted.yml'),
+      '-m',
+      '<b>Hotfix</b>',
+      'noted',
+    );
+    await show(page, 'stacks/noted/history');
+    await rowWith(page, /<b>Hotfix<\/b>/);
+  });
+
   it('offers to start a stopped service, instead of actions that would do nothing', async () => {
     await daemon.out('service', 'create', '-d', '--name', 'paused', 'web');
     await daemon.out('service', 'stop', 'paused');

@@ -163,7 +163,10 @@ describe('images without a registry', function () {
       assert.equal(await imageOf('built_worker'), deployed);
 
       docker.use('classic-20');
-      assert.equal((await succeeded(compose('up -d --build web'))).stdout, 'Updating service built_web');
+      assert.match(
+        (await succeeded(compose('up -d --build web'))).stdout,
+        /^Updating service built_web(\n {4}.*)+$/,
+      );
     });
 
     it('get a note when a build for the nodes replaces the tag of another platform', async () => {

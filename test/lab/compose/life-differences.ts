@@ -23,7 +23,7 @@ export const knownDifferences: Readonly<Record<string, readonly [withShoal: stri
     'reports_db.1, reports_web.1, reports_web.2',
     'shows tasks, with their names and nodes',
   ],
-  'the columns of `ls`': ['NAME, STATUS', 'has no column for the files'],
+  'the columns of `ls`': ['NAME, STATUS, ORIGIN', 'has no column for the files'],
   '`cp` without a service': ['exit 2', 'Wrong usage exits with 2'],
   '`stop --timeout`': ['exit 2', 'have no `--timeout`'],
   '`run -d`': ['exit 2', 'has no `--detach`'],

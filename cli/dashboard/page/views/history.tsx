@@ -3,7 +3,7 @@
 import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import type { HistoryEntry, Run, RunsAnswer } from '../../../../proto/api/services.ts';
-import { outcomeText } from '../../../../proto/objects/stack.ts';
+import { originText, outcomeText } from '../../../../proto/objects/stack.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { RollBackAction, type Target } from '../actions/planned-change.tsx';
 import { useApi } from '../data/api.ts';
@@ -51,7 +51,10 @@ export function History({ kind, name, version }: Target & { version: number | st
           { title: 'By', value: ({ By }) => By },
           { title: 'Change', value: linesOf },
           ...(kind === 'stack'
-            ? [{ title: 'Outcome', value: ({ Outcome }: HistoryEntry) => outcomeText(Outcome) }]
+            ? [
+                { title: 'Origin', value: ({ Origin }: HistoryEntry) => originText(Origin) },
+                { title: 'Outcome', value: ({ Outcome }: HistoryEntry) => outcomeText(Outcome) },
+              ]
             : []),
           { title: 'Action', value: () => '', show: rollBack },
         ]}

@@ -169,7 +169,12 @@ class Product {
     const all = usesFiles ? words : ['-p', project, ...words];
     if (this.#name === 'shoal') {
       const args = ['-H', `unix://${lab.host(1).shoalSocket}`, 'compose', ...all];
-      return runWarm({ args: all.includes('-v') ? [...args, '--yes'] : args, ...options }, commandLimitMs);
+      const call = (...more: string[]) => runWarm({ args: [...args, ...more], ...options }, commandLimitMs);
+      if (all.includes('-v')) return call('--yes');
+      // Unlike Compose, `up` stops for a variable that is no longer set. The user then agrees.
+      return call().then((result) =>
+        /had set, and that are not set now: WORD\./.test(result.stderr) ? call('--yes') : result,
+      );
     }
     return new Promise((resolve) => {
       const limit = { timeout: commandLimitMs, killSignal: 'SIGKILL' } as const;

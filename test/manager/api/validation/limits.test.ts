@@ -200,7 +200,10 @@ describe('the limits of requests', () => {
   it('every field that a limit names exists, so that a renamed field keeps its limit', () => {
     const { swarmSpec, secretSpec, networkCreate, networkSpec } = schemas;
     const specs = [serviceSchema, swarmSpec, secretSpec, networkCreate, networkSpec, imageVolumesSchema];
-    const paths = specs.flatMap((schema) => fieldsOf(schema)).map(({ path }) => parentAndName(path));
+    const record = schemas.stackRequest.pick({ Origin: true, Inputs: true });
+    const paths = [...specs, record]
+      .flatMap((schema) => fieldsOf(schema))
+      .map(({ path }) => parentAndName(path));
     const labels = [...optionDescriptions.map(({ label }) => label), ...clusterLabels];
     const existing = [...new Set(paths), ...labels.map((label) => `Labels.${label}`)];
     const matchesOf = (field: string) => existing.filter((name) => patternOf([field]).test(name));

@@ -1,0 +1,62 @@
+/** Checks a project's repository and variables against its last deploy, and returns what this deploy records. */
+import { basename } from 'node:path';
+import type { DeployRecord } from '../../../proto/api/stacks.ts';
+import type { Repository } from '../../../proto/objects/stack.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { readCheckout } from '../../client/git.ts';
+import { usedVariables } from '../../compose/project/dot-env.ts';
+import { fetchInputs, type InputFlags, recordOf, requireVariables } from '../stack/last-inputs.ts';
+import type { ComposePlugin } from './compose-plugin.ts';
+
+/** How much of the files a command deploys. `run` changes no deployed service. */
+export type Extent = 'whole' | 'part' | 'run';
+
+export async function checkProjectInputs(
+  context: Context,
+  plugin: ComposePlugin,
+  name: string,
+  extent: Extent,
+  flags: InputFlags,
+): Promise<DeployRecord> {
+  const { last, directory, origin, repository } = await requireOwnProject(context, plugin, name);
+  if (extent === 'run') return recordOf(last, {}, { ...origin, IsOfRun: true }, flags);
+  const used = usedVariables(plugin.textsAsWritten());
+  const set = Object.keys(plugin.variables(directory, used));
+  requireVariables(last, { used, set }, flags);
+  // The services outside of the deploy still have the earlier values.
+  const Variables = [...new Set([...(extent === 'part' ? (last?.Variables ?? []) : []), ...set])];
+  return recordOf(last, { Repository: repository, Variables, UnreadVariables: [] }, origin, flags);
+}
+
+/** Throws if the project has its name only from its directory, such as `docker`, and another repository has deployed that name. */
+export async function requireOwnProject(context: Context, plugin: ComposePlugin, name: string) {
+  const last = await fetchInputs(context, name);
+  const directory = plugin.directory();
+  const { origin, repository } = readCheckout(directory);
+  const owner = last?.Repository;
+  const isDefault = !plugin.hasGivenName && name === defaultName(directory);
+  if (isDefault && owner && repository && !isSame(owner, repository))
+    throw new ShoalError(
+      'already-exists',
+      `project ${name} was deployed from ${textOf(owner)}, but these files are from ${textOf(repository)}. Give this project its own name with "name:" in the compose file, or with -p. If it is the same project, pass -p ${name}`,
+    );
+  return { last, directory, origin, repository };
+}
+
+/** This is Compose's rule. */
+function defaultName(directory: string): string {
+  return basename(directory)
+    .toLowerCase()
+    .replace(/[^a-z0-9_-]/g, '')
+    .replace(/^[_-]+/, '');
+}
+
+/** One common remote is enough, because the checkout of a fork has two. */
+function isSame(one: Repository, other: Repository): boolean {
+  return one.Path === other.Path && one.Remotes.some((remote) => other.Remotes.includes(remote));
+}
+
+function textOf({ Remotes, Path }: Repository): string {
+  return Path ? `${Path}/ in ${Remotes[0]}` : Remotes[0]!;
+}
