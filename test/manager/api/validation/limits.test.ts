@@ -402,14 +402,13 @@ describe('the limits of requests', () => {
         (await send(old(3_001))).json.message,
         /^service shop_old: Spec.TaskTemplate.Placement.Constraints must be within the limit of 2000 entries, but has 3001: use fewer/,
       );
-    const shrink = () => succeeds(update(old(1)));
     await succeeds(update(old(2_999)));
-    for (const rollBack of [
-      () => update(old(1), '&rollback=previous'),
-      () => user.post(`/services/shop_old/rollback?to=1&version=${versionOf('shop_old')}`),
-      () => user.post('/stacks/shop/rollback?to=4'),
-    ]) {
-      await shrink();
+    for (const [change, rollBack] of [
+      [update, () => update(old(1), '&rollback=previous')],
+      [update, () => user.post(`/services/shop_old/rollback?to=1&version=${versionOf('shop_old')}`)],
+      [deploy, () => user.post('/stacks/shop/rollback?to=4')],
+    ] as const) {
+      await succeeds(change(old(1)));
       await succeeds(rollBack());
       assert.ok(cluster.service('shop_old').Spec.TaskTemplate.Placement!.Constraints!.length > 2_000);
     }
