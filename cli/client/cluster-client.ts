@@ -8,7 +8,7 @@ import { clusterLine, knowsOtherClusters, switchLines } from './cluster-notices.
 import { contextOfCluster, currentContext, lastSwitch, listContexts } from './contexts.ts';
 import { ConnectionError } from './hosts.ts';
 import { ManagerChoice } from './manager-choice.ts';
-import { savedHost, usualHost } from './saved-connection.ts';
+import { passesLocalDaemon, savedHost, usualHost } from './saved-connection.ts';
 import { clientFor, hostOf, type Target } from './target.ts';
 
 export interface Purpose {
@@ -110,7 +110,8 @@ export class ClusterClient extends ApiClient {
       return undefined;
     });
     const savedUrl = this.#target.context && savedHost();
-    if (!knowsOtherClusters(contexts, identity?.clusterId, savedUrl)) return undefined;
+    if (!passesLocalDaemon() && !knowsOtherClusters(contexts, identity?.clusterId, savedUrl))
+      return undefined;
     const name = identity?.name ?? identity?.clusterId;
     this.#print(clusterLine(name, this.url));
     return name ?? this.url;

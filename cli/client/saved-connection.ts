@@ -80,6 +80,11 @@ export function usualHost(): string | undefined {
   return usesSavedHost(defaultSocket) ? savedHost() : defaultHost;
 }
 
+/** Whether commands pass by a daemon on this machine, which may be a node of another cluster. */
+export function passesLocalDaemon(): boolean {
+  return !isAbsent(defaultSocket) && usesSavedHost(defaultSocket);
+}
+
 function usesSavedHost(localSocket: string): boolean {
   return isAbsent(localSocket) || savedContext()?.isSelected === true;
 }
