@@ -225,7 +225,10 @@ class Plan {
     const spec = existing ? withAutoscaledReplicas(existing, resolved) : resolved;
     if (existing && sameServiceSpec(existing.Spec, spec)) {
       // Continuing an update whose new tasks still fail would stop another old task at each repetition.
-      const resumes = isPaused(existing) && hasUpdateRecovered({ view: this.#view, service: existing, now });
+      const resumes =
+        !this.#isAsDeployed(Name) &&
+        isPaused(existing) &&
+        hasUpdateRecovered({ view: this.#view, service: existing, now });
       if (resumes)
         this.#changes.push({ op: 'update', kind: 'service', object: resumed(existing, now, 'by a deploy') });
       this.#summary[resumes ? 'updated' : 'unchanged'].push({ kind: 'service', name: Name });
@@ -254,11 +257,17 @@ class Plan {
     });
   }
 
+  /** Whether the client has only sent the service back, because it deploys other services. */
+  #isAsDeployed(name: string): boolean {
+    const { keepVersions = [], asDeployed = [] } = this.#compiled;
+    return keepVersions.includes(name) || asDeployed.includes(name);
+  }
+
   #withFlagSettings(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
-    const { keepVersions = [], asDeployed = [], services } = this.#compiled;
+    const { services } = this.#compiled;
     const earlier = existing ? fileSettingsOf(this.#view, existing) : [];
     const isEdited = existing && this.#options.isEdit;
-    const isFromFiles = !isEdited && !keepVersions.includes(spec.Name) && !asDeployed.includes(spec.Name);
+    const isFromFiles = !isEdited && !this.#isAsDeployed(spec.Name);
     const settings = isFromFiles ? withSettingsOf(spec, earlier) : earlier;
     this.#fileSettings.set(spec.Name, settings);
     return existing && isFromFiles

@@ -19,9 +19,9 @@ class App extends World {
   /** How far the clock of the manager that takes a deploy is ahead of the leader's. */
   skewMs = 0;
 
-  deploy(web: object = {}, image = 'web:1', more: object = {}): this {
+  deploy(web: object = {}, image = 'web:1', more: object = {}, keepVersions: string[] = []): this {
     const services = { web: { image, deploy: { ...quickRestart, ...web } }, ...more };
-    const compiled = compile(JSON.stringify({ services }));
+    const compiled = { ...compile(JSON.stringify({ services })), keepVersions };
     const options = { prune: true, now: this.pass(10).now + this.skewMs, newId: this.newId as never };
     this.apply(planStack(this.store, 'app', compiled, compiled.source, options).changes);
     return this.settle().schedule();
@@ -197,6 +197,8 @@ describe('manager/stack: a wait and the history agree', () => {
     const app = updated(new App(), three).run().crash();
     assert.match(app.web().Advice[0]!.Text, /repeat the deploy/);
     assert.equal(app.runFor(1_000).deploy(three, 'web:2').runFor(20_000).count, '1/3');
+    // `compose run` and a deploy of other services only send the service back.
+    assert.equal(app.deploy(three, 'web:2', {}, ['app_web']).runFor(20_000).count, '1/3');
     assert.equal(app.deploy(three, 'web:2').runFor(20_000).verdicts, 'ready pending');
   });
 
