@@ -2,20 +2,20 @@
 
 import type { PlannedService } from '../../proto/api/services.ts';
 import { boundText } from '../../proto/api/volumes.ts';
-import { lineWithoutVariables } from '../../proto/objects/spec-diff.ts';
+import { lineWithoutSecrets } from '../../proto/objects/spec-diff.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import { print } from './output.ts';
 
 export const showValuesOption = [
   '--show-values',
-  'show the values of environment variables in the changes',
+  'show the values of variables, commands and labels in the changes',
 ] as const;
 
 /** Prints the changes of each service. */
 export function printServices(services: readonly PlannedService[], showValues = false): void {
   for (const service of services) {
     print(`${service.Action} service ${service.Name}`);
-    const hidden = service.Changes.map(lineWithoutVariables);
+    const hidden = service.Changes.map(lineWithoutSecrets);
     for (const difference of showValues ? service.Differences : hidden) print(`    ${difference}`);
     for (const { Task, From, Node, Reason, Volumes } of service.Replaced) {
       const where = Reason === '' ? `${From} → ${Node}` : `from ${From}, then waits: ${Reason}`;

@@ -29,10 +29,10 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
   return `${Field}: ${From === undefined && To === undefined ? '(hidden)' : shortTexts(From, To).join(' → ')}`;
 }
 
-/** Like changeLine, but shows only the names of environment variables, because output often ends up in the logs of a CI system. */
-export function lineWithoutVariables(change: FieldChange): string {
-  const { Field, From, To, Removed, Added, IsReordered } = change;
-  if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(change);
+/** Like changeLine, but hides the values that may contain a password, because output often ends up in the logs of a CI system. */
+export function lineWithoutSecrets(change: FieldChange): string {
+  const { Field, From, To, Removed, Added, IsReordered, MayBeSecret } = change;
+  if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(MayBeSecret ? { Field } : change);
   const [before, after] = [Removed ?? From, Added ?? To].map(
     (pairs) => new Set(isWordList(pairs) ? pairs.map((pair) => pair.split('=', 1)[0]!) : []),
   );
@@ -42,12 +42,6 @@ export function lineWithoutVariables(change: FieldChange): string {
     ...[...new Set([...before!, ...after!])].map((name) => sign(name) + name),
     '(values hidden)',
   ].join(' ');
-}
-
-/** Like lineWithoutVariables, but also hides other values that may contain a password, such as commands. */
-export function lineWithoutSecrets(change: FieldChange): string {
-  const { Field, MayBeSecret } = change;
-  return lineWithoutVariables(MayBeSecret && Field !== 'ContainerSpec.Env' ? { Field } : change);
 }
 
 export function updateLine({ Summary, Changes }: DescribedUpdate, lineOf = changeLine): string {

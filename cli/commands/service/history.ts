@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { lineWithoutVariables, updateLine } from '../../../proto/objects/spec-diff.ts';
+import { lineWithoutSecrets, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
@@ -22,9 +22,9 @@ function numberOf({ Number: number, IsKept }: HistoryEntry): string {
   return number === 0 ? '-' : `${number}${IsKept ? '' : ' (not kept)'}`;
 }
 
-function withoutVariables(entry: HistoryEntry): HistoryEntry {
+function withoutSecrets(entry: HistoryEntry): HistoryEntry {
   const { Updates = [] } = entry;
-  return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutVariables)).join('; ') };
+  return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutSecrets)).join('; ') };
 }
 
 /** What the history of a stack has in addition. */
@@ -52,7 +52,7 @@ export function addHistory(
       // Output for programs stays complete.
       const isComplete = flags.showValues || (flags.format !== undefined && flags.format !== 'table');
       printList(
-        isComplete ? entries : entries.map(withoutVariables),
+        isComplete ? entries : entries.map(withoutSecrets),
         [...columns, ...(additions.columns ?? [])],
         (row) => String(row.Number),
         flags,

@@ -1,11 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
-import {
-  changeLine,
-  fieldChanges,
-  lineWithoutVariables,
-  shortened,
-} from '../../../proto/objects/spec-diff.ts';
+import { changeLine, fieldChanges, lineWithoutSecrets, shortened } from '../../../proto/objects/spec-diff.ts';
 
 const spec = (container: Partial<ServiceSpec['TaskTemplate']['ContainerSpec']>): ServiceSpec => ({
   Name: 'db',
@@ -66,13 +61,14 @@ describe('the difference between two specs', () => {
   });
 });
 
-describe('a difference without the values of variables', () => {
+describe('a difference without secret values', () => {
   const Field = 'ContainerSpec.Env';
   for (const [change, line] of [
     [{ Field, Removed: ['A=1', 'B=x=y'], Added: ['B=2', 'C=3'] }, `${Field}: -A ~B +C (values hidden)`],
     [{ Field, To: ['A=1'] }, `${Field}: +A (values hidden)`],
     [{ Field, From: ['A=1'] }, `${Field}: -A (values hidden)`],
+    [{ Field: 'ContainerSpec.Args', To: ['-p', 'x'], MayBeSecret: true }, 'ContainerSpec.Args: (hidden)'],
     [{ Field: 'ContainerSpec.Image', From: 'a', To: 'b' }, 'ContainerSpec.Image: a → b'],
   ] as const)
-    it(`is written as "${line}"`, () => assert.equal(lineWithoutVariables(change), line));
+    it(`is written as "${line}"`, () => assert.equal(lineWithoutSecrets(change), line));
 });
