@@ -37,7 +37,7 @@ export interface ComposeInput {
   /** Decides whether a secret or config stays unchanged in the cluster. Such an object is treated as external: it is not read and gets no spec. */
   readonly keeps?: KeepsData;
   /**
-   * Set for an edit of a stack's stored file, whose directory is unknown. Relative bind mounts stay relative, and the `env_file` of the listed services is
+   * Set for an edit of a stack's stored file, whose directory is unknown. Relative bind mounts stay relative, and the `env_file` of some services is
    * not read, because the managers keep what the edit doesn't change.
    */
   readonly edit?: { readonly keepsEnvFiles: (service: string) => boolean };

@@ -23,6 +23,7 @@ import { isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { optionPrefix } from '../../proto/options/service-options.ts';
+import { routeLabel } from '../../proto/routes/route.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../model/change.ts';
@@ -69,8 +70,8 @@ export interface PlanOptions {
   readonly prune: boolean;
   /** Whether only some services of the files were selected. Such a deploy is recorded only if it changes a service. */
   readonly isPartial?: boolean;
-  /** Whether the specs come from edit.ts. Services then keep their versions of the secrets and configs that the request lacks. */
-  readonly isEdit?: boolean;
+  /** If the specs come from edit.ts, those that the edited file gives. Services then keep their versions of the secrets and configs that the request lacks. */
+  readonly editedSpecs?: readonly ServiceSpec[] | undefined;
   readonly record?: DeployRecord;
   /** See NewDeployment. */
   readonly rollsBack?: boolean;
@@ -206,13 +207,13 @@ class Plan {
 
   service(compiledSpec: ServiceSpec): void {
     const { Name } = compiledSpec;
-    const { now, newId, by, check, isEdit } = this.#options;
+    const { now, newId, by, check, editedSpecs } = this.#options;
     const existing = this.#existing('service', Name);
     const kept =
-      existing && (isEdit || this.#compiled.keepVersions?.includes(Name))
+      existing && (editedSpecs || this.#compiled.keepVersions?.includes(Name))
         ? dataIdsOf(existing.Spec)
         : undefined;
-    if (isEdit) for (const given of this.#ids.keys()) kept?.delete(given);
+    if (editedSpecs) for (const given of this.#ids.keys()) kept?.delete(given);
     const referring = withIds(
       this.#withFlagSettings(compiledSpec, existing),
       (kind, name) => kept?.get(`${kind} ${name}`) ?? this.#idOf(kind, name),
@@ -266,11 +267,13 @@ class Plan {
   #withFlagSettings(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
     const { services } = this.#compiled;
     const earlier = existing ? fileSettingsOf(this.#view, existing) : [];
-    const isEdited = existing && this.#options.isEdit;
-    const isFromFiles = !isEdited && !this.#isAsDeployed(spec.Name);
-    const settings = isFromFiles ? withSettingsOf(spec, earlier) : earlier;
+    const edited = this.#options.editedSpecs?.find(({ Name }) => Name === spec.Name);
+    const isFromFiles = !this.#isAsDeployed(spec.Name);
+    const settings = isFromFiles ? withSettingsOf(edited ?? spec, earlier) : earlier;
     this.#fileSettings.set(spec.Name, settings);
-    return existing && isFromFiles
+    // An edit has kept all labels, but replaces the label of the routes as a whole.
+    const hasFlagSettings = edited && spec.Labels[routeLabel] === existing?.Spec.Labels[routeLabel];
+    return existing && isFromFiles && !hasFlagSettings
       ? withFlagSettings(spec, existing.Spec.Labels, new Set(settings), services)
       : spec;
   }

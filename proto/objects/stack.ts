@@ -57,6 +57,17 @@ export interface StackInputs {
   readonly UnreadVariables?: readonly string[] | undefined;
 }
 
+/** The names of the variables that a deploy's files use, and of those among them that have a value. */
+export interface VariableUse {
+  readonly used: readonly string[];
+  readonly set: readonly string[];
+}
+
+/** Returns the variables that the last deploy had set, and that would now silently take the file's default. */
+export function lostVariables(last: StackInputs | undefined, { used, set }: VariableUse): string[] {
+  return (last?.Variables ?? []).filter((name) => used.includes(name) && !set.includes(name));
+}
+
 export interface Repository {
   /** Each has the form `HOST/PATH`. */
   readonly Remotes: readonly string[];

@@ -1,6 +1,11 @@
 /** Compares the repository and the variables of a deploy with those of the stack's last deploy, which may have come from another machine. */
 import type { DeployRecord } from '../../../proto/api/stacks.ts';
-import type { DeployOrigin, StackInputs } from '../../../proto/objects/stack.ts';
+import {
+  type DeployOrigin,
+  lostVariables,
+  type StackInputs,
+  type VariableUse,
+} from '../../../proto/objects/stack.ts';
 import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -31,13 +36,13 @@ export function recordOf(
   return last ? { Inputs, Origin: { ...origin, Message: message } } : {};
 }
 
-/** Stops if the files use a variable that is no longer set. Such a variable would silently take the file's default. */
+/** Stops if the files use a variable that is no longer set. */
 export function requireVariables(
   last: StackInputs | undefined,
-  { used, set }: { readonly used: readonly string[]; readonly set: readonly string[] },
+  variables: VariableUse,
   flags: InputFlags,
 ): void {
-  const lost = (last?.Variables ?? []).filter((name) => used.includes(name) && !set.includes(name));
+  const lost = lostVariables(last, variables);
   if (lost.length > 0)
     stopUntilYes(
       `the files use variables that the last deploy had set, and that are not set now: ${lost.join(', ')}. Set them`,

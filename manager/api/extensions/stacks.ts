@@ -19,7 +19,7 @@ import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
 import { originOf, type StackChanges } from '../../stack/deployments.ts';
 import { applyEdit } from '../../stack/edit.ts';
-import { planStack } from '../../stack/plan.ts';
+import { type PlanOptions, planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { buildPlan, buildRemovalPlan, requireShownPlan, updatedFields } from '../http/plans.ts';
@@ -194,7 +194,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         record,
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
-        isEdit: body.Original !== undefined,
+        editedSpecs: compiled.editedSpecs,
         by: authorOf(request, cluster),
         user: 'Certificate' in caller ? caller.Name : undefined,
         limitedUser: caller.Stacks.length > 0 ? caller.Name : undefined,
@@ -221,7 +221,7 @@ function readCompiled(
   request: Request,
   name: string,
   { Compiled, Source, Original }: StackRequest,
-): CompiledStack {
+): CompiledStack & Pick<PlanOptions, 'editedSpecs'> {
   const view = cluster.store;
   const warnings: string[] = [];
   const admin = adminLimitsOf(request, cluster, (warning) => warnings.push(warning));
@@ -242,6 +242,7 @@ function readCompiled(
   warnings.push(...(edit?.warnings ?? []));
   const compiled = {
     services: edit?.services ?? asked,
+    editedSpecs: edit && asked,
     networks: read('Networks', readNetworkSpec),
     secrets: read('Secrets', readSecretSpec),
     configs: read('Configs', readConfigSpec),

@@ -223,6 +223,25 @@ describe('dashboard: edits and deploys', function () {
     ]);
   });
 
+  it('stops for a variable that the last deploy had set, and needs the files, when it deploys a whole file', async () => {
+    const file = `services: {db: {image: db, environment: [DB_PASSWORD], secrets: [key]}}
+secrets: {key: {file: key.txt}}`;
+    await deployFile('chat', file, { 'key.txt': 'hush' }, { DB_PASSWORD: 'swordfish' });
+    await show(page, 'stacks');
+    await press('Deploy a stack');
+    await page.getByLabel('Stack name').fill('chat');
+    await page.getByLabel('Compose file').fill(file);
+    await press('Show plan');
+    await says("key.txt can't be read");
+    await choose('key.txt', 'hush');
+    await press('Show plan');
+    await says('variables that the last deploy had set: DB_PASSWORD.');
+    await page.getByLabel('Variables').fill('DB_PASSWORD=swordfish');
+    await press('Show plan');
+    await confirmAs(page, 'Deploy', /^env DB_PASSWORD=VALUE shoal stack deploy --plan-version/);
+    await page.getByRole('status').getByText('Nothing to change.').waitFor();
+  });
+
   it('does not bring back the secret of a release that was rolled back', async () => {
     const file = (image: string) =>
       `services: {web: {image: "${image}", secrets: [key], hostname: one}}\nsecrets: {key: {file: key.txt}}`;

@@ -2,9 +2,11 @@
 import { Buffer } from 'buffer/index.js';
 import type { CompiledStack, ObjectName } from '../../../../proto/api/stacks.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
+import type { VariableUse } from '../../../../proto/objects/stack.ts';
 import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { compileCompose, omittedSecret, parseCompose } from '../../../compose/compose.ts';
 import type { KeepsData } from '../../../compose/objects.ts';
+import { usedVariables } from '../../../compose/project/dot-env.ts';
 import type { ComposeService } from '../../../compose/schema.ts';
 import { checkVariables, variableName } from './environment-edit.ts';
 
@@ -36,7 +38,7 @@ const inputOf = (content: string) => ({ files: [{ path: 'compose.yml', content }
 export async function compile(
   { name, content, variables, files, original }: DeployForm,
   deployed: DeployedStack | undefined,
-): Promise<CompiledStack & { kept: ObjectName[] }> {
+): Promise<CompiledStack & { kept: ObjectName[]; variables: VariableUse }> {
   checkVariables(variables);
   const contents = new Map<string, Uint8Array>();
   for (const file of files) contents.set(file.name, new Uint8Array(await file.arrayBuffer()));
@@ -56,9 +58,11 @@ export async function compile(
       return [variableName(line), line.slice(line.indexOf('=') + 1)];
     }),
   );
-  const stored = definitionsIn(original ?? deployed?.Source);
+  const stored = original === undefined ? undefined : parseCompose(inputOf(original)).file;
   const kept: ObjectName[] = [];
   const keeps: KeepsData = (kind, key, Name, object) => {
+    // A whole file would move a service that was rolled back to the newest version, so it has to bring the content.
+    if (deployed?.Source && !stored) return false;
     const exists = deployed?.[kind === 'secrets' ? 'Secrets' : 'Configs'].some((one) => one.Name === Name);
     const before = stored?.[kind]?.[key];
     const isSame = before
@@ -92,7 +96,12 @@ export async function compile(
   const unused = Object.keys(environment)
     .filter((variable) => !content.includes(variable))
     .map((variable) => `The variable ${variable} has no effect, because the compose file does not use it.`);
-  return { ...compiled, warnings: [...unused, ...compiled.warnings], original: before, kept };
+  // An edit keeps the values of the variables that the stored file passes by name.
+  const passed = usedVariables([original ?? '']);
+  const used = usedVariables([content]).filter((one) => !passed.includes(one));
+  const set = used.filter((one) => Object.hasOwn(environment, one));
+  const warnings = [...unused, ...compiled.warnings];
+  return { ...compiled, warnings, original: before, kept, variables: { used, set } };
 }
 
 function compileOriginal(name: string, Source: string): CompiledStack['original'] {
@@ -102,13 +111,4 @@ function compileOriginal(name: string, Source: string): CompiledStack['original'
 
 function envFilesOf(service: ComposeService | undefined): string[] {
   return (service?.env_file ?? []).map((entry) => (typeof entry === 'string' ? entry : entry.path));
-}
-
-function definitionsIn(content: string | undefined) {
-  try {
-    return content ? parseCompose(inputOf(content)).file : undefined;
-  } catch {
-    // The source may be unparsable, because API clients can store any text there.
-    return undefined;
-  }
 }

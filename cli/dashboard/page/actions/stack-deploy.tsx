@@ -5,7 +5,8 @@ import type { Plan } from '../../../../proto/api/services.ts';
 import { type DeployAnswer, deployBody, servicesFilter } from '../../../../proto/api/stacks.ts';
 import { imageOf, resolveStackImages } from '../../../../proto/images/resolution.ts';
 import type { Service, ServiceSpec } from '../../../../proto/objects/objects.ts';
-import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { lostVariables, type StackInputs, type VariableUse } from '../../../../proto/objects/stack.ts';
+import { ignoring, messageOf } from '../../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../../proto/syntax/host-directory.ts';
 import { shoal, shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
@@ -96,8 +97,24 @@ async function planOf(form: DeployForm, prune: boolean) {
   const services = compiled.services.map((spec) => specs.find(({ Name }) => Name === spec.Name) ?? spec);
   const body = deployBody({ ...compiled, services }, prune);
   const plan = await call<Plan & DeployAnswer>('POST', `/stacks/${name}/plan`, body);
+  const Inputs = await checkedInputs(name, compiled.variables);
   const Warnings = [...compiled.warnings, ...notes, ...warnings, ...(plan.Warnings ?? [])];
-  return { name, body, plan: { ...plan, Warnings, Unchanged: [...plan.Unchanged, ...compiled.kept] } };
+  return {
+    name,
+    body: compiled.original ? body : { ...body, Inputs },
+    plan: { ...plan, Warnings, Unchanged: [...plan.Unchanged, ...compiled.kept] },
+  };
+}
+
+/** Returns what the next deploy compares its variables with, or undefined if the manager is of the previous release. */
+async function checkedInputs(name: string, variables: VariableUse): Promise<StackInputs | undefined> {
+  const last = await call<StackInputs>('GET', `/stacks/${name}/inputs`).catch(ignoring('not-found'));
+  const lost = lostVariables(last, variables);
+  if (lost.length > 0)
+    throw new Error(
+      `The file uses variables that the last deploy had set: ${lost.join(', ')}. Enter their values, or use "${shoal} stack deploy --yes" to deploy without them.`,
+    );
+  return last && { Variables: variables.set };
 }
 
 function SourceNote({ isStored }: { isStored: boolean }) {

@@ -1,6 +1,6 @@
 /** Tests deploys that are edits of a stack's stored file. */
 import assert from 'node:assert/strict';
-import { deployBody } from '../../../../proto/api/stacks.ts';
+import { type CompiledStack, deployBody } from '../../../../proto/api/stacks.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { changeLine, fieldChanges } from '../../../../proto/objects/spec-diff.ts';
 import { compile } from '../../../cli/compose/compiler/files.ts';
@@ -79,6 +79,26 @@ describe('api: edits of a stored file', () => {
     const { Warnings } = (await edit('db:1', 'db:2')).json;
     const ofWeb = Warnings.filter((warning: string) => warning.includes('app_web'));
     assert.deepEqual(ofWeb, ['service app_web differs from the file, and stays so, in: ContainerSpec.Env']);
+  });
+
+  it('keeps the protection that a route got from a flag, in the edit and in the next deploy', async () => {
+    const routed = (port: number, more = '') =>
+      compile(`services: {web: {image: web, deploy: {labels: {shoal.route: a.example=${port}${more}}}}}`);
+    const deploy = async (compiled: CompiledStack) => {
+      const answer = await api.put('/stacks/app', deployBody(compiled, false));
+      assert.equal(answer.status, 200, answer.text);
+      const { Labels } = service('web').Spec;
+      return [Labels['shoal.route'], Labels['shoal.drain']];
+    };
+    const { source, services } = routed(80);
+    await deploy(routed(80));
+    await update('web', ({ Labels }) => {
+      Labels['shoal.route'] += ' allow=192.0.2.0/24';
+    });
+    const route = 'a.example=81 allow=192.0.2.0/24';
+    const original = { Source: source, Services: services };
+    assert.deepEqual(await deploy({ ...routed(81, ', shoal.drain: at-once'), original }), [route, 'at-once']);
+    assert.deepEqual(await deploy(routed(81)), [route, undefined]);
   });
 
   it('is refused after another deploy', async () => {
