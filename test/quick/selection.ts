@@ -82,6 +82,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
     'env-file',
     'lost-node',
     'renamed',
+    'shared-project',
     'some-services',
     'translation',
   ],

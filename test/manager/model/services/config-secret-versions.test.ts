@@ -134,7 +134,7 @@ describe('versions of configs and secrets', () => {
     for (const data of ['dHdv', 'dGhyZWU=', 'Zm91cg==']) {
       assert.deepEqual(
         update(data).services.map(({ rotation }) => rotation),
-        data === 'dHdv' ? ['none'] : [],
+        ['none'],
       );
     }
     assert.equal(given('web'), 'c1');
