@@ -83,8 +83,10 @@ export function verdictOf(
   });
   if (isJobRunning) return { kind: 'waiting', exit };
   const progressMs = lastStartMs(scenes, sinceMs, present);
+  // `compose up` starts a stopped service just after its deploy.
+  const needsProbation = judged.length > 0 || services.some(({ IsStopped }) => IsStopped);
   if (judged.every(({ state }) => state === 'ready'))
-    return { kind: judged.length === 0 || present.now >= progressMs + probationMs ? 'good' : 'ready', exit };
+    return { kind: needsProbation && present.now < progressMs + probationMs ? 'ready' : 'good', exit };
   const overdue = overdueFailure(view, judged, progressMs, present);
   return overdue ? { kind: 'failed', failure: overdue } : { kind: 'waiting', exit };
 }

@@ -132,6 +132,18 @@ describe('manager/stack: the outcome of a deployment', () => {
     assert.deepEqual(shop.runFor(10_000).serving, old);
   });
 
+  it('watches a service that was stopped at its deploy, and is started just after it', () => {
+    const setStopped = (IsStopped: true | undefined) => {
+      const { IsStopped: _, ...web } = shop.service(shop.idOf('web'));
+      shop.apply([{ op: 'update', kind: 'service', object: { ...web, ...(IsStopped && { IsStopped }) } }]);
+      return shop.runFor(3_000);
+    };
+    setStopped(true).deploy(1, guarded, { web: { image: 'web:2' } });
+    assert.equal(shop.runFor(3_000).outcomes, 'good pending');
+    setStopped(undefined).report(shop.newest('web').ID, 'failed').runFor(3_000);
+    assert.equal(shop.outcomes, 'good failed pending');
+  });
+
   it('waits for a running migration, however long that takes', () => {
     shop.deploy(2, guarded).schedule().report(shop.newest('migrate').ID, 'running');
     assert.equal(shop.pass(30 * minuteMs).outcomes, 'good pending');
