@@ -17,6 +17,7 @@ import { UsageError } from '../../usage-error.ts';
 import { fetchProgress } from '../progress/wait.ts';
 import { fetchServices } from '../service/service.ts';
 import { ComposePlugin, givenName, type ProjectFlags, stackNameOf } from './compose-plugin.ts';
+import { requireOwnProject } from './project-inputs.ts';
 
 export interface ServiceState {
   /** The service's name in the project. */
@@ -93,6 +94,7 @@ export async function selectServices(context: Context, flags: ProjectFlags, name
   const given = givenName(context, flags);
   const plugin = given === undefined ? new ComposePlugin(context, flags) : undefined;
   const project = plugin?.project();
+  if (plugin) await requireOwnProject(context, plugin, project!.name);
   const stack = await fetchStack(context, given ?? project!.name, project);
   const missing = names.filter((name) => !stack.services.some((one) => one.name === name));
   const inFiles = (missing.length > 0 && plugin?.withAllProfiles()?.services) || {};

@@ -20,9 +20,14 @@ const maxOtherTags = 30;
 /** How long the tags and snapshots outlast `down`. Without a limit, short-lived projects would pile up in the store. */
 export const keptTagsMs = 365 * 24 * 3_600_000;
 
-/** Whether the object holds only the images and snapshots of a stack that is not deployed. Clients don't see such a stack. */
-export function isRemovedStack({ Images, Backups, Source, Deployment }: Stack): boolean {
-  return (Images ?? Backups) !== undefined && Source === '' && !Deployment;
+/** Whether the object holds only the images, snapshots and repository of a stack that is not deployed. Clients don't see such a stack. */
+export function isRemovedStack(stack: Stack): boolean {
+  return outlastsRemoval(stack) && stack.Source === '' && !stack.Deployment;
+}
+
+/** A project's volumes stay, so another repository must not get its name unasked. */
+function outlastsRemoval({ Images, Backups, Inputs }: Omit<Stack, 'Deployment'>): boolean {
+  return (Images ?? Backups ?? Inputs?.Repository) !== undefined;
 }
 
 export function deployedStack(view: View, name: string): Stack | undefined {
@@ -31,7 +36,7 @@ export function deployedStack(view: View, name: string): Stack | undefined {
 
 /** The snapshots of `--backup-first` stay until a later deploy is good. They belong to no deployment, because the numbers begin anew. */
 export function stackRemoval({ Deployment: _, ...stack }: Stack): Change {
-  if (!stack.Images && !stack.Backups) return { op: 'remove', kind: 'stack', id: stack.ID };
+  if (!outlastsRemoval(stack)) return { op: 'remove', kind: 'stack', id: stack.ID };
   const Backups = stack.Backups?.map((backup) => ({ ...backup, Deployment: 0 }));
   return {
     op: 'update',

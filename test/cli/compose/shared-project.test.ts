@@ -156,7 +156,7 @@ describe('a project that several people deploy', function () {
     await shop.succeeds('compose up -d');
     const wiki = checkout('docker', fileWith('wiki:1'));
     wiki.commit('git@git.example:acme/wiki.git', 'Start');
-    for (const line of ['up -d', 'run db', 'down'])
+    for (const line of ['up -d', 'run db', 'down', 'stop', 'restart', 'kill'])
       assert.match(
         await wiki.fails(`compose ${line}`),
         /deployed from git\.example\/acme\/shop, .* -p docker/,
@@ -173,6 +173,9 @@ describe('a project that several people deploy', function () {
     assert.ok((await shop.succeeds('compose ls -a')).includes(first));
     await wiki.succeeds('compose -p docker up -d');
     assert.match(await shop.fails('compose up -d'), /deployed from git\.example\/acme\/wiki/);
+    await wiki.succeeds('compose down');
+    assert.match(await shop.fails('compose up -d'), /deployed from git\.example\/acme\/wiki/);
+    assert.doesNotMatch(await daemon.out('stack', 'ls'), /docker/);
     assert.match(
       await wiki.fails(`compose up -d -m ${'x'.repeat(1001)}`),
       /Message must be within the limit/,
