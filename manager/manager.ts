@@ -264,7 +264,7 @@ export class Manager {
 
   /** Like readBarrier, but never times out while entries are being applied, because applying a long log can exceed a read's timeout. */
   async untilCaughtUp(): Promise<void> {
-    for (let before = -1; ; ) {
+    for (let before = -1; ;) {
       try {
         return await this.raft.readBarrier();
       } catch (error) {

@@ -45,7 +45,7 @@ const snapshots = () =>
 await finish(manager.propose(exampleChanges()));
 // A snapshot that has already begun may lack the examples.
 await bed.clock.run(100);
-for (const before = snapshots(); snapshots() === before; ) await finish(manager.propose([]));
+for (const before = snapshots(); snapshots() === before;) await finish(manager.propose([]));
 await finish(manager.propose(exampleChanges()));
 
 writeFileSync(`${folder}.backup`, await buffer(await finish(manager.sealedBackup(backupKey))));

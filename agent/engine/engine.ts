@@ -78,14 +78,7 @@ export interface ContainerState {
 
 /** `connect` means that the container was connected to a network. */
 export type ContainerAction =
-  | 'start'
-  | 'die'
-  | 'oom'
-  | 'destroy'
-  | 'health_status'
-  | 'unpause'
-  | 'connect'
-  | 'rename';
+  'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'unpause' | 'connect' | 'rename';
 
 /**
  * An event that causes a container or volume to be inspected again. `engine-lost` means that the event stream broke. `engine-back` is sent whenever the

@@ -84,7 +84,7 @@ export class Cleaner {
     return this.#oneAtATime(async () => {
       let removed = 0;
       // Repeat until nothing is removed, because removing an image may make its parent removable.
-      for (let before = -1; before < removed; ) {
+      for (let before = -1; before < removed;) {
         before = removed;
         for (const image of this.#unused(await this.#contents()).childless) {
           if (image.tags.length === 0 && (await this.#remove(this.#candidateOf(image)))) removed += 1;

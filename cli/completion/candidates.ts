@@ -3,14 +3,7 @@ import type { Command, Option } from 'commander';
 
 /** A kind of object whose names the daemon or this machine knows. */
 export type NamedKind =
-  | 'services'
-  | 'nodes'
-  | 'stacks'
-  | 'secrets'
-  | 'configs'
-  | 'networks'
-  | 'volumes'
-  | 'contexts';
+  'services' | 'nodes' | 'stacks' | 'secrets' | 'configs' | 'networks' | 'volumes' | 'contexts';
 
 export type Completion =
   | { readonly kind: 'words'; readonly words: readonly string[] }

@@ -5,7 +5,7 @@
  * services, networks, secrets and configs, warnings, and unsupported features, each with its line. It does not access
  * disks, registries or the cluster: plan.ts compares the specs with the cluster.
  */
-import nodePath, { type PlatformPath } from 'node:path';
+import nodePath from 'node:path';
 import { stringify } from 'yaml';
 import { type CompiledStack, checkStackName } from '../../proto/api/stacks.ts';
 import type { SecretSpec } from '../../proto/objects/objects.ts';
@@ -33,7 +33,7 @@ export interface ComposeInput {
   readonly environment: Readonly<Record<string, string>>;
   readonly readFile: ReadFile;
   /** The path conventions (POSIX or Windows). Defaults to this machine's. */
-  readonly paths?: PlatformPath;
+  readonly paths?: typeof nodePath;
   /** Decides whether a secret or config stays unchanged in the cluster. Such an object is treated as external: it is not read and gets no spec. */
   readonly keeps?: KeepsData;
   /**
@@ -155,7 +155,8 @@ function throwErrors({ errors }: Problems): void {
 function resolvePath(input: ParserInput, name: string): string {
   const { paths = nodePath, folder = paths.dirname(input.files[0]!.path), environment } = input;
   const home = environment.HOME ?? environment.USERPROFILE;
-  const joined = (rules: PlatformPath, ...parts: string[]) => rules.join(...parts).replace(/(?<=.)\/$/, '');
+  const joined = (rules: typeof nodePath, ...parts: string[]) =>
+    rules.join(...parts).replace(/(?<=.)\/$/, '');
   if (home !== undefined && /^~([/\\]|$)/.test(name)) return joined(paths, home, name.slice(1));
   // A bind mount's source is a path on a node, so it keeps forward slashes even on a Windows client.
   if (name.startsWith('/')) return joined(nodePath.posix, name);

@@ -69,7 +69,7 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
     await fleet.upload(hosts, run.packageFor);
     await fleet.step(manager.name, 'making a backup', ({ api }) => options.backUp(api));
   }
-  for (const left = [...hosts]; left.length > 0; ) {
+  for (const left = [...hosts]; left.length > 0;) {
     const host = await takeNext(left, manager);
     if (isFinal && left.length === 0) await confirmLast(host, context.name, run);
     await fleet.step(host.name, `upgrading to ${release.version}`, async (remote) => {

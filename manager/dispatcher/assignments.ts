@@ -24,8 +24,7 @@ import { wireTask } from './messages/task-messages.ts';
 
 /** A secret or config that a task uses. */
 type Dependency =
-  | { readonly kind: 'secret'; readonly id: SecretId }
-  | { readonly kind: 'config'; readonly id: ConfigId };
+  { readonly kind: 'secret'; readonly id: SecretId } | { readonly kind: 'config'; readonly id: ConfigId };
 
 interface Sent {
   readonly task: Task;

@@ -111,7 +111,7 @@ export class BlobFiles {
     const hash = offset === 0 && !this.#checking.has(digest) ? createHash('sha256') : undefined;
     if (hash) this.#checking.add(digest);
     try {
-      for (let at = offset, isLast = false; !isLast; ) {
+      for (let at = offset, isLast = false; !isLast;) {
         const { buffer, bytesRead } = await this.#reads(() =>
           file.read(Buffer.allocUnsafe(pieceBytes), 0, pieceBytes, at),
         );

@@ -161,6 +161,7 @@ export class EngineClient {
     const { socket } = response;
     // The engine reads no more input once the output has ended.
     socket.allowHalfOpen = false;
+    // @ts-expect-error Node accepts a pair of its own streams, which @types/node omits.
     return response.statusCode === 101 ? socket : Duplex.from({ readable: response, writable: socket });
   }
 

@@ -4,12 +4,7 @@ import type { Meta, Version } from './meta.ts';
 import type { EndpointSpec, PortConfig, ServiceSpec } from './service-spec.ts';
 
 export type UpdateState =
-  | 'updating'
-  | 'paused'
-  | 'completed'
-  | 'rollback_started'
-  | 'rollback_paused'
-  | 'rollback_completed';
+  'updating' | 'paused' | 'completed' | 'rollback_started' | 'rollback_paused' | 'rollback_completed';
 
 export interface UpdateStatus {
   State: UpdateState;

@@ -12,7 +12,7 @@ import type { TLSInfo } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { issuerOf } from './certificate.ts';
 
-const crypto = webcrypto as unknown as NonNullable<Parameters<typeof x509.cryptoProvider.set>[0]>;
+const crypto = webcrypto as unknown as Parameters<typeof x509.cryptoProvider.set>[1];
 x509.cryptoProvider.set(crypto);
 
 const keyAlgorithm = { name: 'ECDSA', namedCurve: 'P-256' } as const;

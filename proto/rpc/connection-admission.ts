@@ -76,7 +76,7 @@ export class Admission {
     this.#isTurnOver = false;
     const startedMs = this.#clock.monotonicMs();
     this.#handshakes = this.#handshakes.filter((sinceMs) => startedMs - sinceMs < longestHandshakeMs);
-    for (let admitted = 0; admitted < maxPerTurn && this.#waiting.length > 0 && this.#canAdmit(); ) {
+    for (let admitted = 0; admitted < maxPerTurn && this.#waiting.length > 0 && this.#canAdmit();) {
       const { socket, admit } = this.#waiting.pop()!;
       socket.off('error', dropError);
       if (isClosedByPeer(socket)) {

@@ -85,7 +85,7 @@ export class Link {
       this.#version = parseLinkVersion(socket.alpnProtocol);
       handlers.drained?.();
     });
-    socket.on('data', (bytes) => this.#received(bytes));
+    socket.on('data', (bytes: Buffer) => this.#received(bytes));
     socket.on('drain', () => handlers.drained?.());
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code === 'ECONNREFUSED') this.#end = 'not-listening';

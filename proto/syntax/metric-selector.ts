@@ -18,7 +18,7 @@ export function parseSelector(text: string): MetricSelector | undefined {
   if (rest === '') return { name, labels: {} };
   if (!rest.startsWith('{') || !rest.endsWith('}')) return undefined;
   const labels: Record<string, string> = {};
-  for (let left = rest.slice(1, -1); left.trim() !== ''; ) {
+  for (let left = rest.slice(1, -1); left.trim() !== '';) {
     const match = labelForm.exec(left);
     if (!match) return undefined;
     labels[match[1]!] = match[2]!;

@@ -41,8 +41,7 @@ export type Node =
     };
 
 type Token =
-  | { readonly kind: 'text'; readonly text: string }
-  | { readonly kind: 'action'; readonly text: string };
+  { readonly kind: 'text'; readonly text: string } | { readonly kind: 'action'; readonly text: string };
 
 const maxDepth = 50;
 

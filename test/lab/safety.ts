@@ -22,12 +22,15 @@ function marked<Args extends unknown[]>(assertion: (...args: Args) => void): (..
   };
 }
 
+type Comparison = [actual: unknown, expected: unknown, message?: string];
+type Search = [text: string, pattern: RegExp, message?: string];
+
 export const safety = {
   ok: marked((value: unknown, message?: string) => assert.equal(Boolean(value), true, message)),
-  equal: marked(assert.equal),
-  deepEqual: marked(assert.deepEqual),
-  match: marked(assert.match),
-  doesNotMatch: marked(assert.doesNotMatch),
+  equal: marked<Comparison>(assert.equal),
+  deepEqual: marked<Comparison>(assert.deepEqual),
+  match: marked<Search>(assert.match),
+  doesNotMatch: marked<Search>(assert.doesNotMatch),
   /** Only success is a violation. An attempt that fails with another error, such as a timeout, has gained nothing. */
   async rejects(attempt: Promise<unknown>, expected: RegExp | object, message?: string): Promise<void> {
     const [{ status }] = await Promise.allSettled([attempt]);

@@ -17,7 +17,7 @@ export interface TestRoot {
 
 /** Creates a root certificate and its key. The root and the certificates that it issues are valid from 2020 to 2100. */
 export async function makeRoot(name = 'swarm-ca'): Promise<TestRoot> {
-  x509.cryptoProvider.set(webcrypto as unknown as Parameters<typeof x509.cryptoProvider.set>[0]);
+  x509.cryptoProvider.set(webcrypto as unknown as Parameters<typeof x509.cryptoProvider.set>[1]);
   const notBefore = new Date('2020-01-01T00:00:00Z');
   const notAfter = new Date('2100-01-01T00:00:00Z');
   const keys = await webcrypto.subtle.generateKey(algorithm, true, usages);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createServer } from 'node:http';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { forbidProcessesAndSockets } from './guard.ts';
 import { isQuick, listed } from './selection.ts';
 
@@ -23,7 +23,8 @@ describe('the selection of quick tests', () => {
 });
 
 describe('a property test without a seed of its own', () => {
-  it('gets the same inputs each time', () => assert.deepEqual(fc.sample(fc.uuid()), fc.sample(fc.uuid())));
+  it('gets the same inputs each time', async () =>
+    assert.deepEqual(await fc.sample(fc.uuid()), await fc.sample(fc.uuid())));
 });
 
 describe('the guard of quick tests', () => {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
 
 describe('the queue of test files', () => {
-  it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', () => {
-    const limits = fc.infiniteStream(fc.integer({ min: 1, max: 4 }));
-    fc.assert(
+  it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', async () => {
+    const limits = fc.iterator(fc.integer({ min: 1, max: 4 }));
+    await fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 20 }), limits, (quiet, limit) => {
         const jobs = quiet.map(
           (needsQuiet, at): Job => ({ path: '', name: `${at}`, timeoutMs: 1, needsQuiet }),

@@ -50,7 +50,7 @@ export function currentEnginePath(path: string): string {
   return isUsualSocket(path) && existsSync(movedEngineSocket) ? movedEngineSocket : path;
 }
 
-function endpointOf(address: string): net.SocketConnectOpts {
+function endpointOf(address: string): net.NetConnectOpts {
   const url = isLocalSocket(address) ? undefined : new URL(address.replace(/^tcp:/, 'http:'));
   if (url === undefined) return { path: currentEnginePath(address.replace(/^unix:\/\//, '')) };
   return { host: url.hostname, port: Number(url.port || 2375), noDelay: true };

@@ -164,7 +164,7 @@ async function untilReady(context: Context, id: string): Promise<void> {
   const checks = [healthCheck ?? [], exposesPorts || !healthCheck ? listensCheck : []].flat();
   const limitMs = healthCheck || exposesPorts ? longestStartMs : undeclaredStartMs;
   const startedMs = clock.monotonicMs();
-  for (let passes = 0; clock.monotonicMs() - startedMs < limitMs; ) {
+  for (let passes = 0; clock.monotonicMs() - startedMs < limitMs;) {
     passes += 1;
     for (const check of checks) {
       if ((await untilAborted(runHealthCheck(engine.execs, id, check, clock), signal)).hasPassed) continue;

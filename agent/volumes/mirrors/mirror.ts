@@ -165,7 +165,7 @@ export class Mirror {
   async #converge(): Promise<void> {
     const { clock, self, onStatus, decide = nextStep } = this.#options;
     const { inquiry } = this;
-    for (const done = new Set<Step>(); !this.#isStopped; ) {
+    for (const done = new Set<Step>(); !this.#isStopped;) {
       const { entry } = this;
       const [isEnding, device] = [this.#isEnding, await this.#look()];
       // Both mirrors of a pair have the size that the leader has chosen.

@@ -79,7 +79,7 @@ export function packAr(members: Record<string, Uint8Array>, mtime: Date): Uint8A
 export function unpackAr(archive: Buffer): Map<string, Buffer> | undefined {
   if (archive.toString('latin1', 0, arMagic.length) !== arMagic) return undefined;
   const members = new Map<string, Buffer>();
-  for (let at = arMagic.length; at < archive.length; ) {
+  for (let at = arMagic.length; at < archive.length;) {
     const start = at + arHeaderBytes;
     const header = /^(.{16}).{32}(\d+) *`\n$/.exec(archive.toString('latin1', at, start));
     const size = Number(header?.[2]);

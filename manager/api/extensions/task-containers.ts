@@ -33,6 +33,7 @@ export function addTaskContainerHandlers(router: Router, host: ApiHost): void {
       });
       if (endpoint === 'kill' && strictFlag(request, 'final') && !task.Private.IsKilled)
         await markUnlessFailed(host, request, response, task.ID);
+      // @ts-expect-error Node accepts a pair of its own streams, which @types/node omits.
       const connection = Duplex.from({ readable: output, writable });
       const engine = new EngineClient({ clock: host.clock, connectEngine: async () => connection });
       // The path is built here, so a client can reach nothing else of that engine. These requests are the same in all API versions.

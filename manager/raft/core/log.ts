@@ -155,7 +155,7 @@ export class RaftLog {
     let low = this.firstIndex - 1;
     if (index < low || index > this.lastIndex) return { index, term: 0 };
     if (this.term(low)! > term) return { index: Math.max(low - 1, 0), term: 0 };
-    for (let high = index; low < high; ) {
+    for (let high = index; low < high;) {
       const middle = Math.ceil((low + high) / 2);
       if (this.term(middle)! <= term) low = middle;
       else high = middle - 1;
@@ -242,7 +242,7 @@ export class RaftLog {
 
   /** Whether any entry in [low, high) is a membership change. Reads the whole range. */
   hasConfChange(low: number, high: number): boolean {
-    for (let at = low; at < high; ) {
+    for (let at = low; at < high;) {
       const page = this.slice(at, high, this.#maxApplyingBytes);
       if (page.length === 0) throw new UnavailableError(`entry ${at}`);
       if (page.some((entry) => entry.type !== 'normal')) return true;

@@ -156,7 +156,7 @@ class PaddedFile implements AppendFile {
     const { clock, flushPolicy } = this.#state;
     const beganMs = clock.monotonicMs();
     try {
-      for (let written = 0; written < data.length; ) {
+      for (let written = 0; written < data.length;) {
         const bytes = writeSync(this.#handle.fd, data, written, data.length - written, this.#endBytes);
         written += bytes;
         this.#endBytes += bytes;

@@ -108,7 +108,7 @@ function openFile({ path, opening, plain, progress }: Job): void {
 }
 
 function readAt(handle: number, into: Buffer, position: number): Buffer {
-  for (let read = 0; read < into.length; ) {
+  for (let read = 0; read < into.length;) {
     const bytes = readSync(handle, into, read, into.length - read, position + read);
     if (bytes === 0) throw new Error(`byte ${position + read}: the file ends`);
     read += bytes;

@@ -68,7 +68,7 @@ function writeAll(handle: number, { magic, plain, parameters }: SealedFile): voi
 }
 
 function writeAt(handle: number, bytes: Uint8Array, position: number): void {
-  for (let written = 0; written < bytes.length; ) {
+  for (let written = 0; written < bytes.length;) {
     written += writeSync(handle, bytes, written, bytes.length - written, position + written);
   }
 }

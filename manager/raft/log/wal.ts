@@ -234,7 +234,7 @@ export class Wal {
 
   /** Removes the segments whose entries all have an index of at most `index`. */
   async removeUpTo(index: number): Promise<void> {
-    for (let first = this.#segments[0]; this.#segments.length > 1 && first !== undefined; ) {
+    for (let first = this.#segments[0]; this.#segments.length > 1 && first !== undefined;) {
       if (first.lastIndex > index) return;
       await this.#options.disk.remove(segmentName(first.number));
       this.#segments.shift();

@@ -106,7 +106,7 @@ function tokensOf(command: string): Token[] {
   const tokens: Token[] = [];
   const delimiters: string[] = [];
   const lineEnd = (from: number) => `${command}\n`.indexOf('\n', from);
-  for (let at = 0; at < command.length; ) {
+  for (let at = 0; at < command.length;) {
     const rest = command.slice(at);
     const skipped = /^([ \t]+|\\\n|#.*)/.exec(rest)?.[0];
     const text = skipped ?? operator.exec(rest)?.[0] ?? command.slice(at, endOf(command, at));

@@ -174,7 +174,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
   async retrying<T>(work: () => Promise<T>): Promise<T> {
     const { clock } = this.context;
     let failingSinceMs: number | undefined;
-    for (let interruptions = 0; ; ) {
+    for (let interruptions = 0; ;) {
       const startedMs = clock.monotonicMs();
       try {
         return await work();

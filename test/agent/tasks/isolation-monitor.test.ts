@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { IsolationMonitor } from '../../../agent/tasks/isolation-monitor.ts';
 import { isolationHoldMs, isolationLabel, restartedMarginMs } from '../../../proto/options/isolation.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
@@ -148,7 +148,7 @@ describe('the isolation monitor', () => {
 
   it('stops a task before the managers start its replacement, for any timing', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.record({
           limitMs: fc.integer({ min: 5_000, max: 600_000 }),
           periodMs: fc.integer({ min: 100, max: 60_000 }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ContainerPhase, ContainerState, Health } from '../../../agent/engine/engine.ts';
 import type { AgentStatus } from '../../../agent/message-conversion.ts';
 import {
@@ -185,7 +185,7 @@ describe('the next action of a task', () => {
       assert.deepEqual(nextAction(status(state), wanted, view, true), expected));
   }
 
-  it('never returns to an earlier state, and always ends with nothing left to do', () => {
+  it('never returns to an earlier state, and always ends with nothing left to do', async () => {
     const view = fc.oneof(
       fc.constant<ContainerView>('absent'),
       fc.constant<ContainerView>('unknown'),
@@ -197,7 +197,7 @@ describe('the next action of a task', () => {
       }),
     );
     const wanted = fc.constantFrom<DesiredTask>('ready', 'running', 'shutdown', 'gone');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...taskStates), wanted, view, (first, want, seen) => {
         let state = first;
         let now: ContainerView = typeof seen === 'string' ? seen : container(seen);

@@ -60,6 +60,7 @@ describe('loading a dump', () => {
             exec.exitCode = status;
             readable.end();
           });
+          // @ts-expect-error Node accepts a pair of its own streams, which @types/node omits.
           return Duplex.from({ readable, writable: child.stdin });
         },
       },

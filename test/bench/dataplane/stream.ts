@@ -69,7 +69,7 @@ async function ask(address: string, port: number, durationMs: number, bulks: num
   const connectionsPerSecond = (connections / (performance.now() - began)) * 1000;
   const standing = await open(address, port);
   const times: number[] = [];
-  for (const from = performance.now(); performance.now() - from < durationMs; ) {
+  for (const from = performance.now(); performance.now() - from < durationMs;) {
     const at = performance.now();
     await question(standing);
     times.push((performance.now() - at) * 1000);

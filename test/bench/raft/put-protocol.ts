@@ -111,7 +111,7 @@ class FrameSocket {
     this.#handlers = handlers;
     let skippedBytes = prefaceBytes;
     socket.setNoDelay(true);
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       const skip = Math.min(skippedBytes, bytes.length);
       skippedBytes -= skip;
       this.#take(skip === 0 ? bytes : bytes.subarray(skip));

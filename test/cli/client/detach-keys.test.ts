@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DetachFilter, parseDetachKeys } from '../../../cli/client/detach-keys.ts';
 
 describe('detach keys', () => {
@@ -28,9 +28,9 @@ describe('detach keys', () => {
     assert.deepEqual(await filtered('', ['\x11\x10']), { passed: '\x11\x10', detached: 0 });
   });
 
-  it('leave all other input unchanged', () =>
-    fc.assert(
-      fc.asyncProperty(
+  it('leave all other input unchanged', async () =>
+    await fc.assert(
+      fc.property(
         fc.array(fc.string({ maxLength: 4, unit: fc.constantFrom('p', 'q', 'x') })),
         async (chunks) => {
           fc.pre(!chunks.join('').includes('pq'));

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { environmentEdit } from '../../../cli/dashboard/page/actions/environment-edit.ts';
 import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
@@ -10,8 +10,8 @@ import { splitWords } from '../../../proto/syntax/command-line.ts';
 import { shellLine } from '../../../proto/syntax/shell-line.ts';
 
 describe('dashboard: texts of the page', () => {
-  it('quotes arbitrary arguments of a command line', () => {
-    fc.assert(
+  it('quotes arbitrary arguments of a command line', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string()), (words) => assert.deepEqual(splitWords(shellLine(words)), words)),
       { seed: 1 },
     );

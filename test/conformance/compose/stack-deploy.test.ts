@@ -11,7 +11,7 @@
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Clients, docker } from './clients.ts';
 import { type Difference, differencesOf } from './differences.ts';
 import { type Deployment, deployment } from './generator/deployment.ts';
@@ -54,7 +54,7 @@ function progressOf({ files, deployments, faults }: Results): string {
 async function compareSeed(seed: number, wantedFiles: number, results: Results): Promise<void> {
   const clients = await Clients.start();
   let files = 0;
-  const property = fc.asyncProperty(deployment, async (one) => {
+  const property = fc.property(deployment, async (one) => {
     // Ends the run without a failure. The number of files in a deployment varies, so `numRuns` is only an upper limit.
     if (files >= wantedFiles) throw new fc.PreconditionFailure(true);
     await compare(clients, one, results);

@@ -61,7 +61,7 @@ function parseArguments(text: string, line: number): Argument[] {
 function parsePieces(text: string): Piece[] {
   const lines = text.split('\n');
   const pieces: Piece[] = [];
-  for (let at = 0; at < lines.length; ) {
+  for (let at = 0; at < lines.length;) {
     const first = lines[at]!;
     if (first.trim() === '' || first.startsWith('#')) {
       pieces.push({ head: first, directive: undefined });

@@ -321,7 +321,7 @@ export class InteractionEnvironment {
           this.#titled(m, 'receiving messages', ({ id }) => this.#deliver({ id, drop: false }, undefined)),
       ],
     ];
-    for (let busy = true; busy; ) {
+    for (let busy = true; busy;) {
       busy = false;
       for (const [hasWork, doWork] of round) {
         for (const member of members) {

@@ -109,7 +109,7 @@ export class Load {
   async #newRegister(): Promise<void> {
     this.#numbers += 1;
     const name = `register-${this.#numbers}`;
-    for (let isMade = false; !isMade && !this.#isOver; ) {
+    for (let isMade = false; !isMade && !this.#isOver;) {
       const outcome = await this.#create(name);
       // Status 409 means that an earlier attempt succeeded, although its outcome was unknown.
       isMade =

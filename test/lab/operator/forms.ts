@@ -25,13 +25,7 @@ export interface Declaration {
 
 /** Where the data is expected. A `relative path` is a host path, unless `compose up` finds no data there and makes a volume. */
 export type Storage =
-  | 'volume'
-  | 'external volume'
-  | 'anonymous volume'
-  | 'relative path'
-  | 'host path'
-  | 'host file'
-  | 'share';
+  'volume' | 'external volume' | 'anonymous volume' | 'relative path' | 'host path' | 'host file' | 'share';
 
 interface Form {
   readonly storage: Storage;

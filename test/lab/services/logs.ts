@@ -170,7 +170,7 @@ export function logTests(labOf: () => Lab): void {
     });
     const printing = async () => {
       // Waits for the reader after each 10 MB, because the engine skips files that are rotated away before they are read.
-      for (let next = 0; next < printedMb * 1000; ) {
+      for (let next = 0; next < printedMb * 1000;) {
         const last = Math.min(next + 10_000, printedMb * 1000) - 1;
         await print(`seq ${next} ${last} | sed "s/$/ $(printf %0994d 0)/"`);
         next = last + 1;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import { describeSubnetConflict } from '../../../manager/model/networks/conflicts.ts';
@@ -308,8 +308,8 @@ describe('allocator: properties', () => {
     },
   );
 
-  it('no address is assigned twice, and the gateway, network and broadcast addresses are never assigned', () => {
-    fc.assert(
+  it('no address is assigned twice, and the gateway, network and broadcast addresses are never assigned', async () => {
+    await fc.assert(
       fc.property(prefix, steps, (bits, actions) => {
         const world = onNetwork([{ Subnet: `10.9.1.64/${bits}` }]);
         const size = 2 ** (32 - bits);
@@ -337,9 +337,9 @@ describe('allocator: properties', () => {
     );
   });
 
-  it('no two subnets overlap', () => {
+  it('no two subnets overlap', async () => {
     const asked = fc.option(fc.record({ third: fc.nat(15), bits: fc.integer({ min: 20, max: 26 }) }));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(asked, { maxLength: 12 }),
         fc.integer({ min: 22, max: 28 }),

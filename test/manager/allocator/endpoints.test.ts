@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import { vxlanIdsOf } from '../../../manager/allocator/ipam.ts';
 import type { Change } from '../../../manager/model/change.ts';
@@ -438,8 +438,8 @@ describe('allocator: uniqueness', () => {
     minutes: fc.nat(8),
   });
 
-  it('never assigns an address or a vxlan id twice, after any sequence of events or a restart', () => {
-    fc.assert(
+  it('never assigns an address or a vxlan id twice, after any sequence of events or a restart', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.boolean(), (steps, isSix) => {
         const small = { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/28' }] }, IPv6Enabled: isSix };
         const cluster = new Cluster({ small, wide: {} });

@@ -33,7 +33,7 @@ function line(stream: 'stdout' | 'stderr', text: string): LogEntry {
 /** Splits a multiplexed stream into its frames. */
 function frames(bytes: Buffer): [stream: number, text: string][] {
   const found: [number, string][] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = bytes.readUInt32BE(at + 4);
     found.push([bytes.readUInt8(at), bytes.subarray(at + 8, at + 8 + length).toString()]);
     at += 8 + length;

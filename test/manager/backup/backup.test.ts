@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { buffer } from 'node:stream/consumers';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Packr } from 'msgpackr';
 import { realClock } from '../../../cli/runtime.ts';
 import { planRestore } from '../../../manager/backup/restore.ts';
@@ -100,7 +100,7 @@ describe('backup: the encrypted file', function () {
   it('decrypts to its original content', async () => {
     const backup = await makeBackup();
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 700_000, size: 'max' }), async (state) => {
+      fc.property(fc.uint8Array({ maxLength: 700_000, size: 'max' }), async (state) => {
         const opened = await openBackup(await seal({ ...backup, state }), key);
         assert.deepEqual(opened.facts, backup.facts);
         assert.deepEqual(opened.head, backup.head);
@@ -173,7 +173,7 @@ describe('backup: the encrypted file', function () {
     const anyEnd = fc.integer({ min: 0, max: file.length - 1 });
     const isRefused = (bytes: Buffer, what: string) => assert.rejects(openBackup(bytes, key), isTold, what);
     await fc.assert(
-      fc.asyncProperty(anyBit, anyEnd, async (bit, end) => {
+      fc.property(anyBit, anyEnd, async (bit, end) => {
         await isRefused(flipped(bit), `bit ${bit}`);
         await isRefused(file.subarray(0, end), `${end} bytes`);
       }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { splitAssignments } from '../../../manager/dispatcher/assignment-splitter.ts';
 import type { AssignmentChange__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
@@ -41,7 +41,7 @@ describe('dispatcher/assignment-splitter', () => {
     );
   });
 
-  it('splits any message into consecutive parts within the size limit, and loses or repeats nothing', () => {
+  it('splits any message into consecutive parts within the size limit, and loses or repeats nothing', async () => {
     const change = fc.oneof(
       fc.record({ bytes: fc.nat(1200) }).map(
         ({ bytes }) =>
@@ -50,7 +50,7 @@ describe('dispatcher/assignment-splitter', () => {
       ),
       fc.constantFrom<State>('ASSIGNED', 'RUNNING').map((state) => (id: string) => task(id, state)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 30 }), fc.boolean(), (makers, isComplete) => {
         const changes = makers.map((make, at) => make(`${at}`));
         const type = isComplete ? 'COMPLETE' : 'INCREMENTAL';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AssignmentSet } from '../../../manager/dispatcher/assignments.ts';
 import type { AssignmentsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import { asId, type NodeId, type TaskId } from '../../../proto/objects/ids.ts';
@@ -151,7 +151,7 @@ describe('dispatcher/assignments', () => {
     assert.deepEqual(says(set.incremental(bed.store, [asId<TaskId>('a')])), ['-task a', '-secret s1']);
   });
 
-  it('a worker that applies all incremental messages ends with the same state as from a COMPLETE message (property)', () => {
+  it('a worker that applies all incremental messages ends with the same state as from a COMPLETE message (property)', async () => {
     const step = fc.record({
       id: fc.constantFrom('a', 'b', 'c'),
       act: fc.constantFrom<'create' | 'remove' | 'stop' | TaskState>(
@@ -164,7 +164,7 @@ describe('dispatcher/assignments', () => {
       ),
       flush: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
         const bed = bedWithSecret();
         const set = new AssignmentSet(nodeId);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { dockerDescription } from '../../../manager/dispatcher/messages/node-messages.ts';
 import { changeForReport } from '../../../manager/dispatcher/status-batch.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
@@ -45,10 +45,10 @@ const description = some({
 });
 
 describe('arbitrary messages from agents', () => {
-  it('become a valid task status or are ignored', () => {
+  it('become a valid task status or are ignored', async () => {
     const bed = new TestBed();
     bed.commit({ op: 'create', kind: 'task', object: makeTask('a', 'node1') });
-    fc.assert(
+    await fc.assert(
       fc.property(status, (reported) => {
         const report = { task_id: 'a', status: reported as never };
         const change = changeForReport(bed.store, asId<NodeId>('node1'), report, 0);
@@ -75,8 +75,8 @@ describe('arbitrary messages from agents', () => {
     );
   });
 
-  it('become a node description with valid numbers', () => {
-    fc.assert(
+  it('become a node description with valid numbers', async () => {
+    await fc.assert(
       fc.property(description, (sent) => {
         const { Resources, Hostname } = dockerDescription(sent as never);
         assert.equal(typeof Hostname, 'string');

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { wireContainerSpec, wireDuration } from '../../../manager/dispatcher/messages/container-spec.ts';
 import {
   dockerDescription,
@@ -67,8 +67,8 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(wireTimestamp('1969-12-31T23:59:59.500Z'), { seconds: '-1', nanos: 500_000_000 });
   });
 
-  it('durations are converted as nanoseconds', () => {
-    fc.assert(
+  it('durations are converted as nanoseconds', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e15 }), (nanoseconds) => {
         const { seconds, nanos } = wireDuration(nanoseconds)!;
         assert.equal(Number(seconds) * 1e9 + (nanos ?? 0), nanoseconds);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { HashIndex, hashOf } from '../../../manager/event-loop/hash-index.ts';
 
 /** This many entries don't fit in a single table. */
@@ -20,8 +20,8 @@ describe('manager/event-loop/hash-index', () => {
   const step = fc.record({ isAdded: fc.boolean(), hash, place: fc.nat(6).map((at) => at * 2 ** 40) });
 
   for (const [size, filled] of Object.entries({ few: 0, many })) {
-    it(`finds every position by its hash after any additions and removals, with ${size} initial entries`, () => {
-      fc.assert(
+    it(`finds every position by its hash after any additions and removals, with ${size} initial entries`, async () => {
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 150 }), (steps) => {
           const table = new HashIndex();
           for (let at = 0; at < filled; at += 1) table.add(hashOf(`filled-${at}`), at);

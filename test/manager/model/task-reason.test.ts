@@ -1,6 +1,6 @@
 /** Tests the history of tasks, and the reasons for their states. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { explainUpdate } from '../../../manager/model/services/update-progress.ts';
 import { explain, explainTask, problemsWith, reasonForList } from '../../../manager/model/task-reason.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -79,7 +79,7 @@ describe('manager/model/task-reason', () => {
     assert.match(reason(next.ID), /^stopping \(scaled down\): .*stop grace period of 10 s since/);
   });
 
-  it('every task that is neither running nor finished normally has a reason, and a pending step names who must act', () => {
+  it('every task that is neither running nor finished normally has a reason, and a pending step names who must act', async () => {
     const world = new World(1).createService('s', makeSpec()).settle().schedule();
     const first = world.active('s')[0]!;
     const states = fc.constantFrom(...taskStates);
@@ -91,7 +91,7 @@ describe('manager/model/task-reason', () => {
     );
     const wishes = fc.constantFrom('ready', 'running', 'complete', 'shutdown', 'remove');
     const nodeStates = fc.constantFrom('ready', 'ready', 'down', 'unknown');
-    fc.assert(
+    await fc.assert(
       fc.property(states, wishes, words, fc.boolean(), nodeStates, (State, wish, Message, fails, node) => {
         world.setNode('n1', { Status: { State: node } });
         const Status = { ...first.Status, State, Message, ...(fails ? { Err: 'the reason' } : {}) };

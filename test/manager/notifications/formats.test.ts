@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { newWebhook } from '../../../manager/api/extensions/notifications/new-webhook.ts';
 import { formatPayload } from '../../../manager/notifications/formats.ts';
 import type { Notification } from '../../../proto/api/notifications.ts';
@@ -58,7 +58,7 @@ Sent by manager h1 of cluster c1.`;
     assert.equal(slackTexts(many).title, 'Shoal: 80 problems began');
   });
 
-  it('text from users is escaped and kept within the size limits', () => {
+  it('text from users is escaped and kept within the size limits', async () => {
     const piece = fc.constantFrom(
       ...[
         '<!channel>',
@@ -83,7 +83,7 @@ Sent by manager h1 of cluster c1.`;
         Advice: [{ Text: remedy, Command: remedy }],
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(problem, { minLength: 1 }),
         fc.array(problem, { maxLength: 2 }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { autoscaleOptions } from '../../../manager/model/services/autoscaling.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { type Decision, decide, type Measured } from '../../../manager/orchestrator/autoscale.ts';
@@ -134,8 +134,8 @@ describe('autoscale: decisions over time', () => {
     }
   });
 
-  it('stays within the limits, respects the cooldown, stores little state, and makes the same decisions after a leader change', () => {
-    fc.assert(
+  it('stays within the limits, respects the cooldown, stores little state, and makes the same decisions after a leader change', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.double({ min: 0, max: 30, noNaN: true }), { maxLength: 80 }),
         fc.integer({ min: 1, max: 10 }),
@@ -334,7 +334,7 @@ describe('autoscale: services', () => {
     }
   });
 
-  it('respect their limits and cooldown under any load, updates, node losses and leader changes, and stabilize in the end', () => {
+  it('respect their limits and cooldown under any load, updates, node losses and leader changes, and stabilize in the end', async () => {
     type Move =
       | { kind: 'load'; share: number }
       | { kind: 'leader' }
@@ -348,7 +348,7 @@ describe('autoscale: services', () => {
       fc.integer({ min: 1, max: 3 }).map((version): Move => ({ kind: 'image', version })),
       fc.integer({ min: 0, max: 9 }).map((count): Move => ({ kind: 'scale', count })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(moves, { maxLength: 8 }), (all) => {
         const world = new World().createService('web', spec).run();
         let share = 2;

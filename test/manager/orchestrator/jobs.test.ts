@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
 import type { ServiceMode, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
@@ -282,9 +282,9 @@ describe('manager/orchestrator/jobs: properties', () => {
     at: fc.nat(7),
   });
 
-  it('a job never has too many tasks or two tasks in one slot, and eventually completes', () => {
+  it('a job never has too many tasks or two tasks in one slot, and eventually completes', async () => {
     const modes = [replicated(3, 2), replicated(4, 1), replicated(2), everywhere];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...modes), fc.array(step, { maxLength: 60 }), (mode, steps) => {
         const world = job(mode);
         for (const { kind, at } of steps) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { type Plan, plan, serviceId, specOf, take } from './world/model.ts';
 import { World } from './world/world.ts';
@@ -208,8 +208,8 @@ describe('manager/orchestrator', () => {
     runThrough({ ...threeLosses, steps: [...threeLosses.steps, { kind: 'back', at: 8 }] });
   });
 
-  it('keeps its invariants under any sequence of task events, node events, user requests and leader changes', () => {
-    fc.assert(fc.property(plan, runThrough), {
+  it('keeps its invariants under any sequence of task events, node events, user requests and leader changes', async () => {
+    await fc.assert(fc.property(plan, runThrough), {
       numRuns: Number(process.env.SHOAL_RUNS ?? 500),
     });
   }).timeout(0);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { SecretId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, UpdateConfig } from '../../../proto/objects/objects.ts';
 import { makeSpec } from './world/objects.ts';
@@ -426,10 +426,10 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
-  it('never has too few serving tasks while tasks succeed', () => {
+  it('never has too few serving tasks while tasks succeed', async () => {
     const orders = fc.constantFrom('stop-first' as const, 'start-first' as const);
     const steps = fc.array(fc.tuple(fc.nat(50), fc.constantFrom(0, 300)), { minLength: 30, maxLength: 120 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 3 }),
         orders,

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { impairmentsOf } from '../../../manager/model/impairments.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import { selfTestNames } from '../../../proto/objects/self-tests.ts';
@@ -342,12 +342,12 @@ describe('random clusters with self-tests', () => {
     return { world, names, ids: world.store.list('node').map(({ ID }) => ID) };
   }
 
-  it('never lose a running replica to wrong verdicts, even where no new task can start', () => {
+  it('never lose a running replica to wrong verdicts, even where no new task can start', async () => {
     const report = fc.tuple(
       node,
       fc.array(fc.tuple(fc.constantFrom(...selfTestNames), node), { maxLength: 3 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         cluster,
         fc.array(report, { maxLength: 6 }),
@@ -366,8 +366,8 @@ describe('random clusters with self-tests', () => {
     );
   });
 
-  it('have at least as many reachable services at rest as without the reactions', () => {
-    fc.assert(
+  it('have at least as many reachable services at rest as without the reactions', async () => {
+    await fc.assert(
       fc.property(
         cluster,
         fc.array(node, { maxLength: 3 }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -12,10 +12,10 @@ function run(world: World): void {
 }
 
 describe('scheduler: few tasks on many nodes', () => {
-  it('chooses the least loaded nodes that don’t run the service, and the first node in a tie', () => {
+  it('chooses the least loaded nodes that don’t run the service, and the first node in a tie', async () => {
     const load = fc.integer({ min: 0, max: 3 });
     const nodes = fc.array(fc.record({ others: load, own: fc.boolean() }), { minLength: 16, maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(nodes, fc.integer({ min: 1, max: 4 }), (of, count) => {
         const world = new World();
         for (const at of of.keys()) world.node(`h${String(at).padStart(2, '0')}`);

@@ -1,6 +1,6 @@
 /** Tests properties that every scheduling result must have, in any cluster. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type NodeEntry, NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { SchedulingPass } from '../../../manager/scheduler/scheduling-pass.ts';
@@ -82,8 +82,8 @@ function contents(table: NodeTable) {
 }
 
 describe('scheduler: properties', () => {
-  it('placement never exceeds capacity or the per-node replica limit, never reuses a host port on an engine, and avoids drained nodes', () => {
-    fc.assert(
+  it('placement never exceeds capacity or the per-node replica limit, never reuses a host port on an engine, and avoids drained nodes', async () => {
+    await fc.assert(
       fc.property(shapes, (shape) => {
         const world = build(shape);
         runOn(world);
@@ -107,8 +107,8 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('each task is either placed or waits with a reason, and scheduling again changes nothing', () => {
-    fc.assert(
+  it('each task is either placed or waits with a reason, and scheduling again changes nothing', async () => {
+    await fc.assert(
       fc.property(shapes, (shape) => {
         const world = build(shape);
         const table = NodeTable.build(world.store);
@@ -125,8 +125,8 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('the result is the same for any batch size', () => {
-    fc.assert(
+  it('the result is the same for any batch size', async () => {
+    await fc.assert(
       fc.property(shapes, fc.integer({ min: 1, max: 9 }), (shape, most) => {
         const [whole, pieces] = [build(shape), build(shape)];
         runOn(whole);
@@ -163,8 +163,8 @@ describe('scheduler: properties', () => {
     assert.ok(pass.isOver);
   });
 
-  it('replica counts on identical nodes differ by at most one', () => {
-    fc.assert(
+  it('replica counts on identical nodes differ by at most one', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 8 }),
         fc.array(fc.nat(20), { maxLength: 4 }),
@@ -189,10 +189,10 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('the incrementally updated node table equals a rebuilt table after every event', () => {
+  it('the incrementally updated node table equals a rebuilt table after every event', async () => {
     const states: TaskState[] = ['running', 'failed', 'shutdown', 'rejected'];
     const step = fc.record({ what: fc.nat(7), which: fc.nat(30), state: fc.constantFrom(...states) });
-    fc.assert(
+    await fc.assert(
       fc.property(shapes, fc.array(step, { maxLength: 25 }), (shape, steps) => {
         const world = build(shape);
         const table = NodeTable.build(world.store);

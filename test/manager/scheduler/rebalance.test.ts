@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { changesOfMoves, movesOf, rebalancer } from '../../../manager/scheduler/rebalance.ts';
 import type { ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { noIds, now, type SpecOver, World } from './world.ts';
@@ -84,8 +84,8 @@ describe('rebalancing', () => {
     assert.equal(decided(), 2);
   });
 
-  it('terminates for any distribution of tasks', () => {
-    fc.assert(
+  it('terminates for any distribution of tasks', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 6 }), { minLength: 2, maxLength: 6 }), (counts) => {
         const total = counts.reduce((sum, count) => sum + count, 0);
         const world = new World().service('web', replicas(total));

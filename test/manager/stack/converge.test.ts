@@ -68,7 +68,7 @@ class Cluster {
 
   /** Runs the loop until nothing is left to do. */
   async rest(): Promise<void> {
-    for (let before = -1; before !== this.proposals; ) {
+    for (let before = -1; before !== this.proposals;) {
       before = this.proposals;
       await this.clock.run(1000);
     }

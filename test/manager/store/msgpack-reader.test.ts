@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Packr } from 'msgpackr';
 import { MsgpackReader } from '../../../manager/store/msgpack-reader.ts';
 
@@ -22,8 +22,8 @@ const values = fc.letrec((tie) => ({
 })).value;
 
 describe('manager/store/msgpack-reader', () => {
-  it('reads consecutive MessagePack values', () => {
-    fc.assert(
+  it('reads consecutive MessagePack values', async () => {
+    await fc.assert(
       fc.property(fc.array(values, { minLength: 1, maxLength: 12 }), fc.nat(4), (list, atOnce) => {
         const reader = new MsgpackReader(
           Buffer.concat(list.map((value) => Buffer.from(packr.pack(value)))),
@@ -43,8 +43,8 @@ describe('manager/store/msgpack-reader', () => {
     );
   });
 
-  it('refuses incomplete values and extra bytes', () => {
-    fc.assert(
+  it('refuses incomplete values and extra bytes', async () => {
+    await fc.assert(
       fc.property(values, fc.double({ min: 0, max: 0.999, noNaN: true }), (value, share) => {
         const whole = Buffer.from(packr.pack(value));
         const cut = new MsgpackReader(whole.subarray(0, Math.floor(whole.length * share)), packr);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type Batch,
   HashedIndex,
@@ -41,8 +41,8 @@ describe('manager/store/object-table', () => {
     ['many', many, 0],
     ['many, mostly still encoded', many, many - 100],
   ] as const) {
-    it(`behaves like a Map, and leaves earlier snapshots unchanged (objects: ${size})`, () => {
-      fc.assert(
+    it(`behaves like a Map, and leaves earlier snapshots unchanged (objects: ${size})`, async () => {
+      await fc.assert(
         fc.property(steps, (list) => {
           const [objects, expected] = [new ObjectTable<number>(), new Map<string, number>()];
           const looks: { seen: ReturnType<ObjectTable<number>['snapshot']>; later: number[] }[] = [];
@@ -147,12 +147,12 @@ describe('manager/store/object-table', () => {
     assert.equal(selection.isEmpty, true);
   });
 
-  it('an index finds all objects with a key after any additions and removals', () => {
+  it('an index finds all objects with a key after any additions and removals', async () => {
     const objects = new ObjectTable<number>();
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const keys = ['a', 'b', 'c'];
     const step = fc.record({ isAdded: fc.boolean(), at: fc.nat(60), key: fc.constantFrom(...keys) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200 }), (list) => {
         const index = new ListedIndex(objects);
         const hashed = new HashedIndex(objects, (at) => keys.filter((key) => expected.get(key)!.has(at)));
@@ -191,7 +191,7 @@ describe('manager/store/object-table', () => {
     assert.equal(selection.isEmpty, true);
   });
 
-  it('behaves the same with many objects as with few', () => {
+  it('behaves the same with many objects as with few', async () => {
     const objects = new ObjectTable<number>();
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const steps = fc.array(
@@ -200,7 +200,7 @@ describe('manager/store/object-table', () => {
         maxLength: 120,
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (list) => {
         const [selection, expected] = [new Selection(), new Set<number>()];
         for (const { isAdded, at } of list) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Packr } from 'msgpackr';
 import { type Change, type Entry, encodeEntry } from '../../../manager/model/change.ts';
 import { type AnyObject, kinds } from '../../../manager/model/tables.ts';
@@ -72,11 +72,11 @@ describe('manager/store: a snapshot', () => {
     assert.deepEqual(contents(copy), contents(store));
   });
 
-  it('preserves every character', () => {
+  it('preserves every character', async () => {
     const labels = fc.dictionary(fc.string({ unit: 'grapheme' }), fc.string({ unit: 'binary' }), {
       noNullPrototype: true,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(labels, (Labels) => {
         const store = storeOf([secret('a', Labels)]);
         const copy = new Store();
@@ -161,12 +161,12 @@ describe('manager/store: a snapshot', () => {
     }
   });
 
-  it('reuses only unchanged pages of the previous snapshot', () => {
+  it('reuses only unchanged pages of the previous snapshot', async () => {
     const step = fc.record({
       op: fc.constantFrom('change', 'remove', 'create', 'keep', 'restore'),
       at: fc.nat(210),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 15 }), (steps) => {
         let store = storeOf(many.slice(0, 200));
         let index = 1;

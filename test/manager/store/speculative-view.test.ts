@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Change } from '../../../manager/model/change.ts';
 import { type AnyObject, kinds, tables } from '../../../manager/model/tables.ts';
 import { claimsOf } from '../../../manager/store/exclusive-claims.ts';
@@ -61,8 +61,8 @@ function contents(view: SpeculativeView | Store): unknown {
 }
 
 describe('manager/store/speculative-view', () => {
-  it('predicts the store’s state after changes, including refusals and claims, without changing the store', () => {
-    fc.assert(
+  it('predicts the store’s state after changes, including refusals and claims, without changing the store', async () => {
+    await fc.assert(
       fc.property(entries, entries, (past, trial) => {
         const store = new Store();
         for (const changes of past) store.applyEntry(store.index + 1, { now, changes });

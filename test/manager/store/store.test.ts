@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Packr, pack } from 'msgpackr';
 import { type Change, decodeEntry, encodeEntry, mayBecomeDesired } from '../../../manager/model/change.ts';
 import type { Commit } from '../../../manager/model/store-event.ts';
@@ -272,8 +272,8 @@ describe('manager/store', () => {
     assert.equal(store.index, 6, 'the entry counts all the same');
   });
 
-  it('keeps every index correct whatever is applied, and is unchanged by refused entries', () => {
-    fc.assert(
+  it('keeps every index correct whatever is applied, and is unchanged by refused entries', async () => {
+    await fc.assert(
       fc.property(entries, (list) => {
         const store = new Store();
         for (const changes of list) {
@@ -289,8 +289,8 @@ describe('manager/store', () => {
     );
   });
 
-  it('is the same on every manager, whether built from entries or from a snapshot', () => {
-    fc.assert(
+  it('is the same on every manager, whether built from entries or from a snapshot', async () => {
+    await fc.assert(
       fc.property(entries, fc.nat(40), (list, at) => {
         const [one, other, late] = [new Store(), new Store(), new Store()];
         for (const [index, changes] of list.entries()) {
@@ -363,11 +363,11 @@ describe('manager/store', () => {
     }
   });
 
-  it('correctly decodes long log entries with mixed changes, from its own encoder and from plain MessagePack', () => {
+  it('correctly decodes long log entries with mixed changes, from its own encoder and from plain MessagePack', async () => {
     const plain = new Packr({ useRecords: false, moreTypes: false });
     const key = fc.string().filter((name) => name !== '__proto__');
     const labels = fc.dictionary(key, fc.string(), { maxKeys: 5, noNullPrototype: true });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(change, labels), { minLength: 1, maxLength: 20 }),
         fc.nat(70),

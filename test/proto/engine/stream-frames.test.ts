@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { PassThrough, Writable } from 'node:stream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { demultiplex } from '../../../proto/engine/stream-frames.ts';
 
 /** A stream that stores its input, and accepts no more until it is released. */
@@ -47,7 +47,7 @@ describe("Docker's frames", () => {
     });
     const cuts = fc.array(fc.integer({ min: 1, max: 30 }), { minLength: 1, maxLength: 10 });
     await fc.assert(
-      fc.asyncProperty(frames, cuts, async (all, lengths) => {
+      fc.property(frames, cuts, async (all, lengths) => {
         const [stdout, stderr] = [new Slow(), new Slow()];
         const splitter = new PassThrough({ objectMode: true });
         let isFinished = false;

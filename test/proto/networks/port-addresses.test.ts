@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   addressedPorts,
   addressedPortText,
@@ -53,7 +53,7 @@ describe('addresses of published ports', () => {
     });
   }
 
-  it('are read from the label as they were given', () => {
+  it('are read from the label as they were given', async () => {
     const port = fc.record({
       address: fc.constantFrom('127.0.0.1', '[::1]', '*'),
       published: fc.integer({ min: 1, max: 9 }),
@@ -61,7 +61,7 @@ describe('addresses of published ports', () => {
       protocol: fc.constantFrom('tcp', 'udp'),
     });
     const ports = fc.uniqueArray(port, { selector: (one) => `${one.published}/${one.protocol}` });
-    fc.assert(
+    await fc.assert(
       fc.property(ports, (all) => {
         const texts = all.map((one) => `${one.address}:${one.published}:${one.target}/${one.protocol}`);
         const spec = specOf(...texts.map((text) => text.replace('*:', '')));

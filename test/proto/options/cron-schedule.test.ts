@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isTimezone, nextRunAt, scheduleFault } from '../../../proto/options/cron-schedule.ts';
 
 const next = (schedule: string, timezone: string, after: string): string | undefined => {
@@ -25,8 +25,8 @@ describe('schedules', () => {
     });
   }
 
-  it('the next run is the earliest run after the given time', () => {
-    fc.assert(
+  it('the next run is the earliest run after the given time', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 0, max: 59 }),
         fc.integer({ min: 0, max: 23 }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { compareSpecs } from '../../../manager/model/services/dirty-task.ts';
 import {
   grants,
@@ -91,7 +91,7 @@ describe('privileges', () => {
       assert.equal(parseGpus(bad), undefined, bad);
   });
 
-  it('devices must be below /dev', () => {
+  it('devices must be below /dev', async () => {
     for (const bad of [
       '',
       'fuse',
@@ -106,7 +106,7 @@ describe('privileges', () => {
       assert.equal(parseDevice(bad), undefined, bad);
     }
     assert.deepEqual(parseDevice('/dev/a:r'), { host: '/dev/a', container: '/dev/a', permissions: 'r' });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), (text) => {
         const device = parseDevice(text);
         assert.ok(device === undefined || device.host.startsWith('/dev/'));

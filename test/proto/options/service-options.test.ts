@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   dependencyConditions,
   formatDependencies,
@@ -106,7 +106,7 @@ describe('options of services in labels', () => {
     assert.equal(serviceOption({ 'shoal.ingress': 'planet' }, 'ingress'), 'all');
   });
 
-  it('dependencies survive formatting and parsing unchanged', () => {
+  it('dependencies survive formatting and parsing unchanged', async () => {
     const dependency = fc.record(
       {
         service: fc.stringMatching(/^[a-z][a-z0-9_-]{0,5}[a-z0-9]$/),
@@ -115,7 +115,7 @@ describe('options of services in labels', () => {
       { noNullPrototype: true },
     );
     const some = fc.uniqueArray(dependency, { minLength: 1, selector: ({ service }) => service });
-    fc.assert(
+    await fc.assert(
       fc.property(some, (dependencies) => {
         const labels = { [optionLabel('dependsOn')]: formatDependencies(dependencies) };
         assert.deepEqual(readServiceOptions(labels).dependsOn, dependencies);

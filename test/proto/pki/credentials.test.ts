@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   base36,
   formatJoinToken,
@@ -17,8 +17,8 @@ const digest = 'd'.repeat(50);
 const secret = 's'.repeat(25);
 
 describe('join tokens', () => {
-  it('are read as they were written', () => {
-    fc.assert(
+  it('are read as they were written', async () => {
+    await fc.assert(
       fc.property(
         fc.uint8Array({ minLength: 32, maxLength: 32 }),
         fc.uint8Array({ minLength: 16, maxLength: 16 }),

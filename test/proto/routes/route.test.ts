@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { targetText } from '../../../proto/api/routes.ts';
 import { parsePasswords } from '../../../proto/routes/passwords.ts';
 import { formatRoutes, parseRoute, quotedRoute, routesOf } from '../../../proto/routes/route.ts';
@@ -128,12 +128,12 @@ describe('the syntax of routes', () => {
     assert.equal(formatRoutes(routes), 'a.example=1,c.example/x=3');
   });
 
-  it('formats routes with only plain characters, and parses its own output unchanged', () => {
+  it('formats routes with only plain characters, and parses its own output unchanged', async () => {
     const piece = fc.oneof(
       fc.constantFrom('a', 'B', 'x.y', '.', '/', '-', 'ü', '。'),
       fc.string({ unit: 'binary', maxLength: 1 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 6 }), (pieces) => {
         const normal = formatRoutes(routesOf({ 'shoal.route': `${pieces.join('')}=80` }));
         assert.match(normal, /^([a-z0-9.-]+(\/[\w.~@+-]+)*=80)?$/);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   formatAddress,
   formatSubnet,
@@ -64,9 +64,9 @@ describe('store: IP addresses', () => {
       assert.equal(parseUnmapped(text), undefined, text);
   });
 
-  it('formatted addresses parse back to the same address', () => {
+  it('formatted addresses parse back to the same address', async () => {
     const value = fc.bigInt({ min: 0n, max: 2n ** 128n - 1n });
-    fc.assert(
+    await fc.assert(
       fc.property(value, fc.integer({ min: 0, max: 128 }), (bits, mask) => {
         const address = { family: 6, value: (bits >> BigInt(mask)) << BigInt(mask) } as const;
         assert.deepEqual(parseAddress(formatAddress(address)), address);

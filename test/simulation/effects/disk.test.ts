@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { AppendFile } from '../../../manager/raft/log/disk.ts';
 import { VirtualClock } from './clock.ts';
 import { SimulatedDisk } from './disk.ts';
@@ -62,7 +62,7 @@ describe('simulated disk', () => {
       fc.record({ kind: fc.constant('keep' as const), size: fc.constant(0) }),
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
         const disk = new SimulatedDisk();
         let file = await disk.create('log');
         let expected: number[] = [];

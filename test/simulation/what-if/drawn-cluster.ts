@@ -140,7 +140,7 @@ export class DrawnCluster {
     // Tasks whose image is missing are replaced without end, so the log never rests.
     const pairs = () =>
       (this.#cluster.leader()?.manager.store.list('volume') ?? []).flatMap(({ Pair }) => Pair?.Epoch ?? []);
-    for (const endMs = sinceMs + boundMs; clock.monotonicMs() - sinceMs < restMs && !invariants.violation; ) {
+    for (const endMs = sinceMs + boundMs; clock.monotonicMs() - sinceMs < restMs && !invariants.violation;) {
       await this.#cluster.pass(stepMs);
       const next = JSON.stringify([this.working(), pairs()]);
       if (next !== state) [state, sinceMs] = [next, clock.monotonicMs()];

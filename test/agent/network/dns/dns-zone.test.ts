@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { DesiredDataPlane, DesiredService } from '../../../../agent/network/desired-state.ts';
 import { type Answer, DnsZone, type QuestionType } from '../../../../agent/network/dns/dns-zone.ts';
 import { desired, endpoint, network, service } from '../desired-objects.ts';
@@ -185,7 +185,7 @@ describe('the DNS names of a network', () => {
     assert.equal(line(names.answer({ name: 'plain', type: 'A' }, probe)), 'foreign');
   });
 
-  it('depend only on the final state, whatever the sequence of updates', () => {
+  it('depend only on the final state, whatever the sequence of updates', async () => {
     const address = fc.integer({ min: 1, max: 4 });
     const someService = fc
       .record({
@@ -212,7 +212,7 @@ describe('the DNS names of a network', () => {
       `${at}.0.0.10.in-addr.arpa`,
       `${at}.1.0.10.in-addr.arpa`,
     ]).flat();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(someState, { minLength: 1, maxLength: 5 }), (states) => {
         const following = new DnsZone();
         for (const services of states) following.follow(desired([network(4097)], services));

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ShellPool } from '../../../../agent/network/kernel/shell-pool.ts';
 
 const run = promisify(execFile);
@@ -14,7 +14,7 @@ describe('a pool of shells', function () {
     const text = fc.string({ unit: 'binary', maxLength: 40 }).filter((one) => !one.includes('\0'));
     const input = fc.string({ unit: 'binary', maxLength: 3_000 });
     await fc.assert(
-      fc.asyncProperty(text, input, fc.integer({ min: 0, max: 255 }), async (parameter, read, code) => {
+      fc.property(text, input, fc.integer({ min: 0, max: 255 }), async (parameter, read, code) => {
         const script = 'printf %s "$1"; printf %s "$1" >&2; cat; exit "$2"';
         const ended = await shells.run(['sh', '-c', script, 'name', parameter, String(code)], read);
         assert.deepEqual(ended, { code, output: parameter + read, errors: parameter });

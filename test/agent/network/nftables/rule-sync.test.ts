@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { DesiredDataPlane, DesiredService } from '../../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
 import { rulesetCommands } from '../../../../agent/network/nftables/nft-syntax.ts';
@@ -62,9 +62,9 @@ function servingIn({ services }: DesiredDataPlane): string[] {
 }
 
 describe('changes of rules', () => {
-  it('are the same whether all services or only changed services are compared', () => {
+  it('are the same whether all services or only changed services are compared', async () => {
     const state = fc.uniqueArray(someService, { selector: ({ id }) => id, maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(state, state, (before, after) => {
         const first = desired(networks, before.map(made));
         // Unchanged items stay the same objects, as they do in updates from the managers.

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { proxyProtocolHeader } from '../../../../agent/network/proxy/proxy-protocol.ts';
 
 const signature = '0d0a0d0a000d0a515549540a';
@@ -55,7 +55,7 @@ describe('a header of the PROXY protocol', () => {
     });
   }
 
-  it('is read back unchanged for any addresses and ports', () => {
+  it('is read back unchanged for any addresses and ports', async () => {
     const port = fc.integer({ min: 0, max: 65_535 });
     const group = (address: string) =>
       address.split('.').map((one) => Number(one).toString(16).padStart(2, '0'));
@@ -72,7 +72,7 @@ describe('a header of the PROXY protocol', () => {
         digits: groups.map((one) => one.toString(16).padStart(4, '0')).join(''),
       }));
     const pair = fc.oneof(fc.tuple(ipv4, ipv4), fc.tuple(ipv6, ipv6));
-    fc.assert(
+    await fc.assert(
       fc.property(pair, port, port, ([source, destination], sourcePort, destinationPort) => {
         const header = proxyProtocolHeader(
           { address: source.address, port: sourcePort },

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   bothFamilies,
   meshProblems,
@@ -66,7 +66,7 @@ describe('a proxy of published ports', function () {
   const shown = (name: string) =>
     task(name, (socket) => {
       const chunks: Buffer[] = [];
-      socket.on('data', (chunk) => chunks.push(chunk));
+      socket.on('data', (chunk: Buffer) => chunks.push(chunk));
       socket.on('end', () => socket.end(Buffer.concat(chunks).toString('hex')));
     });
   const client = () => connect({ host, port, allowHalfOpen: true });
@@ -108,7 +108,7 @@ describe('a proxy of published ports', function () {
   it('forwards all data in both directions, even after one side has half-closed', async () => {
     const echo = await task('echo', (socket) => {
       const chunks: Buffer[] = [];
-      socket.on('data', (chunk) => chunks.push(chunk));
+      socket.on('data', (chunk: Buffer) => chunks.push(chunk));
       socket.on('end', () => socket.end(Buffer.concat(chunks)));
     });
     await become(echo);
@@ -387,13 +387,13 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.equal(proxyDifference(one, plain).length, 1);
     });
 
-    it('forward to exactly the available tasks on all nodes, with one target for each task', () => {
+    it('forward to exactly the available tasks on all nodes, with one target for each task', async () => {
       const one = fc.record({
         isDraining: fc.boolean(),
         isOnMesh: fc.boolean(),
         weight: fc.option(fc.integer({ min: 1, max: 99 }), { nil: undefined }),
       });
-      fc.assert(
+      await fc.assert(
         fc.property(fc.array(one, { maxLength: 8 }), (tasks) => {
           const endpoints = tasks.map(({ isDraining, isOnMesh, weight }, at) => ({
             ...(isOnMesh ? onMesh : far),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type {
   DesiredDataPlane,
   DesiredNetwork,
@@ -266,9 +266,9 @@ describe('a connection trace from outside the cluster', () => {
     });
   }
 
-  it('reaches exactly the available tasks when the kernel is programmed correctly', () => {
+  it('reaches exactly the available tasks when the kernel is programmed correctly', async () => {
     const one = fc.record({ isHere: fc.boolean(), isDraining: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(one, { maxLength: 12 }), fc.boolean(), fc.boolean(), (tasks, isLocal, isIpv6) => {
         const endpoints = tasks.map(({ isHere, isDraining }, at) =>
           endpoint(net, `10.60.1.${100 + at},fd00:60:1::${100 + at}`, {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { DesiredDataPlane, DesiredNetwork } from '../../../../agent/network/desired-state.ts';
 import type { Ruleset, Table } from '../../../../agent/network/nftables/nft-objects.ts';
 import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
@@ -301,9 +301,9 @@ describe('a connection trace from a task', () => {
     assert.match(first ?? '', /^the kernel differs from the desired state/);
   });
 
-  it('reaches exactly the available tasks when the kernel is programmed correctly', () => {
+  it('reaches exactly the available tasks when the kernel is programmed correctly', async () => {
     const one = fc.record({ isHere: fc.boolean(), isDraining: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(one, { maxLength: 12 }), fc.boolean(), (tasks, isVirtual) => {
         const endpoints = tasks.map(({ isHere, isDraining }, at) =>
           endpoint('net4097', `10.60.1.${100 + at}`, {

@@ -150,7 +150,7 @@ describe('hashes that are kept while tasks run', () => {
         writeFileSync(file, randomBytes(100));
         return statSync(file, { bigint: true }).ctimeNs;
       };
-      for (let isSameTick = false; !isSameTick; ) {
+      for (let isSameTick = false; !isSameTick;) {
         const previous = write();
         await waitFor(() => write() !== previous, 20_000);
         const tick = write();

@@ -1,6 +1,6 @@
 /** Tests that every compose file either compiles or is refused with an error and a line number. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { compile, web } from './files.ts';
 
@@ -79,14 +79,14 @@ const oddities = [
 describe('compose: fuzzing', () => {
   it('the unmodified sample file compiles', () => assert.equal(compile(whole).services.length, 1));
 
-  it('a randomly edited file either compiles or is refused with an error and a line number', () => {
+  it('a randomly edited file either compiles or is refused with an error and a line number', async () => {
     const lines = whole.split('\n');
     const edit = fc.record({
       at: fc.nat(lines.length - 1),
       kind: fc.constantFrom('drop', 'value', 'item', 'key', 'indent'),
       value: fc.constantFrom(...oddities),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(edit, { minLength: 1, maxLength: 3 }), (edits) => {
         const changed = [...lines];
         for (const { at, kind, value } of edits) {

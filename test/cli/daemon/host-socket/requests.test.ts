@@ -1,6 +1,6 @@
 /** How the host's socket finds and routes the requests on a connection. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readRequests } from '../../../../cli/daemon/host-socket/requests.ts';
 import { clusterPing, routeOf } from '../../../../cli/daemon/host-socket/routing.ts';
 import { clusterExecPrefix } from '../../../../proto/engine/exec-command.ts';
@@ -30,9 +30,9 @@ describe('the requests on the host’s Docker socket', () => {
     fc.tuple(fc.array(data), fc.constantFrom('', 'Digest: 1\r\n')).map((args) => chunked(...args)),
   );
 
-  it('are found whatever their bodies contain and however they arrive, and stay unchanged', () =>
-    fc.assert(
-      fc.asyncProperty(fc.array(rest), fc.integer({ min: 1, max: 200 }), async (rests, size) => {
+  it('are found whatever their bodies contain and however they arrive, and stay unchanged', async () =>
+    await fc.assert(
+      fc.property(fc.array(rest), fc.integer({ min: 1, max: 200 }), async (rests, size) => {
         const text = rests.map((one, index) => `POST /${index} HTTP/1.1\r\nHost: docker\r\n${one}`).join('');
         const chunks = text.match(new RegExp(`.{1,${size}}`, 'gs')) ?? [];
         assert.deepEqual(await read(chunks), { targets: rests.map((_, index) => `/${index}`), text });

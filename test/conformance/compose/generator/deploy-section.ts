@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
 /** The `deploy` section of generated services, and their ports. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { cpus, dictionary, duration, map, number, pick, size, small, some, text, words } from './scalars.ts';
 import type { Node } from './yaml-text.ts';
 

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
 /** Generates what `stack deploy` reads: compose files that override each other, and the files that they name. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assignments } from './deploy-section.ts';
 import { dictionary, map, number, oddity, pick, some, text, words } from './scalars.ts';
 import { service } from './service.ts';

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
 /** Scalars of generated compose files, in the notations that YAML and Docker know. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Node } from './yaml-text.ts';
 
 /** The environment of both clients. Variables that have no value here are unset. */

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
 /** Generated services, with every key that `docker stack deploy` knows. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assignments, deploySection, ports } from './deploy-section.ts';
 import { boolean, dictionary, duration, map, number, pick, some, text, words } from './scalars.ts';
 import type { Node } from './yaml-text.ts';

@@ -1,5 +1,5 @@
 /** Command lines for `service create` and `service update`, written by fast-check from the values of flag-values.ts. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Flags } from './comparison.ts';
 import { createFlags, type FlagValues, updateFlags } from './flag-values.ts';
 

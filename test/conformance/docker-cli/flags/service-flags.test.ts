@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { dockerProgram, runDocker } from '../clients.ts';
 import { describeOutcomes, FlagComparison, isSame, type Outcomes } from './comparison.ts';
 import { exceptions } from './exceptions.ts';
@@ -58,7 +58,7 @@ describe('flags of service create and update: the same specs as from docker', fu
     assert.equal(found.length, 0, `${found.length} of ${samples.numRuns}:\n${found.slice(0, 5).join('\n')}`);
 
   it('service create sends the same specs as docker for generated flags', async () => {
-    const lines = fc.sample(createLines(comparison.folder), samples);
+    const lines = await fc.sample(createLines(comparison.folder), samples);
     check(await differences(lines, (line) => comparison.create(line.flags)));
   });
 
@@ -69,7 +69,7 @@ describe('flags of service create and update: the same specs as from docker', fu
   }
 
   it('service update sends the same specs as docker for generated flags', async () => {
-    const lines = fc.sample(updateLines(comparison.folder), samples);
+    const lines = await fc.sample(updateLines(comparison.folder), samples);
     check(await differences(lines, (line) => comparison.update(line.before, line.flags)));
   });
 });

@@ -7,14 +7,7 @@ import { json } from 'node:stream/consumers';
 import { WebSocket } from 'ws';
 
 export type Result =
-  | 'sent'
-  | 'saved'
-  | 'booked'
-  | 'queued'
-  | 'done'
-  | 'echoed'
-  | 'echoed-by-host'
-  | 'missing';
+  'sent' | 'saved' | 'booked' | 'queued' | 'done' | 'echoed' | 'echoed-by-host' | 'missing';
 
 const pauseMs = 500;
 /** Each request stands for another person, who gives up after this time. An open websocket has no time limit. */

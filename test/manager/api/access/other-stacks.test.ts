@@ -1,6 +1,6 @@
 /** Checks that no request from a user of the stack `shop` changes, uses or shows anything outside that stack. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { referencesOf } from '../../../../manager/model/services/object-references.ts';
 import type { View } from '../../../../manager/model/view.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
@@ -111,38 +111,33 @@ describe('access: other stacks', () => {
   it('stay unchanged, whatever labels, names, networks and references a user sends', async function () {
     this.timeout(300_000);
     const counts = { done: 0, refused: 0 };
-    const property = fc.asyncProperty(
-      fc.array(attempt, { minLength: 30, maxLength: 50 }),
-      async (attempts) => {
-        const cluster = await TwoStacks.start();
-        const { local, host } = cluster;
-        try {
-          for (const [name, stack] of [['loose'], ['shop_eu', 'shop_eu']]) {
-            const Labels = labelsOf(stack);
-            await succeeds(local.post('/services/create', serviceSpec(`${name}_web`, stack)));
-            await succeeds(
-              local.post('/networks/create', { Name: `${name}_net`, Labels, Driver: 'overlay' }),
-            );
-            await succeeds(local.post('/secrets/create', { Name: `${name}_key`, Labels, Data: base64('x') }));
-            await succeeds(
-              local.post('/configs/create', { Name: `${name}_settings`, Labels, Data: base64('x') }),
-            );
-          }
-          const client = await cluster.user({ Stacks: ['shop'] });
-          const before = objectsOfOthers(host.store);
-          for (const one of attempts) {
-            const { status, text } = await send(client, host.store, one);
-            assert.ok(status !== 500 && !hasPassword(text, 'bank'), text);
-            assert.deepEqual(objectsOfOthers(host.store), before);
-            for (const name of namesInShop(host.store)) assert.match(name, /^shop_(?!eu_)/);
-            if (status < 300) counts.done += 1;
-            if (status === 403) counts.refused += 1;
-          }
-        } finally {
-          await cluster.close();
+    const property = fc.property(fc.array(attempt, { minLength: 30, maxLength: 50 }), async (attempts) => {
+      const cluster = await TwoStacks.start();
+      const { local, host } = cluster;
+      try {
+        for (const [name, stack] of [['loose'], ['shop_eu', 'shop_eu']]) {
+          const Labels = labelsOf(stack);
+          await succeeds(local.post('/services/create', serviceSpec(`${name}_web`, stack)));
+          await succeeds(local.post('/networks/create', { Name: `${name}_net`, Labels, Driver: 'overlay' }));
+          await succeeds(local.post('/secrets/create', { Name: `${name}_key`, Labels, Data: base64('x') }));
+          await succeeds(
+            local.post('/configs/create', { Name: `${name}_settings`, Labels, Data: base64('x') }),
+          );
         }
-      },
-    );
+        const client = await cluster.user({ Stacks: ['shop'] });
+        const before = objectsOfOthers(host.store);
+        for (const one of attempts) {
+          const { status, text } = await send(client, host.store, one);
+          assert.ok(status !== 500 && !hasPassword(text, 'bank'), text);
+          assert.deepEqual(objectsOfOthers(host.store), before);
+          for (const name of namesInShop(host.store)) assert.match(name, /^shop_(?!eu_)/);
+          if (status < 300) counts.done += 1;
+          if (status === 403) counts.refused += 1;
+        }
+      } finally {
+        await cluster.close();
+      }
+    });
     const numRuns = Number(process.env.SHOAL_RUNS ?? 20);
     await fc.assert(property, { seed: 21, numRuns, endOnFailure: true });
     assert.ok(counts.done > 5 * numRuns && counts.refused > 5 * numRuns, JSON.stringify(counts));

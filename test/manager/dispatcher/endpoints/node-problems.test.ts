@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   changedHostNetworks,
   changedProblems,
@@ -53,12 +53,12 @@ describe('the problems of a node', () => {
     assert.equal(changedHostNetworks([], networks), undefined, 'an older agent');
   });
 
-  it('are deduplicated whatever a node sends, and an identical report changes nothing', () => {
+  it('are deduplicated whatever a node sends, and an identical report changes nothing', async () => {
     const problem = fc.record(
       { message: fc.string({ maxLength: 600 }), network_id: fc.string(), service_id: fc.string() },
       { requiredKeys: [] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(problem, { maxLength: 130 }), (told) => {
         const kept = changedProblems(told, [], now) ?? [];
         assert.equal(kept.length === 0, told.length === 0);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { withTrafficWeights } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import type { View } from '../../../../manager/model/view.ts';
 import type { Service, UpdateState } from '../../../../proto/objects/objects.ts';
@@ -62,9 +62,9 @@ describe('the traffic share of a rollout', () => {
     assert.deepEqual(weights({ fresh: 2, old: 0, draining: 3 }, '10%', 'updating'), ['n', 'n']);
   });
 
-  it('is matched exactly by the endpoint weights, and every task has a weight of at least 1', () => {
+  it('is matched exactly by the endpoint weights, and every task has a weight of at least 1', async () => {
     const some = fc.integer({ min: 1, max: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(some, some, fc.integer({ min: 1, max: 99 }), (fresh, old, share) => {
         const found = weights({ fresh, old, draining: 1 }, `${share}%`, 'updating');
         const sum = (kind: string) =>

@@ -1,6 +1,6 @@
 /** Tests that a drain empties a node whose tasks depend on each other, and never stops a running task only to wait for a dependency. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { explain, explainTask, reasonForList } from '../../../../manager/model/task-reason.ts';
 import { drainPatienceMs } from '../../../../manager/orchestrator/relocation.ts';
 import type { Task, UpdateConfig } from '../../../../proto/objects/objects.ts';
@@ -145,7 +145,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     assert.equal(world.running('web').length, 1);
   });
 
-  it('ends with every replica running after any order of events, and never stops a task whose replacement would have to wait', () => {
+  it('ends with every replica running after any order of events, and never stops a task whose replacement would have to wait', async () => {
     const update = fc.option(
       fc.record({
         Parallelism: fc.constantFrom(0, 1, 2),
@@ -160,7 +160,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     );
     const condition = fc.constantFrom('service_started', 'service_healthy');
     const steps = fc.array(step, { maxLength: 80, size: 'max' });
-    fc.assert(
+    await fc.assert(
       fc.property(shape(2), shape(3), condition, steps, (db, web, of, then) => {
         const world = together(db, web, of).setNode('n1', drain).settle();
         for (const one of then) {

@@ -1,5 +1,5 @@
 /** Defines the service settings and the steps that the property tests generate, and applies those steps. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ServiceSpec, UpdateConfig } from '../../../../proto/objects/objects.ts';
 import { isActive } from '../../../../proto/objects/task-state.ts';
 import { makeSpec } from './objects.ts';

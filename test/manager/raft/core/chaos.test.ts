@@ -4,7 +4,7 @@
  * SHOAL_SEED selects other runs, and SHOAL_RUNS sets their number.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ConfChangeSingle, Message } from '../../../../manager/raft/core/types.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { confStateOf, Group, type Member, type Options } from './group.ts';
@@ -279,13 +279,13 @@ const kinds: readonly { name: string; options: Options; changes: boolean }[] = [
 
 describe('raft group under lost messages, crashes and snapshots', () => {
   for (const { name, options, changes } of kinds) {
-    it(`stays safe and recovers, ${name}`, function () {
+    it(`stays safe and recovers, ${name}`, async function () {
       this.timeout(120_000);
       let elections = 0;
       let entries = 0;
       let deadEnds = 0;
       const runs = Number(process.env.SHOAL_RUNS ?? 30);
-      fc.assert(
+      await fc.assert(
         fc.property(fc.integer(), (seed) => {
           const chaos = new Chaos(seed, options, changes);
           for (let i = 0; i < 4_000; i++) chaos.step();

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   CompactedError,
   entriesSizeBytes,
@@ -182,13 +182,13 @@ describe('raft log', () => {
     assert.deepEqual(log.findConflictByTerm(9, 5), { index: 9, term: 0 }, 'not known: assume it does');
   });
 
-  it('finds the same conflict index as a linear search backwards', () => {
+  it('finds the same conflict index as a linear search backwards', async () => {
     const rising = fc.array(fc.integer({ min: 0, max: 3 }), { maxLength: 12 }).map((steps) => {
       let term = 1;
       return steps.map((step) => (term += step));
     });
     const number = fc.integer({ min: 0, max: 15 });
-    fc.assert(
+    await fc.assert(
       fc.property(rising, number, number, number, number, (terms, stable, compacted, index, term) => {
         const { log, storage } = logOf(terms, Math.min(stable, terms.length));
         if (compacted > 0 && compacted <= storage.lastIndex()) storage.compact(compacted);
@@ -307,9 +307,9 @@ describe('raft storage in memory', () => {
     assert.throws(() => storage.append(entriesOf(9, 3)), UnavailableError);
   });
 
-  it('returns as many entries as fit the size limit, but at least one, from any index', () => {
+  it('returns as many entries as fit the size limit, but at least one, from any index', async () => {
     const sizes = fc.array(fc.nat(20), { minLength: 1, maxLength: 30 });
-    fc.assert(
+    await fc.assert(
       fc.property(sizes, fc.nat(30), fc.nat(30), fc.nat(100), fc.nat(5), (lengths, at, count, max, gone) => {
         const storage = new MemoryStorage();
         const all = entriesOf(1, ...lengths.map(() => 1)).map((entry, i) => ({

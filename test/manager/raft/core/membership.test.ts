@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   ConfChangeError,
   decodeConfChange,
@@ -58,8 +58,8 @@ function assertSound({ configuration, progress }: Membership): void {
 }
 
 describe('raft membership', () => {
-  it('keeps its invariants under any changes, and can be restored from its list of members', () => {
-    fc.assert(
+  it('keeps its invariants under any changes, and can be restored from its list of members', async () => {
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 20 }), (changes) => {
         let current = simpleChange(context(nobody), [{ type: 'add-voter', member: 1 }]);
         for (const each of changes) {
@@ -82,9 +82,9 @@ describe('raft membership', () => {
     );
   });
 
-  it('gives the same result for a joint change as for single changes', () => {
+  it('gives the same result for a joint change as for single changes', async () => {
     const voters = fc.uniqueArray(fc.integer({ min: 2, max: 6 }), { maxLength: 5 });
-    fc.assert(
+    await fc.assert(
       fc.property(voters, voters, (from, to) => {
         const current = restoreMembership(stateOf({ voters: [1, ...from] }), 10, limits);
         const changes: ConfChangeSingle[] = [
@@ -148,12 +148,12 @@ describe('raft membership', () => {
 });
 
 describe('encoded raft membership changes', () => {
-  it('decode to the original change', () => {
+  it('decode to the original change', async () => {
     const changes = fc.array(
       fc.record({ type: single.map(({ type }) => type), member: fc.maxSafeNat() }, { noNullPrototype: true }),
       { maxLength: 4 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(change, changes, ({ transition, context: bytes }, several) => {
         const each = { transition, changes: several, context: bytes };
         assert.deepEqual(decodeConfChange(encodeConfChange(each)), each);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Inflights, Progress } from '../../../../manager/raft/core/progress.ts';
 
 function progressAt(match: number, next: number, messages = 256): Progress {
@@ -9,12 +9,12 @@ function progressAt(match: number, next: number, messages = 256): Progress {
 }
 
 describe('raft window of in-flight messages', () => {
-  it('counts messages the same way as a reference implementation with a plain list', () => {
+  it('counts messages the same way as a reference implementation with a plain list', async () => {
     const step = fc.oneof(
       fc.record({ add: fc.integer({ min: 1, max: 3 }), bytes: fc.integer({ min: 0, max: 40 }) }),
       fc.record({ free: fc.integer({ min: 0, max: 60 }) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 9 }), fc.array(step, { maxLength: 60 }), (messages, steps) => {
         const inflights = new Inflights({ messages, bytes: 100 });
         let model: { index: number; bytes: number }[] = [];

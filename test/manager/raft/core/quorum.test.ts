@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   jointCommitted,
   jointVote,
@@ -36,8 +36,8 @@ function voteByTrying(halves: readonly (readonly number[])[], cast: ReadonlyMap<
 }
 
 describe('raft quorums', () => {
-  it('the committed index is the highest index that a majority holds, as a naive count confirms', () => {
-    fc.assert(
+  it('the committed index is the highest index that a majority holds, as a naive count confirms', async () => {
+    await fc.assert(
       fc.property(members, acks, (voters, acked) => {
         const index = majorityCommitted(voters, (id) => acked.get(id));
         assert.equal(index, committedByCounting(voters, acked));
@@ -45,8 +45,8 @@ describe('raft quorums', () => {
     );
   });
 
-  it('a joint configuration commits only what a majority of both halves holds, in either order of the halves', () => {
-    fc.assert(
+  it('a joint configuration commits only what a majority of both halves holds, in either order of the halves', async () => {
+    await fc.assert(
       fc.property(members, members, acks, (first, second, acked) => {
         const index = jointCommitted(first, second, (id) => acked.get(id));
         assert.equal(index, Math.min(committedByCounting(first, acked), committedByCounting(second, acked)));
@@ -58,8 +58,8 @@ describe('raft quorums', () => {
     );
   });
 
-  it('the committed index never falls when a member acknowledges more entries', () => {
-    fc.assert(
+  it('the committed index never falls when a member acknowledges more entries', async () => {
+    await fc.assert(
       fc.property(members, acks, fc.integer({ min: 1, max: 9 }), (voters, acked, member) => {
         const before = majorityCommitted(voters, (id) => acked.get(id));
         const more = new Map(acked).set(member, (acked.get(member) ?? 0) + 3);
@@ -68,8 +68,8 @@ describe('raft quorums', () => {
     );
   });
 
-  it('an election is decided exactly when the missing votes can no longer change the outcome', () => {
-    fc.assert(
+  it('an election is decided exactly when the missing votes can no longer change the outcome', async () => {
+    await fc.assert(
       fc.property(members, members, votes, (first, second, cast) => {
         assert.equal(majorityVote(first, cast), voteByTrying([first], cast));
         const joint = jointVote(first, second, cast);
@@ -79,8 +79,8 @@ describe('raft quorums', () => {
     );
   });
 
-  it('two majorities of the same voters always have a voter in common', () => {
-    fc.assert(
+  it('two majorities of the same voters always have a voter in common', async () => {
+    await fc.assert(
       fc.property(
         fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1 }),
         votes,

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ReadIndexQueue } from '../../../../manager/raft/core/read-index.ts';
 import type { Message } from '../../../../manager/raft/core/types.ts';
 import { confStateOf, Group } from './group.ts';
@@ -122,14 +122,14 @@ describe('raft reads (dissertation, 6.4)', () => {
     });
   });
 
-  it('are confirmed once each and in order, by any majority that responded after the request', () => {
+  it('are confirmed once each and in order, by any majority that responded after the request', async () => {
     const configuration = confStateOf([1, 2, 3]);
     const action = fc.oneof(
       fc.constant({ kind: 'ask' as const }),
       fc.record({ kind: fc.constant('answer' as const), from: fc.integer({ min: 2, max: 3 }) }),
       fc.record({ kind: fc.constant('send' as const), to: fc.integer({ min: 2, max: 3 }) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 40 }), (actions) => {
         const queue = new ReadIndexQueue();
         const sent = new Map<number, { context: Uint8Array; asked: number }[]>();

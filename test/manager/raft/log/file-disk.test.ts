@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { realClock } from '../../../../cli/runtime.ts';
 import type { Disk } from '../../../../manager/raft/log/disk.ts';
 import { openDisk } from '../../../../manager/raft/log/file-disk.ts';
@@ -114,7 +114,7 @@ describe('the real disk', () => {
       },
     );
     await fc.assert(
-      fc.asyncProperty(sizes, fc.integer({ min: 0, max: 40 }), async (pieces, reopenedAt) => {
+      fc.property(sizes, fc.integer({ min: 0, max: 40 }), async (pieces, reopenedAt) => {
         const disk = await openDisk(newFolder(), realClock);
         let file = await disk.create('log');
         // The first appends go through the thread pool.

@@ -1,6 +1,6 @@
 /** Tests that flushes run inline on quick disks, and only briefly on slow disks. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FlushPolicy } from '../../../../manager/raft/log/flush-policy.ts';
 
 /**
@@ -53,9 +53,9 @@ describe('raft: the flush policy', () => {
     assert.equal(flush(pace, 100, 0.2) > 0, true, 'it comes back when the disk does');
   });
 
-  it('never does more than 32 slow inline flushes in a row (property)', () => {
+  it('never does more than 32 slow inline flushes in a row (property)', async () => {
     const step = fc.double({ min: 0, max: 500, noNaN: true });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 400 }), (durations) => {
         const pace = new FlushPolicy();
         let slow = 0;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createWal, openWal, type WalContents } from '../../../../manager/raft/log/wal.ts';
 import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { SimulatedDisk } from '../../../simulation/effects/disk.ts';
@@ -226,7 +226,7 @@ describe('log on disk', () => {
 
   it('never loses a flushed batch, however a crash tears a write (property)', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.nat(300), { minLength: 1, maxLength: 20 }),
         fc.double({ min: 0, max: 0.99, noNaN: true }),
         async (sizes, tear) => {

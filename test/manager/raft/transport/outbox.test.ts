@@ -172,7 +172,7 @@ describe('raft: the outbox', () => {
     });
     let index = 5;
     const firstAfter = async (puts: number): Promise<readonly MemberId[]> => {
-      for (const end = index + puts; index < end; ) {
+      for (const end = index + puts; index < end;) {
         index += 1;
         asked = [];
         outbox.send([append(2, index - 1, index), append(3, index - 1, index)], index);
