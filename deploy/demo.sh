@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 purpose=demo
 for word in "$@"; do
-  case $word in --simulate | --help | -h) purpose=use ;; esac
+  case $word in --simulate | --help | -h) purpose=build ;; esac
 done
 bash deploy/setup.sh "$purpose"
 exec node dist/deploy/demo.js "$@"

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Prepares a fresh clone: Debian packages (as root, on systems with apt), npm packages, the build. Idempotent,
 # and quick when there is nothing to do.
-#   deploy/setup.sh build   npm packages and the build only, with the Node version that Shoal is developed on (deploy/with-node), installed into the clone
+#   deploy/setup.sh build   npm packages and the build only
 #   deploy/setup.sh test    also what the lab and its Docker clients need; without root or apt this is skipped, and the tests report what they skip
 #   deploy/setup.sh programs   only what `test` adds to `build`
 #   deploy/setup.sh ansible    only Ansible, which is large and is needed only by `npm test -- --all`
 #   deploy/setup.sh versions   only prints the versions of the outside programs that the tests use
-#   deploy/setup.sh use     npm packages and the build, with the machine's own Node
+#   deploy/setup.sh node    only checks the version of Node
 #   deploy/setup.sh demo    also what a real engine needs (docker.io nftables iproute2 conntrack busybox-static)
 # When it can't continue, it prints what is missing and which command installs it.
 set -euo pipefail
@@ -16,9 +16,9 @@ purpose=${1:-build}
 say() { printf '%s\n' "$*" >&2; }
 
 need_node() {
-  command -v node >/dev/null || { say "Node.js is missing. Install Node 20.19 or newer, then run this again."; exit 1; }
-  node -e 'const [a, b] = process.versions.node.split(".").map(Number); process.exit(a > 20 || (a === 20 && b >= 19) ? 0 : 1)' ||
-    { say "Node $(node --version) is too old: Shoal needs 20.19 or newer."; exit 1; }
+  command -v node >/dev/null || { say "Node.js is missing. Install Node.js 26 or newer, then run this again."; exit 1; }
+  [ "$(node -p 'parseInt(process.versions.node)')" -ge 26 ] ||
+    { say "Shoal needs Node.js 26 or newer, but $(command -v node) is $(node --version)."; exit 1; }
 }
 
 # program:package pairs whose program, or file when it begins with a slash, is not there
@@ -54,19 +54,6 @@ install_packages() {
   [ -z "$made" ] || rm -f "$policy"
 }
 
-# Installs the Node version that Shoal is developed on if the machine has another one. If that fails, the machine's is used.
-need_developers_node() {
-  local lock=deploy/node/package-lock.json installed=deploy/node/node_modules/.package-lock.json
-  # A link leads to the modules of another checkout, which npm ci would delete.
-  [ ! -L deploy/node/node_modules ] || return 0
-  case ${SHOAL_NODE:+named}$(node --version) in named* | v24.*) return 0 ;; esac
-  if [ ! -e "$installed" ] || [ "$lock" -nt "$installed" ]; then
-    say "installing Node 24 into deploy/node, for the build and the tests; this machine's own is not changed"
-    if (cd deploy/node && npm ci --no-audit --no-fund --loglevel=error >&2); then mkdir -p deploy/node/node_modules && touch "$installed"
-    else say "Node 24 could not be installed: using $(node --version)"; fi
-  fi
-}
-
 need_modules() {
   # A link leads to the modules of another checkout, which npm ci would delete.
   if [ -L node_modules ]; then
@@ -95,7 +82,8 @@ test_packages="$engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc m
 need_test_programs() (
   install_packages lenient $test_packages
   # Without its recommended packages, qemu-user does not register itself with the kernel.
-  install_packages lenient qemu-aarch64:qemu-user /usr/aarch64-linux-gnu/lib/libstdc++.so.6:libstdc++6-arm64-cross
+  install_packages lenient qemu-aarch64:qemu-user /usr/aarch64-linux-gnu/lib/libstdc++.so.6:libstdc++6-arm64-cross \
+    /usr/aarch64-linux-gnu/lib/libatomic.so.1:libatomic1-arm64-cross
   PACKAGE_LISTS=$(mktemp -d)
   export PACKAGE_LISTS
   trap 'rm -rf "$PACKAGE_LISTS"' EXIT
@@ -127,8 +115,7 @@ print_versions() {
 
 build() {
   need_modules
-  need_developers_node
-  deploy/with-node npm run -s build >&2
+  npm run -s build >&2
 }
 
 # shellcheck disable=SC2086
@@ -139,10 +126,10 @@ case $purpose in
   programs) need_test_programs >&2 ;;
   ansible) install_packages lenient $ansible_packages ;;
   versions) print_versions 2>/dev/null ;;
-  use | demo)
-    [ "$purpose" = use ] || install_packages strict $engine_packages
-    need_modules
-    npm run -s build >&2
+  node) ;;
+  demo)
+    install_packages strict $engine_packages
+    build
     ;;
-  *) say "usage: deploy/setup.sh build|test|programs|ansible|versions|use|demo"; exit 2 ;;
+  *) say "usage: deploy/setup.sh build|test|programs|ansible|versions|node|demo"; exit 2 ;;
 esac

@@ -24,7 +24,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm run test:quick
 
   slow:
@@ -39,7 +39,7 @@ jobs:
     runs-on: ubuntu-latest
     # The lab needs root on Debian 12, and its engines can't keep their layers on the container's overlay file system.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host
       volumes: [/var/lib, /var/cache/shoal-lab, /tmp]
     steps:

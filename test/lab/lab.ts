@@ -16,6 +16,8 @@ const run = promisify(execFile);
 const clientLimitMs = 120_000;
 export const repositoryRoot = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const script = join(repositoryRoot, 'test', 'lab', 'lab.sh');
+// The hosts have a PATH of their own, in which deploy/run-daemon may find an older Node.
+process.env.SHOAL_NODE = process.execPath;
 
 /** The folder into which deploy/newer-engine.sh unpacks Debian's newest Docker Engine. */
 const newestEngine = join(repositoryRoot, 'deploy', 'engine');

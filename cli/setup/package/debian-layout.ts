@@ -112,9 +112,6 @@ shoal: hardening-no-pie [usr/lib/shoal/bin/node]
 /** HAProxy is only a suggested package, because installing it starts a process that a cluster without routes doesn't need. */
 function control({ version }: Release, architecture: Architecture, installed: Files): string {
   const sizeKiB = [...installed.values()].reduce((sum, { data }) => sum + Math.ceil(data.length / 1024), 0);
-  // Node 26 needs this library, and Node 24 does not.
-  const { buffer, byteOffset, length } = installed.get(`${home}/${installedNode.binary}`)!.data;
-  const libraries = Buffer.from(buffer, byteOffset, length).includes('libatomic.so.1') ? ', libatomic1' : '';
   return `Package: shoal
 Version: ${version}
 Architecture: ${architecture}
@@ -122,7 +119,7 @@ Maintainer: ${maintainer}
 Installed-Size: ${sizeKiB}
 Section: admin
 Priority: optional
-Depends: libc6 (>= 2.28), libstdc++6${libraries}, nftables, iptables, iproute2, conntrack, kmod
+Depends: libc6 (>= 2.28), libstdc++6, libatomic1, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools, rsync, restic
 Suggests: haproxy (>= 2.6), keepalived, drbd-utils, e2fsprogs, docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
 Description: Docker Swarm compatible cluster scheduler with fast failover

@@ -10,7 +10,7 @@ roots=$folder/$(sha256sum <"$0" | cut -c1-12)
 bare_packages=(systemd-sysv dbus openssh-server sudo ufw iproute2 procps)
 added_packages=(
   docker.io firewalld
-  nftables iptables conntrack kmod ca-certificates curl wireguard-tools haproxy keepalived restic rsync drbd-utils e2fsprogs
+  libatomic1 nftables iptables conntrack kmod ca-certificates curl wireguard-tools haproxy keepalived restic rsync drbd-utils e2fsprogs
   # For a kernel without WireGuard.
   wireguard-go
 )

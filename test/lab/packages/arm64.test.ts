@@ -24,7 +24,8 @@ describe('lab: the arm64 package', function () {
   let folder: string;
   let tree: string;
   before(async function () {
-    if (![qemu, join(libraries, 'lib/libstdc++.so.6')].every(existsSync)) return this.skip();
+    const needed = ['libstdc++.so.6', 'libatomic.so.1'].map((name) => join(libraries, 'lib', name));
+    if (![qemu, ...needed].every(existsSync)) return this.skip();
     folder = mkdtempSync(join(tmpdir(), 'shoal-arm64-'));
     tree = join(folder, 'tree');
     const path = await makeOwnPackage('arm64', folder);

@@ -108,7 +108,7 @@ describe('lab: installations', () => {
     before(async function () {
       this.timeout(10 * minuteMs);
       debian = join(folder, 'debian');
-      const needed = 'nftables,iptables,iproute2,conntrack,kmod,wireguard-tools,systemd';
+      const needed = 'libatomic1,nftables,iptables,iproute2,conntrack,kmod,wireguard-tools,systemd';
       const options = ['--variant=minbase', `--include=${needed}`, '--dpkgopt=force-unsafe-io'];
       // The mount namespace keeps an interrupted run from leaving mounts behind.
       await run('unshare', ['--mount', 'mmdebstrap', ...options, 'bookworm', debian]);

@@ -41,15 +41,17 @@ export class SetupWorkstation {
     const contents = join(dataDir, 'npm-package');
     await writeContents(repositoryRoot, contents);
     await run('npm', ['pack', '--silent', '--pack-destination', sharedDir], { cwd: contents });
-    // The machine's own Node comes with npm, and is usually older than the Node of the tests.
     const npm = (await run('sh', ['-c', 'command -v npm'])).stdout.trim();
-    const programs = [realpathSync(join(dirname(npm), 'node')), dirname(dirname(realpathSync(npm)))];
+    // Node needs this library, which a bare host lacks.
+    const library = (await run('ldd', [process.execPath])).stdout.match(/\/\S+\/libatomic\.so\.1/) ?? [];
+    const programs = [process.execPath, dirname(dirname(realpathSync(npm))), ...library];
     mkdirSync(join(sharedDir, 'node'));
     await run('cp', ['-rL', ...programs, join(sharedDir, 'node')]);
     await this.host.powerOn();
     await this.host.shell(`useradd --create-home user; ! getent group docker || usermod -aG docker user
       rm -f /usr/bin/{dpkg*,apt*,ar,xz*,zstd*,sudo,python3*,perl*}
       cp /mnt/node/node /usr/local/bin; ln -s /mnt/node/npm/bin/npm-cli.js /usr/local/bin/npm
+      find /mnt/node -maxdepth 1 -name 'libatomic*' -exec cp {} /usr/local/lib ';'; ldconfig
       chown -R user /usr/local`);
     await this.shell(`printf '%s\\n' registry=${npmRegistry} audit=false update-notifier=false >.npmrc
       printf '%s\\n' '${sudoPassword}' >sudo-password

@@ -101,10 +101,6 @@ export async function buildPreviousPackage(): Promise<string> {
     `shoal_${previousVersion}_${process.arch === 'arm64' ? 'arm64' : 'amd64'}.deb`,
   );
   if (existsSync(path)) return path;
-  // With this link, the build needs no download of Node.
-  const node = 'deploy/node/node_modules';
-  if (!existsSync(join(cwd, node)) && existsSync(join(repositoryRoot, node)))
-    symlinkSync(join(repositoryRoot, node), join(cwd, node));
   await run(process.execPath, ['dist/deploy/package/package.js', 'deb'], {
     cwd,
     env: { ...process.env, COMPRESS: 'no' },

@@ -70,13 +70,12 @@ describe('Debian packages', function () {
     text: () => '',
   };
 
-  it('depend on libatomic1 if their Node needs it', () => {
-    const controlFor = (binary: Buffer) =>
-      String(
-        controlFiles(release, 'amd64', installedFiles(release, { binary, licence: '' })).get('control')!.data,
-      );
-    assert.match(controlFor(Buffer.from('\0libatomic.so.1\0libc.so.6\0')), /^Depends: .* libatomic1,/m);
-    assert.doesNotMatch(controlFor(Buffer.from('\0libc.so.6\0')), /libatomic/);
+  it('depend on libatomic1, which their Node needs', () => {
+    const installed = installedFiles(release, { binary: Buffer.of(), licence: '' });
+    assert.match(
+      String(controlFiles(release, 'amd64', installed).get('control')!.data),
+      /^Depends: .* libatomic1,/m,
+    );
   });
 
   it('keep needrestart from restarting shoald, in a configuration file that leaves other entries alone', () => {
