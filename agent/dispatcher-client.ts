@@ -160,10 +160,7 @@ class GrpcDispatcherClient implements DispatcherClient {
 
   publishLogs(): LogUpload {
     let failure: ShoalError | undefined;
-    let finish: () => void = () => {};
-    const finished = new Promise<void>((resolve) => {
-      finish = resolve;
-    });
+    const { promise: finished, resolve: finish } = Promise.withResolvers<void>();
     const call: ClientWritableStream<PublishLogsMessage> = this.#channel
       .client('LogBroker')
       .PublishLogs((error) => {

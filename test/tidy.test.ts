@@ -302,6 +302,14 @@ describe('architecture rules', () => {
     assert.deepEqual(wrong, []);
   });
 
+  it('each property is awaited, because its test would otherwise pass before it has run', () => {
+    const wrong = files.filter((file) => /(?<!await )\bfc\.(assert|sample)\(/.test(code(file)));
+    assert.deepEqual(
+      wrong.map(({ path }) => path),
+      [],
+    );
+  });
+
   it('a library with side effects is imported only by its adapter', () => {
     const owners: Record<string, RegExp> = {
       dockerode: /^test\//,

@@ -20,7 +20,6 @@ import { optionLabel } from '../../proto/options/service-options.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { addTo } from '../../proto/runtime/grouping.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
@@ -276,7 +275,7 @@ function genericResourceEnv({ assigned_generic_resources: assigned = [] }: WireT
   for (const { named_resource_spec: named, discrete_resource_spec: discrete } of assigned) {
     const kind = named?.kind ?? discrete?.kind;
     const value = named?.value ?? discrete?.value;
-    if (kind !== undefined && value !== undefined) addTo(byKind, kind, String(value));
+    if (kind !== undefined && value !== undefined) byKind.getOrInsert(kind, []).push(String(value));
   }
   return [...byKind].map(([kind, values]) => `DOCKER_RESOURCE_${kind.toUpperCase()}=${values.join(',')}`);
 }

@@ -3,7 +3,6 @@
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import { nodeIdLabel, taskIdLabel } from '../../proto/objects/container-labels.ts';
 import type { CleanupFate, CleanupPlanItem } from '../../proto/objects/host-checks.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
 import type { StoredContainer, StoredContainerDetails, StoredImage } from '../engine/engine.ts';
 
@@ -105,7 +104,7 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
   }
   const remaining = containers.filter(({ id }) => !removed.has(id));
   const unused = new Set(unusedImages(images, remaining, needed));
-  const children = groupBy(images, ({ parentId }) => parentId);
+  const children = Map.groupBy(images, ({ parentId }) => parentId);
   // An image is kept as long as any image that was built from it is kept. NaN means that the image is never removed.
   const dueMsOf = (image: StoredImage): number =>
     unused.has(image)

@@ -2,7 +2,6 @@
  * Decides from a host's firewall rules whether a TCP port is closed to all new IPv4 connections from other networks. A node can't test this by probing
  * itself. Any unrecognized rule is assumed to accept the connection. Pure.
  */
-import { addTo } from '../../proto/runtime/grouping.ts';
 
 export interface Chain {
   readonly rules: readonly string[];
@@ -49,7 +48,7 @@ function mayMatch(rule: string, port: number): boolean {
 export function iptablesTable(listing: string): Table {
   const chains = new Map<string, string[]>([['INPUT', []]]);
   for (const [, name = '', rule = ''] of listing.matchAll(/^-A (\S+) (.*)$/gm)) {
-    addTo(chains, name, rule.replace(/-c \d+ \d+ ?|-m comment --comment ("[^"]*"|\S+) ?/g, ''));
+    chains.getOrInsert(name, []).push(rule.replace(/-c \d+ \d+ ?|-m comment --comment ("[^"]*"|\S+) ?/g, ''));
   }
   const drops =
     /^-P INPUT DROP/m.test(listing) || /^-j (DROP|REJECT)/.test(chains.get('INPUT')!.at(-1) ?? '');

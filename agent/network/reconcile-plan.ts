@@ -157,7 +157,7 @@ export function withOrphanBridges<T extends StateWithoutRules>(
   engineBridges: ReadonlySet<string> | undefined,
 ): T {
   const needed = new Set([...desired.networks.map(bridgeName), ...(engineBridges ?? actual.bridges)]);
-  return { ...actual, orphans: new Set([...actual.bridges].filter((bridge) => !needed.has(bridge))) };
+  return { ...actual, orphans: actual.bridges.difference(needed) };
 }
 
 /**
@@ -169,7 +169,7 @@ export function hasNoOther(
   desired: DesiredDataPlane,
 ): boolean {
   const wanted = new Set(desired.networks.map(bridgeName));
-  return engineBridges !== undefined && [...engineBridges].every((bridge) => wanted.has(bridge));
+  return engineBridges !== undefined && engineBridges.isSubsetOf(wanted);
 }
 
 export function planWithoutRules(

@@ -1,6 +1,5 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
 import { isRestricted } from '../../proto/routes/route.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { digestOf } from './digest.ts';
 import { plainText } from './haproxy-frontend.ts';
 import type { Backend } from './route-table.ts';
@@ -149,7 +148,7 @@ function prefixRules(prefix: string): string[] {
 
 /** Returns the lines of the map for guardRules: the backend of each restricted route, and `open` for the host's other paths. The first match wins. */
 export function guardEntries(backends: readonly Backend[]): string[] {
-  return [...groupBy(backends, ({ definition }) => definition.host)].flatMap(([host, all]) => {
+  return [...Map.groupBy(backends, ({ definition }) => definition.host)].flatMap(([host, all]) => {
     if (all.length === 1 || !all.some(({ definition }) => isRestricted(definition))) return [];
     const entries = new Map([[`${host}/`, 'open']]);
     for (const { name, route, definition } of all) {

@@ -3,7 +3,6 @@
  * those of the costliest services only answer 503. The unit is that of `costOf`, about 3 ms.
  */
 import { costOf } from '../../proto/routes/passwords.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Backend } from './route-table.ts';
 import type { ServedState } from './served-state.ts';
 
@@ -27,7 +26,7 @@ export function withinCost(
         0,
       ),
     );
-  const services = [...groupBy(backends, ({ serviceId }) => serviceId)].map(([id, own]) => ({
+  const services = [...Map.groupBy(backends, ({ serviceId }) => serviceId)].map(([id, own]) => ({
     id,
     own,
     cost: costOfService(own),

@@ -1,5 +1,4 @@
 /** Finds the servers that get requests and give no responses, in HAProxy's statistics. That is only a suspicion, because a request may take long. */
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { parseBusyServers, parseServerCounts, type ServerCounts } from './haproxy-commands.ts';
 import type { HaproxyProcess } from './haproxy-process.ts';
@@ -32,7 +31,7 @@ export class StalledServers {
     this.#busy = new Map();
     const busy = new Set(parseBusyServers(await this.#process.ask('show servers conn')));
     // The clients of the last look may have given up meanwhile.
-    const watched = groupBy([...new Set([...before.keys(), ...busy])], (id) => id.split('/')[0]!);
+    const watched = Map.groupBy([...new Set([...before.keys(), ...busy])], (id) => id.split('/')[0]!);
     const stalled = [];
     for (const [name, ids] of [...watched].filter(([name]) => shared.has(name)).slice(0, mostBackends)) {
       const backend = shared.get(name)!;

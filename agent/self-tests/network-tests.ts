@@ -5,7 +5,6 @@ import pLimit from 'p-limit';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import type { TaskProbes } from '../../proto/objects/host-checks.ts';
 import { dnsServerPort } from '../../proto/options/ports.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -86,7 +85,9 @@ export class NetworkTests {
   async probeAll(timeoutMs: number): Promise<TaskProbes> {
     const { clock, pidOf } = this.#options;
     const running = this.#targets().own.filter(({ taskId }) => pidOf(taskId) !== 0);
-    const sources = [...groupBy(running, ({ network }) => network.id).values()].map(([source]) => source!);
+    const sources = [...Map.groupBy(running, ({ network }) => network.id).values()].map(
+      ([source]) => source!,
+    );
     const endMs = clock.monotonicMs() + allProbesMs;
     const outcomes = await pLimit(probesAtATime).map(sources, async (source) =>
       clock.monotonicMs() > endMs

@@ -1,5 +1,4 @@
 /** The tests that send packets to tasks: one for each of the node's own tasks, and one for the path to each other node that has tasks. */
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { probeTask, type Reach } from './packet-probes.ts';
 import type { ProbeTarget } from './probe-targets.ts';
@@ -26,9 +25,9 @@ export class PacketTests {
   groups(own: readonly ProbeTarget[], others: readonly ProbeTarget[]): SelfTest[][] {
     const present = [...own, ...others].map(({ service }) => service.id);
     this.#answering = new Set(present.filter((id) => this.#answering.has(id)));
-    const tasks = groupBy(own, ({ taskId }) => `task ${taskId}`);
+    const tasks = Map.groupBy(own, ({ taskId }) => `task ${taskId}`);
     // Encrypted networks use other ports.
-    const paths = groupBy(
+    const paths = Map.groupBy(
       others,
       ({ nodeId, network }) => `path ${nodeId}${network.isEncrypted ? ' encrypted' : ''}`,
     );

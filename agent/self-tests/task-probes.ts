@@ -3,7 +3,6 @@ import type { NetworkProbe } from '../../proto/generated/shoal/v1/NetworkProbe.t
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import type { TaskProbes } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { discardPort } from '../network/task-watch.ts';
 import type { ProbeTarget } from './probe-targets.ts';
@@ -22,7 +21,7 @@ export interface TaskProbe {
 /** Plans a probe from `source` to its service's virtual address, and to tasks among `others`. */
 export function planProbe(source: ProbeTarget, others: readonly ProbeTarget[]): TaskProbe {
   const { network, service } = source;
-  const byNode = groupBy(
+  const byNode = Map.groupBy(
     others.filter((target) => target.network.id === network.id),
     ({ nodeId }) => nodeId,
   );

@@ -4,7 +4,6 @@ import { maxCandidates, whyNoCandidate } from '../../proto/networks/entry-addres
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { parseEntryAddresses } from '../../proto/routes/settings.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { familyOf } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -58,7 +57,7 @@ export async function printEntryChange(
       if (!candidate.Entry) return `could not be checked; see ${shoal} doctor`;
       return candidate.Entry.HasKeepalived ? undefined : 'no keepalived; run apt-get install keepalived';
     };
-    for (const [obstacle, group] of groupBy(nodes, obstacleOf))
+    for (const [obstacle, group] of Map.groupBy(nodes, obstacleOf))
       if (obstacle) printNote(`  Left out: ${shortList(group.map(nodeName).sort())} (${obstacle})`);
   }
 }

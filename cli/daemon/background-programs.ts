@@ -1,14 +1,13 @@
 /** Builds the command lines of the helper programs that shoald starts, which keep running while shoald restarts. */
 import { fileURLToPath } from 'node:url';
 
-/** A small V8 young generation is enough for these programs and leaves memory for tasks. Node refuses to start with an unknown option. */
-const youngGenerationOption = '--max-semi-space-size';
-const isSupported = process.allowedNodeEnvironmentFlags.has(youngGenerationOption);
+/** A small V8 young generation is enough for these programs and leaves memory for tasks. */
+const youngGenerationOption = '--max-semi-space-size=1';
 
 function commandOf(program: string): readonly string[] {
   return [
     process.execPath,
-    ...(isSupported ? [`${youngGenerationOption}=1`] : []),
+    youngGenerationOption,
     fileURLToPath(new URL(`../${program}.js`, import.meta.url)),
   ];
 }

@@ -7,7 +7,6 @@ import {
   withAddresses,
 } from '../../proto/networks/port-addresses.ts';
 import type { PortConfig, ServiceSpec } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { parsePublish } from './value-parsers.ts';
 
@@ -19,13 +18,13 @@ const keyOf = (port: PortConfig): string =>
  * public, give 0.0.0.0.
  */
 export function withPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
-  const given = groupBy(values.flatMap(parsePublish), keyOf);
+  const given = Map.groupBy(values.flatMap(parsePublish), keyOf);
   const kept = (spec.EndpointSpec?.Ports ?? []).filter((port) => !given.has(keyOf(port)));
   const isPlain = (group: readonly AddressedPort[]) => group.every(({ HostIP }) => HostIP === undefined);
   const last = [...given.values()].map((group) => group.at(-1)!);
   const next = { ...spec, EndpointSpec: { Ports: [...kept, ...last] } };
   checkPortAddresses(next);
-  const inherited = groupBy(withAddresses(next, last), keyOf);
+  const inherited = Map.groupBy(withAddresses(next, last), keyOf);
   const added = [...given].flatMap(([key, group]) => (isPlain(group) ? inherited.get(key)! : group));
   return withPorts(spec, [...withAddresses(next, kept), ...added]);
 }

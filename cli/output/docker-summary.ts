@@ -12,7 +12,6 @@ import type {
   ServiceMode,
   UpdateConfig,
 } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
 import { goText, sortedEntries, typed } from './go-value.ts';
 import { ago, durationText } from './value-text.ts';
@@ -74,7 +73,7 @@ export function managerAndPlatformLines({ ManagerStatus, Description: { Platform
 }
 
 export function pluginLines({ Description: { Engine } }: ListedNode): Lines {
-  const types = groupBy(Engine.Plugins ?? [], ({ Type }) => Type);
+  const types = Map.groupBy(Engine.Plugins ?? [], ({ Type }) => Type);
   const names = [...types].map(([type, plugins]) => [type, plugins.map(({ Name }) => Name).join(', ')]);
   return when(types.size > 0, () => ['Plugins:', ...mapLines(Object.fromEntries(names), ' ', ':\t\t')]);
 }

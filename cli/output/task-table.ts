@@ -6,7 +6,6 @@ import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { NetworkId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, TaskSpec, TaskStatus } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { capital } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
@@ -139,7 +138,7 @@ export function portText(port: AddressedPort): string {
 
 /** Formats the routing mesh's ports. Consecutive ports become a range, such as `*:8080-8081->80-81/tcp`. */
 export function ingressPorts(ports: readonly AddressedPort[]): string {
-  return [...groupBy(ports.filter(isIngressPort), ({ HostIP }) => addressText(HostIP))]
+  return [...Map.groupBy(ports.filter(isIngressPort), ({ HostIP }) => addressText(HostIP))]
     .flatMap(([address, own]) => rangesOf(own).map((range) => `${address}:${range}`))
     .join(', ');
 }

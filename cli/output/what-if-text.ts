@@ -8,7 +8,6 @@ import {
   type WhatIf,
 } from '../../proto/api/what-if.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { oneLine } from './output.ts';
 
@@ -34,7 +33,7 @@ interface Statement {
 
 export function whatIfText(answer: WhatIf): string {
   const { Services, AlreadyDown, Losses } = answer;
-  const blocks = [...groupBy(Losses, (loss) => outcomeLines(answer, loss).join('\n'))].map(
+  const blocks = [...Map.groupBy(Losses, (loss) => outcomeLines(answer, loss).join('\n'))].map(
     ([lines, losses]) => `Without ${either(losses.map(({ Node }) => Node))}:\n${lines}`,
   );
   const survives = AlreadyDown.length === 0 && !Losses.some((loss) => loss.Services.some(staysDown));
@@ -85,9 +84,9 @@ function reasonLines({ AlreadyDown, Losses }: WhatIf): string[] {
     const [one, many] = verbs[state!];
     return `${shortList(services)} ${plural(services.length, one, many)}${node && ` without ${either(nodes)}`}`;
   };
-  return [...groupBy(sentences, ({ advice }) => advice[0]).values()]
+  return [...Map.groupBy(sentences, ({ advice }) => advice[0]).values()]
     .flatMap((group) => [
-      ...[...groupBy(group, ({ first }) => first.text)].map(
+      ...[...Map.groupBy(group, ({ first }) => first.text)].map(
         ([text, all]) => `${all.map(subject).join('; ')}: ${text}`,
       ),
       ...new Set(group.flatMap(({ advice }) => advice.map((line) => `  ${line}`))),
@@ -114,9 +113,11 @@ function noteLines(losses: readonly NodeLoss[]): string[] {
 
 /** Joins equal statements: first those about one service, and then the services for which they hold on the same nodes. */
 function merged(statements: readonly Statement[]) {
-  const ofServices = [...groupBy(statements, (one) => `${one.service} ${one.state} ${one.text}`).values()];
+  const ofServices = [
+    ...Map.groupBy(statements, (one) => `${one.service} ${one.state} ${one.text}`).values(),
+  ];
   const keyOf = (all: Statement[]) => `${all.map(({ node }) => node)} ${all[0]!.state} ${all[0]!.text}`;
-  return [...groupBy(ofServices, keyOf).values()].map((group) => ({
+  return [...Map.groupBy(ofServices, keyOf).values()].map((group) => ({
     first: group[0]![0]!,
     nodes: group[0]!.map(({ node }) => node),
     services: group.map(([one]) => one!.service),

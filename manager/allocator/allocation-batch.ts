@@ -18,7 +18,6 @@ import type {
   Task,
 } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import { addTo } from '../../proto/runtime/grouping.ts';
 import { type Family, familyOf, hostOf, type Subnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 import type { Change } from '../model/change.ts';
 import { waitingHolders } from '../model/networks/address-supply.ts';
@@ -71,12 +70,13 @@ export class AllocationBatch {
     const attached = (fields.NetworksAttachments ?? fields.Attachments) as NetworkAttachment[] | undefined;
     const containerAddresses = fields.ContainerAddresses as ContainerAddress[] | undefined;
     for (const { NetworkID, Addresses } of [...(attached ?? []), ...(containerAddresses ?? [])]) {
-      for (const address of Addresses) addTo(this.#existing, NetworkID, address);
+      for (const address of Addresses) this.#existing.getOrInsert(NetworkID, []).push(address);
     }
     if (isAssignment(change)) this.#assigned.add(change.id);
     if (change.kind === 'service') {
       const { VirtualIPs, Ports } = (fields as Partial<Service>).Endpoint ?? {};
-      for (const { NetworkID, Addr } of VirtualIPs ?? []) addTo(this.#existing, NetworkID, Addr);
+      for (const { NetworkID, Addr } of VirtualIPs ?? [])
+        this.#existing.getOrInsert(NetworkID, []).push(Addr);
       for (const port of Ports ?? []) this.#ports.add(portKey(port));
     }
     if (change.kind === 'network') {

@@ -26,29 +26,20 @@ export interface ExecSessionsOptions extends Omit<Runtime, 'log'> {
   readonly dispatch: (nodeId: NodeId, execId: string) => Promise<void>;
 }
 
-/** A promise with the functions that settle it. */
-class Deferred<T> {
-  resolve: (value: T) => void = () => {};
-  reject: (error: unknown) => void = () => {};
-  readonly promise: Promise<T>;
-
-  constructor() {
-    this.promise = new Promise<T>((resolve, reject) => {
-      this.resolve = resolve;
-      this.reject = reject;
-    });
-    // A rejection that nobody waits for is not an error.
-    this.promise.catch(() => undefined);
-  }
+/** Like Promise.withResolvers, but a rejection that nobody waits for is not an error. */
+function deferred<T>(): PromiseWithResolvers<T> {
+  const resolvers = Promise.withResolvers<T>();
+  resolvers.promise.catch(() => undefined);
+  return resolvers;
 }
 
 interface Entry {
   readonly id: string;
   readonly task: ExecTask;
   readonly command: ExecCommand;
-  readonly made: Deferred<string>;
-  readonly started: Deferred<void>;
-  readonly over: Deferred<void>;
+  readonly made: PromiseWithResolvers<string>;
+  readonly started: PromiseWithResolvers<void>;
+  readonly over: PromiseWithResolvers<void>;
   state: 'awaited' | 'made' | 'started' | 'over';
   containerId: string;
   agent?: Sink<ExecOrder>;
@@ -90,9 +81,9 @@ export class ExecSessions implements TaskExec {
       ),
       task,
       command,
-      made: new Deferred(),
-      started: new Deferred(),
-      over: new Deferred(),
+      made: deferred(),
+      started: deferred(),
+      over: deferred(),
       state: 'awaited',
       containerId: '',
       isRunning: false,

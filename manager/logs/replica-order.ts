@@ -5,7 +5,6 @@
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { View } from '../model/view.ts';
 import type { LogEntry } from './log-cursor.ts';
 import { noticeAttribute } from './message-conversion.ts';
@@ -60,7 +59,9 @@ function historiesOf(tasks: readonly Task[]): Task[][] {
   const sorted = tasks.toSorted(
     (a, b) => +hasEnded(a) - +hasEnded(b) || b.CreatedAt.localeCompare(a.CreatedAt),
   );
-  return [...groupBy(sorted, (task) => task.Slot ?? task.NodeID).values()].filter(({ length }) => length > 1);
+  return [...Map.groupBy(sorted, (task) => task.Slot ?? task.NodeID).values()].filter(
+    ({ length }) => length > 1,
+  );
 }
 
 const hasEnded = ({ Status }: Task) => isTerminal(Status.State);

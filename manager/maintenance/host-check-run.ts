@@ -13,7 +13,6 @@ import { readCertificates, readNodeCertificate } from '../../proto/pki/certifica
 import { entryAddressesOf } from '../../proto/routes/settings.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { addTo } from '../../proto/runtime/grouping.ts';
 import { type Clock, poll } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
@@ -158,8 +157,8 @@ export class HostCheckRun {
     const expected = new Map<NodeId, PortProbe[]>();
     for (const [token, { From, To, Address, Port, Protocol }] of paths.entries()) {
       const probe = { token, protocol: Protocol, address: Address, port: Port };
-      addTo(sent, From, probe);
-      if (Protocol === 'udp') addTo(expected, To, probe);
+      sent.getOrInsert(From, []).push(probe);
+      if (Protocol === 'udp') expected.getOrInsert(To, []).push(probe);
     }
     const arrived = new Set<number>();
     const sources = new Map<number, string | undefined>();

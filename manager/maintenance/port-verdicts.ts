@@ -13,7 +13,6 @@ import {
 import type { PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 
 export interface ProbedPath {
   readonly path: PortPath;
@@ -48,7 +47,7 @@ export function judgePorts(
     isPrivateAddress(Address) && isPublicAddress(FromAddress);
 
   const ports = [
-    ...groupBy(probed, ({ path }) => `${keyOf(path.From, path.To, path.Use)} ${path.Port}`).values(),
+    ...Map.groupBy(probed, ({ path }) => `${keyOf(path.From, path.To, path.Use)} ${path.Port}`).values(),
   ];
   const closed = ports
     .filter((attempts) => !attempts.some(({ hasArrived }) => hasArrived))
@@ -60,7 +59,7 @@ export function judgePorts(
       return isNat ? { ...path, IsBehindNat: true } : path;
     });
   const hidden = new Set(closed.filter(({ IsBehindNat }) => IsBehindNat).map(({ To }) => To));
-  const closedByPair = groupBy(closed, ({ From, To, Use }) => keyOf(From, To, Use));
+  const closedByPair = Map.groupBy(closed, ({ From, To, Use }) => keyOf(From, To, Use));
   const isExcused = ({ From, To, Use, IsBehindNat }: PortPath): boolean => {
     if (Use !== 'wireguard') return false;
     const back = closedByPair.get(keyOf(To, From, Use)) ?? [];
@@ -88,7 +87,7 @@ export function judgePorts(
 function withoutUnusedVxlan(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): ProbedPath[] {
   const usual = new Map(nodes.map((node) => [node.ID, dataPathAddress(node)]));
   const pairOf = ({ path }: ProbedPath) => [path.From, path.To].sort().join(' ');
-  const arrivals = groupBy(
+  const arrivals = Map.groupBy(
     probed.filter(({ path, hasArrived }) => path.Use === 'wireguard' && hasArrived),
     pairOf,
   );

@@ -2,7 +2,6 @@
 import type { Remedy } from '../../proto/api/problems.ts';
 import { nodeName, nodeReference, runsShoald } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 
 export interface NamedNode {
@@ -15,7 +14,7 @@ export interface NamedNode {
 
 /** Adds the id to names that several nodes share, which happens when a host joins again. */
 export function namedNodes(nodes: readonly ClusterNode[]): NamedNode[] {
-  const byName = groupBy(nodes, nodeName);
+  const byName = Map.groupBy(nodes, nodeName);
   return nodes.map((node) => {
     const name = nodeName(node);
     if (byName.get(name)!.length === 1) return { node, name, reference: nodeReference(node) };

@@ -3,7 +3,6 @@
 import type { Problem, ProblemKind, ProblemObject } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { advised } from '../../proto/problems/remedies.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 
 export const theCluster: ProblemObject = { Type: 'cluster', ID: '', Name: '' };
 
@@ -48,7 +47,7 @@ export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Det
 
 /** Numbers the problems that share an ID, because an object can have several problems with the same topic. */
 export function withUniqueIds(problems: readonly Problem[]): Problem[] {
-  return [...groupBy(problems, ({ ID }) => ID).values()].flatMap((alike) =>
+  return [...Map.groupBy(problems, ({ ID }) => ID).values()].flatMap((alike) =>
     alike.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` })),
   );
 }

@@ -64,8 +64,7 @@ export class RequestStreams<
 
   /** Waits at most `waitMs` for the node's next stream, because a node is ready a moment before it opens its streams. */
   async awaitOpen(nodeId: NodeId, waitMs: number): Promise<void> {
-    let wake = (): void => {};
-    const opened = new Promise<void>((resolve) => (wake = resolve));
+    const { promise: opened, resolve: wake } = Promise.withResolvers<void>();
     this.#waiting.set(wake, nodeId);
     await within(this.#options.clock, waitMs, opened);
     this.#waiting.delete(wake);

@@ -15,7 +15,6 @@ import type { Service, Task } from '../../proto/objects/objects.ts';
 import { currentTask, isActive, isLive, isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import {
   earlier,
@@ -200,7 +199,7 @@ function reconcileSlots(context: ServiceContext): Reconciliation {
   const { view, service } = context;
   const { completions, slots, concurrent } = goalOf(context);
   const all = relevantTasks(service, view.find('task', 'service', service.ID));
-  const bySlot = groupBy(all, (task) => task.Slot ?? 0);
+  const bySlot = Map.groupBy(all, (task) => task.Slot ?? 0);
   const changes = endEarlierRuns(context);
   let wakeAt: number | undefined;
   let live = 0;

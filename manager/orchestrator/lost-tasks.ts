@@ -7,7 +7,6 @@
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { isActive, startupStates } from '../../proto/objects/task-state.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciler, reconciliation } from '../model/reconciler-interface.ts';
 import { lookAgainMs } from '../model/services/kept-tasks.ts';
@@ -100,7 +99,7 @@ function lostSlots(view: View, isAwaited: (node: ClusterNode) => boolean): Map<S
     .flatMap((node) => view.find('task', 'node', node.ID).filter((task) => isLostWith(task, node)))
     .filter((task) => isActive(task) && task.Slot !== undefined);
   const found = new Map<Service, Set<string>>();
-  for (const [id, tasks] of groupBy(lost, (task) => task.ServiceID)) {
+  for (const [id, tasks] of Map.groupBy(lost, (task) => task.ServiceID)) {
     const service = view.get('service', id);
     if (service && modeName(service.Spec.Mode) === 'Replicated')
       found.set(service, new Set(tasks.map(slotKey)));

@@ -6,7 +6,6 @@
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceMode, Task } from '../../proto/objects/objects.ts';
 import { isLive } from '../../proto/objects/task-state.ts';
-import { addTo } from '../../proto/runtime/grouping.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName, slotKey } from '../model/tables.ts';
@@ -73,7 +72,7 @@ function serviceOf(key: string): ServiceId {
 /** Returns a slot for each node of the cluster, and for each removed node that still has a task in `all`. */
 export function slotsByNode({ view, service }: ServiceContext, all: readonly Task[]): Slot[] {
   const byNode = new Map<NodeId, Task[]>(view.list('node').map((node) => [node.ID, []]));
-  for (const task of all) if (task.NodeID !== undefined) addTo(byNode, task.NodeID, task);
+  for (const task of all) if (task.NodeID !== undefined) byNode.getOrInsert(task.NodeID, []).push(task);
   return [...byNode].map(([NodeID, tasks]) => ({
     key: slotKey({ ServiceID: service.ID, NodeID }),
     place: { NodeID },

@@ -6,7 +6,6 @@ import { hasVote, runsShoald } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
@@ -19,7 +18,7 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
     .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && runsShoald(node))
     .filter(({ node }) => !needsUpgrade || isAgentUpgraded(node));
   // Workers behind NAT come last, because other nodes may not reach them. Workers that share a router are left out.
-  const byRouter = groupBy(ready, ({ node }) => (isBehindNat(node) ? node.Status.Addr : ''));
+  const byRouter = Map.groupBy(ready, ({ node }) => (isBehindNat(node) ? node.Status.Addr : ''));
   const alone = [...byRouter].flatMap(([router, some]) => (router && some.length === 1 ? some : []));
   const spare = [...(byRouter.get('') ?? []), ...alone];
   return [
@@ -109,7 +108,7 @@ function moreManagers(what: string, count: number, spare: readonly NamedNode[]):
 
 function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {
   const ours = nodes.filter(({ node }) => runsShoald(node));
-  const versions = groupBy(ours, versionOf);
+  const versions = Map.groupBy(ours, versionOf);
   if (versions.size < 2) return [];
   const list = [...versions].map(
     ([version, some]) => `${version} on ${shortList(some.map(({ name }) => name))}`,

@@ -1,6 +1,5 @@
 /** Lists the volumes that nodes have without the options that a deployed service names. Pure. */
 import type { Problem } from '../../proto/api/problems.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { problemOf } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { presentConflicts } from '../model/volumes/option-conflicts.ts';
@@ -9,7 +8,7 @@ import { volumeObject } from './backup-problems.ts';
 
 export function optionProblems(view: View, sinceMs: number): Problem[] {
   const conflicts = view.list('service').flatMap((service) => presentConflicts(view, service));
-  return [...groupBy(conflicts, ({ name }) => name)].map(([name, [conflict]]) =>
+  return [...Map.groupBy(conflicts, ({ name }) => name)].map(([name, [conflict]]) =>
     problemOf(volumeObject(name), 'configuration', {
       topic: 'options',
       Cause: `it ${describeConflict(conflict!)}, so the options that service ${conflict!.service.Spec.Name} names have no effect there`,

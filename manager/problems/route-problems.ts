@@ -5,7 +5,6 @@ import { nodeName, type RouteCause, type RouteServerStatus } from '../../proto/o
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf } from '../../proto/syntax/duration.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -45,7 +44,7 @@ export function routeProblems(view: View, now: number): Problem[] {
   return [
     ...unservedProblems(view, servers, [...named.values()], now),
     ...servers.flatMap((server) => serverProblems(server, servers.length > 1)),
-    ...[...groupBy(faults, ({ service, topic }) => `${service.ID} ${topic}`).values()].map(hostProblem),
+    ...[...Map.groupBy(faults, ({ service, topic }) => `${service.ID} ${topic}`).values()].map(hostProblem),
     ...leftRecordProblems(view),
   ];
 }
@@ -197,7 +196,7 @@ function hostProblem(faults: readonly HostFault[]): Problem {
 
 /** Services that share a host name share its problems, so the problems are listed for only one service per stack. */
 function oneOfEachStack(services: readonly Service[]): Service[] {
-  return [...groupBy(services, ({ Spec }) => Spec.Labels[stackLabel] ?? '').values()].map(
+  return [...Map.groupBy(services, ({ Spec }) => Spec.Labels[stackLabel] ?? '').values()].map(
     ([first]) => first!,
   );
 }
@@ -206,7 +205,7 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
   const reports = servers
     .filter(({ State }) => State !== 'unable')
     .flatMap(({ node, name }) => node.RouteServer?.Problems.map((problem) => ({ ...problem, name })) ?? []);
-  return [...groupBy(reports, ({ Host, Service }) => `${Host} ${Service}`).values()].flatMap((group) => {
+  return [...Map.groupBy(reports, ({ Host, Service }) => `${Host} ${Service}`).values()].flatMap((group) => {
     const { Host: host, Service, Message, Cause, Since } = group[0]!;
     if (host === undefined) return [];
     const nodes = shortList([...new Set(group.map(({ name }) => name))]);

@@ -7,7 +7,6 @@ import type { FailedTest, Repair, RepairedPart } from '../../proto/objects/self-
 import { isLive } from '../../proto/objects/task-state.ts';
 import { healsItself } from '../../proto/options/cluster-settings.ts';
 import { doctorCommand, hungNamesRemedy, readOnly } from '../../proto/problems/remedies.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
@@ -210,7 +209,7 @@ function cutOffServices(view: View, { node, name }: NamedNode, now: number): Pro
   const tasks = view
     .find('task', 'node', node.ID)
     .filter((task) => isLive(task) && task.NetworksAttachments?.length);
-  return [...groupBy(tasks, ({ ServiceID }) => ServiceID)].flatMap(([id, own]) => {
+  return [...Map.groupBy(tasks, ({ ServiceID }) => ServiceID)].flatMap(([id, own]) => {
     const service = view.get('service', id);
     if (!service || view.find('task', 'service', id).filter(isLive).length > own.length) return [];
     const stays = own.some((task) => hasDataOnNode(view, task)) ? '. It stays there because of its data' : '';

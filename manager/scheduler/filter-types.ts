@@ -1,7 +1,6 @@
 /** The scheduler's filters and their input. */
 
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { View } from '../model/view.ts';
 import type { NodeEntry, NodeTable } from './node-table.ts';
 
@@ -32,6 +31,6 @@ export function obstacleFilter<Obstacle>(
     isStatic: kind === 'static',
     passes: (entry) => obstacleOf(entry) === undefined,
     explain: (failed, total) =>
-      [...groupBy(failed, obstacleOf)].map(([obstacle, entries]) => describe(obstacle!, entries, total)),
+      [...Map.groupBy(failed, obstacleOf)].map(([obstacle, entries]) => describe(obstacle!, entries, total)),
   };
 }

@@ -15,7 +15,6 @@ import { isEncrypted, type PortConfig, type Service } from '../../proto/objects/
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
@@ -53,7 +52,7 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
     passes: (entry) =>
       !lacksHeader(entry) && (hasRoutingMesh(entry.plane) || (entry.plane.kind === 'proxy' && passesProxy())),
     explain: (failed) =>
-      [...groupBy(failed, (entry) => entry.plane.kind)].map(([kind, entries]) => {
+      [...Map.groupBy(failed, (entry) => entry.plane.kind)].map(([kind, entries]) => {
         const have = nodesHave(entries);
         const why = firstReason(entries);
         if (entries.some(lacksHeader)) {
@@ -77,7 +76,7 @@ export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined
     isStatic: false,
     passes: ({ plane }) => plane.kind === 'vxlan',
     explain: (failed) =>
-      [...groupBy(failed, ({ plane }) => plane.kind === 'docker')].map(([isStock, entries]) => {
+      [...Map.groupBy(failed, ({ plane }) => plane.kind === 'docker')].map(([isStock, entries]) => {
         const lacks = isStock ? 'no shoald' : `no overlay networks${firstReason(entries)}`;
         return `${what}, and ${nodesHave(entries)} ${lacks}`;
       }),
@@ -137,7 +136,7 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
     isStatic: false,
     passes: (entry) => problem(entry) === undefined,
     explain: (failed) =>
-      [...groupBy(failed, (entry) => `${problem(entry)} ${entry.plane.kind} ${missingOf(entry)}`)].map(
+      [...Map.groupBy(failed, (entry) => `${problem(entry)} ${entry.plane.kind} ${missingOf(entry)}`)].map(
         ([, entries]) =>
           `${problem(entries[0]!)} from ${describeNodes(entries)}${describePlane(entries[0]!)}`,
       ),
@@ -154,7 +153,7 @@ export function workingNetworks({ view, spec }: PlacementRequest): NodeFilter | 
     passes: (entry) => problemOf(entry) === undefined,
     // Each node's message names that host's own addresses, so only one message per network is shown as an example.
     explain: (failed) =>
-      [...groupBy(failed, (entry) => problemOf(entry)?.NetworkID ?? '')].map(
+      [...Map.groupBy(failed, (entry) => problemOf(entry)?.NetworkID ?? '')].map(
         ([, [first, ...rest]]) =>
           `on ${describeNodes([first!])}${andMore(rest.length)}, ${problemOf(first!)?.Message}`,
       ),

@@ -9,7 +9,6 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
 import { type Impairments, impairmentsOf, isImpaired } from '../model/impairments.ts';
@@ -259,7 +258,7 @@ export class PlacementAttempt {
     if (!isFree) return undefined;
     const isIngress = linked.networks.every((id) => this.#view.get('network', id)?.Spec.Ingress === true);
     const keyOf = ({ plane }: NodeEntry) => networkKey(plane, isIngress);
-    const planes = groupBy(this.#entries, keyOf);
+    const planes = Map.groupBy(this.#entries, keyOf);
     if (planes.size < 2) return undefined;
     const wanted = linked.groups.flatMap(freeTasks);
     const size = (entries: readonly NodeEntry[]) => entries.filter(isAvailable).length;

@@ -4,7 +4,6 @@
  */
 import TinyQueue from 'tinyqueue';
 import type { Placement } from '../../proto/objects/objects.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { NodeEntry } from './node-table.ts';
 
 /** The number of failures within five minutes that makes the scheduler avoid a node. */
@@ -48,7 +47,7 @@ interface Spread {
 export function spreadOver(input: SpreadInput): Spread {
   const [preference, ...preferences] = input.preferences;
   if (preference === undefined) return spreadOverNodes(input);
-  const groups = groupBy(input.entries, labelReader(preference.Spread.SpreadDescriptor));
+  const groups = Map.groupBy(input.entries, labelReader(preference.Spread.SpreadDescriptor));
   const values = [...groups.keys()].sort();
   const children = values.map((value) => spreadOver({ ...input, entries: groups.get(value)!, preferences }));
   return {

@@ -9,7 +9,6 @@ import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
@@ -113,7 +112,7 @@ export function sameStorage({ view, task, spec }: PlacementRequest): NodeFilter 
       copyOn(node, name)?.IsExternal ? [] : node.ID,
     );
     if (plainIds.length === 0 || (volumeNamed(view, name) && isStoredOnNodes(view, name))) return [];
-    const slots = groupBy(view.find('task', 'service', task.ServiceID), ({ Slot }) => Slot);
+    const slots = Map.groupBy(view.find('task', 'service', task.ServiceID), ({ Slot }) => Slot);
     const usedIds = [...slots.values()].flatMap((tasks) => lastStartedTask(tasks)?.NodeID ?? []);
     const usesPlain = isStoredOnNodes(view, name) || usedIds.some((id) => plainIds.includes(id));
     return [{ name, plainIds, usesPlain }];

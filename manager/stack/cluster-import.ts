@@ -35,7 +35,6 @@ import {
   type Task,
 } from '../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { createServiceChanges } from '../model/services/service-changes.ts';
@@ -163,7 +162,7 @@ class ImportPlan {
    */
   volumes(tasks: readonly ImportedTask[], chosen: ReadonlyMap<string, string>): void {
     const view = this.#view;
-    const tasksOf = groupBy(tasks, (task) => task.Service);
+    const tasksOf = Map.groupBy(tasks, (task) => task.Service);
     const uses = [...this.#services.values()].flatMap(({ ID: ServiceID, Spec }) => {
       const { Replicated, ReplicatedJob } = Spec.Mode;
       // Slots without a task need their volumes too, and so does the first slot of a service that is scaled to 0.
@@ -184,7 +183,7 @@ class ImportPlan {
         })),
       );
     });
-    for (const [name, all] of groupBy(uses, (use) => use.name)) {
+    for (const [name, all] of Map.groupBy(uses, (use) => use.name)) {
       const running = all.filter(({ State }) => State === 'running');
       const hosts = new Set((running.length > 0 ? running : all).flatMap((use) => use.Hostname ?? []));
       const Hostname = chosen.get(name) ?? (hosts.size === 1 ? [...hosts][0] : undefined);

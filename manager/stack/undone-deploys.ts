@@ -6,7 +6,6 @@ import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceRevision, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { hasRolledItselfBack } from '../model/judge/faults.ts';
 import { withLaterChanges } from '../model/services/later-changes.ts';
 import type { View } from '../model/view.ts';
@@ -34,7 +33,7 @@ export function earlierServices(
   target: StackDeployment,
   { isAutomatic = false },
 ): EarlierService[] {
-  const stepsByName = groupBy(stepsSince(view, stack, target), ({ name }) => name);
+  const stepsByName = Map.groupBy(stepsSince(view, stack, target), ({ name }) => name);
   return [...stepsByName].flatMap(([name, steps]) => {
     const [existing] = view.find('service', 'name', name);
     const has = (spec: ServiceSpec | undefined, revision: ServiceRevision | undefined) =>

@@ -3,7 +3,6 @@ import { nodeName } from '../objects/node.ts';
 import type { ClusterNode } from '../objects/objects.ts';
 import { servesRoutesLabel } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { groupBy } from '../runtime/grouping.ts';
 import { contains, hostOf, lastOf, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
 import { shoal } from '../syntax/recommended-commands.ts';
 import { shortList } from '../syntax/wording.ts';
@@ -85,7 +84,7 @@ export function whyNoCandidate(node: Node, address: string): string {
 
 /** Says why these nodes are not candidates for `address`, with one line for each reason. */
 export function obstaclesOf(nodes: readonly Node[], address: string): string[] {
-  return [...groupBy(nodes, (node) => whyNoCandidate(node, address))]
+  return [...Map.groupBy(nodes, (node) => whyNoCandidate(node, address))]
     .map(([reason, group]) => `${shortList(group.map(nodeName).sort())}: ${reason}`)
     .sort();
 }

@@ -5,7 +5,6 @@
  */
 import type { Labels, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
 import { messageOf, ShoalError } from '../runtime/errors.ts';
-import { groupBy } from '../runtime/grouping.ts';
 import { isIpv6 } from '../syntax/ip-address.ts';
 import { type AddressedPort, parsePorts } from '../syntax/port-syntax.ts';
 import { shoal } from '../syntax/recommended-commands.ts';
@@ -81,7 +80,7 @@ export function withAddresses(
   ports: readonly PortConfig[] = spec.EndpointSpec?.Ports ?? [],
 ): AddressedPort[] {
   if (!hasPortAddresses(spec)) return [...ports];
-  const entries = groupBy(entriesOf(spec), entryKey);
+  const entries = Map.groupBy(entriesOf(spec), entryKey);
   const numbered = new Set(spec.EndpointSpec?.Ports?.map(portKey));
   return ports.flatMap((port) => {
     const asked = numbered.has(portKey(port)) ? port : { ...port, PublishedPort: 0 };
@@ -109,7 +108,7 @@ export function privateTargets(ports: readonly AddressedPort[]): Set<number> {
 export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): AddressedPort[] {
   const targetOf = ({ TargetPort, Protocol = 'tcp' }: PortConfig) => `${TargetPort}/${Protocol}`;
   const onHost = new Set(spec.EndpointSpec?.Ports?.filter((port) => !isIngressPort(port)).map(targetOf));
-  const ports = groupBy(reported, (port) => onHost.has(targetOf(port)));
+  const ports = Map.groupBy(reported, (port) => onHost.has(targetOf(port)));
   const targets = privateTargets(withAddresses(spec));
   const forProxy = (ports.get(false) ?? []).map((port) =>
     targets.has(port.TargetPort) ? { ...port, HostIP: '127.0.0.1' } : port,
@@ -129,7 +128,7 @@ export function checkPortAddresses(spec: Spec): void {
 
 /** Splits ports with addresses into the spec's ports and the label that holds the addresses. Throws 'invalid-argument'. */
 export function splitAddresses(requested: readonly AddressedPort[]): { Ports: PortConfig[]; Labels: Labels } {
-  const groups = groupBy(requested, (port) => (port.PublishedPort ? portKey(port) : entryKey(port)));
+  const groups = Map.groupBy(requested, (port) => (port.PublishedPort ? portKey(port) : entryKey(port)));
   const repeated = new Set<AddressedPort>();
   for (const group of groups.values()) {
     if (group.every(({ HostIP }) => HostIP === undefined)) continue;
@@ -163,7 +162,7 @@ function checkSamePort(group: readonly AddressedPort[]): void {
 
 /** Sorts the entries, so that the same ports always give the same label, and joins them into ranges to keep the label short. */
 function formatEntries(ports: readonly AddressedPort[]): string {
-  const groups = groupBy(ports, ({ HostIP, Protocol = 'tcp', PublishedPort, TargetPort }) =>
+  const groups = Map.groupBy(ports, ({ HostIP, Protocol = 'tcp', PublishedPort, TargetPort }) =>
     [HostIP, Protocol, PublishedPort ? PublishedPort - TargetPort : 'any'].join(' '),
   );
   const entries = [...groups.values()].flatMap((group) => {

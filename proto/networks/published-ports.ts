@@ -5,7 +5,6 @@
 
 import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
 import { hasRoutes } from '../routes/route.ts';
-import { groupBy } from '../runtime/grouping.ts';
 
 /** The range from which a port is assigned when a service specifies no published port number, as in Docker. */
 export const openPorts = { first: 30_000, last: 32_767 };
@@ -24,7 +23,7 @@ export function endpointOf(service: Pick<Service, 'Spec' | 'Endpoint'>): Service
   const published = (service.Endpoint.Ports ?? []).filter(
     (port) => isIngressPort(port) && port.PublishedPort && !numbered.has(portKey(port)),
   );
-  const given = groupBy(published, targetKey);
+  const given = Map.groupBy(published, targetKey);
   const ports = specified.map((port): PortConfig => {
     if (!isIngressPort(port) || port.PublishedPort) return port;
     return given.get(targetKey(port))?.shift() ?? port;

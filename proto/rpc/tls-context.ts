@@ -6,10 +6,9 @@ const minTlsVersion = 'TLSv1.3';
 
 /**
  * Chooses the key exchange groups. `*` marks the groups for which a client sends a key share at once. With the default list of
- * OpenSSL 3.5, a handshake takes a third longer. Earlier OpenSSL versions don't know this notation.
+ * OpenSSL 3.5, a handshake takes a third longer.
  */
-const [major = 0, minor = 0] = process.versions.openssl.split('.').map(Number);
-const groups = major * 100 + minor >= 305 ? '?*X25519MLKEM768:?*X25519:P-256:P-384:P-521' : 'auto';
+const groups = '?*X25519MLKEM768:?*X25519:P-256:P-384:P-521';
 
 export const clientSettings = { minVersion: minTlsVersion, ecdhCurve: groups } as const;
 

@@ -74,7 +74,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],
   'agent/volumes/mirrors': ['drbd', 'kept-images'],
   'agent/volumes/transfer': ['kept-hashes', 'without-links'],
-  cli: ['run-daemon', 'secrecy', 'terminal', 'usage-error'],
+  cli: ['old-node', 'run-daemon', 'secrecy', 'terminal', 'usage-error'],
   'cli/completion': ['shells'],
   'cli/compose': [
     'bad-deploys',

@@ -5,7 +5,6 @@
  * apply only while contact-signal.ts keeps an element in a set with a timeout. The kernel removes that element even if shoald hangs.
  */
 import { addressProbePort } from '../../../proto/options/ports.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { DesiredNetwork } from '../desired-state.ts';
 import { decodePublicKeys, tunnelAddress } from '../overlay/wireguard.ts';
@@ -36,7 +35,7 @@ export function memberRules(networks: readonly DesiredNetwork[], drop: string) {
   ]);
   const accepts: string[] = [];
   for (const network of networks) {
-    for (const [name, addresses] of groupBy(sourcesOf(network), (one) => memberSetName(network, one))) {
+    for (const [name, addresses] of Map.groupBy(sourcesOf(network), (one) => memberSetName(network, one))) {
       const [type, field] = isIpv6(addresses[0]!) ? ['ipv6_addr', 'ip6 saddr'] : ['ipv4_addr', 'ip saddr'];
       sets.set(name, setOf(`type ${type}`, addresses));
       accepts.push(`${vxlanIdField} ${vxlanIdOf(network)} ${field} @${name} accept`);

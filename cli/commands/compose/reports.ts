@@ -3,7 +3,6 @@ import type { Command } from 'commander';
 import type { Usage } from '../../../proto/api/overview.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { type DeployOrigin, originText } from '../../../proto/objects/stack.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
 import { type Context, forEach, listCommand, listOptions } from '../../client/command-context.ts';
@@ -57,7 +56,7 @@ async function listProjects(context: Context, flags: ListOptions & { all?: boole
   const rows: { name: string; status: string; origin: string }[] = [];
   for (const name of new Set(services.map(({ Spec }) => Spec.Labels[stackLabel]!))) {
     const replicas = (await fetchStack(context, name)).services.flatMap(replicasOf);
-    const states = groupBy(
+    const states = Map.groupBy(
       replicas.filter(({ state }) => flags.all || state !== 'exited'),
       ({ state }) => state,
     );

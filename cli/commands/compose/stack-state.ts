@@ -7,7 +7,6 @@ import { type ClusterNode, type Service, stackLabel } from '../../../proto/objec
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import type { Project } from '../../compose/project/project.ts';
@@ -150,7 +149,7 @@ export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
     .filter((task) => (task.JobIteration?.Index ?? 0) === lastRun || hasRunningContainer(task))
     .filter(({ DesiredState }) => DesiredState !== 'remove')
     .sort((left, right) => left.CreatedAt.localeCompare(right.CreatedAt));
-  return [...groupBy(ofLastRun, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
+  return [...Map.groupBy(ofLastRun, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
     .sort(([a], [b]) => naturalOrder(String(a), String(b)))
     .map(([key, all], at) => {
       const current = currentTask(all)!;

@@ -1,6 +1,5 @@
 /** Compresses layers for sending to the cluster, and unpacks layers that the engine saved in compressed form. */
 import { createHash } from 'node:crypto';
-import type { Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
@@ -70,21 +69,14 @@ function shrinks(block: Buffer): boolean {
 }
 
 export async function* unpacked(bytes: Bytes, compression: Compression): Bytes {
-  const unpacker = unpackerOf(compression);
+  const create = compression === 'gzip' ? zlib.createGunzip : zlib.createZstdDecompress;
+  const unpacker = create({ chunkSize: 2 ** 18 });
   // Errors of both streams reach the reader, so the pipeline's own rejection is ignored.
   pipeline(bytes, unpacker).catch(() => {});
   for await (const chunk of unpacker) {
     countDeadBytes(chunk.length);
     yield chunk;
   }
-}
-
-function unpackerOf(compression: Compression): Transform {
-  const options = { chunkSize: 2 ** 18 };
-  if (compression === 'gzip') return zlib.createGunzip(options);
-  const { createZstdDecompress } = zlib as { createZstdDecompress?: (options: object) => Transform };
-  if (createZstdDecompress) return createZstdDecompress(options);
-  throw new Error(`zstd needs Node 22.15 or newer, and this is ${process.version}`);
 }
 
 /** Returns the layer in a form that managers accept. Throws when a compressed layer doesn't unpack to `digest`. */

@@ -18,7 +18,6 @@ import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { currentTask, hasRunningContainer, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { dependencyNames, isOneOff, optionLabel } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
@@ -98,7 +97,7 @@ function estimateOf(
   const own = all
     .filter((task) => task.ServiceID === ID && task.JobIteration?.Index === JobStatus?.JobIteration.Index)
     .sort((left, right) => left.CreatedAt.localeCompare(right.CreatedAt));
-  const slots = groupBy(own, (task) => task.Slot ?? (ReplicatedJob ? 0 : task.NodeID));
+  const slots = Map.groupBy(own, (task) => task.Slot ?? (ReplicatedJob ? 0 : task.NodeID));
   const tasks = [...slots.values()].flatMap((slot) => currentTask(slot) ?? []);
   const hasEnded = ({ Status }: ListedTask) => isTerminal(Status.State);
   const runsOnce = !!JobStatus || (Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any') !== 'any';

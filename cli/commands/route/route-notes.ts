@@ -2,7 +2,6 @@
 
 import type { ListedRoute, RouteNode } from '../../../proto/api/routes.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { plural, shortList } from '../../../proto/syntax/wording.ts';
@@ -14,7 +13,7 @@ function note(text: string, ...remedies: (string | undefined)[]): string {
 
 export function certificateNotes(routes: readonly ListedRoute[], nowMs: number): string[] {
   const explained = routes.filter(({ Certificate }) => Certificate.Reason !== undefined);
-  const groups = groupBy(explained, ({ Certificate }) => `${Certificate.Reason} ${Certificate.Remedy}`);
+  const groups = Map.groupBy(explained, ({ Certificate }) => `${Certificate.Reason} ${Certificate.Remedy}`);
   return [...groups.values()].map((group) => {
     const { Reason, Remedy, RetryAt } = group[0]!.Certificate;
     const waitMs = Date.parse(RetryAt ?? '') - nowMs;
@@ -36,7 +35,7 @@ export function nodeNotes(nodes: readonly RouteNode[], routes: readonly ListedRo
           },
         ),
   );
-  const notes = [...groupBy(faults, ({ what }) => what)].map(([what, group]) =>
+  const notes = [...Map.groupBy(faults, ({ what }) => what)].map(([what, group]) =>
     note(
       `${plural(group.length, 'node')} ${shortList(group.map(({ Name }) => Name))}: ${what}`,
       group[0]!.Remedy,

@@ -7,7 +7,6 @@ import type { Service } from '../../../proto/objects/objects.ts';
 import type { DeployBackup, DeploymentFailure } from '../../../proto/objects/stack.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -143,7 +142,7 @@ function restoreLinesOf({ Number: number, Backups = [] }: HistoryEntry): string[
       .flatMap(({ Volume }) => ['--with', Volume]);
     return `  ${shoalLine(['volume', 'restore', '--force', ...directories, volume!.Volume, volume!.Snapshot])}`;
   };
-  const groups = groupBy(Backups, ({ At }) => At);
+  const groups = Map.groupBy(Backups, ({ At }) => At);
   const since = [...groups.keys()].sort()[0]!.replace(/\.\d+/, '');
   return [
     `To also return to the data from before deployment ${number}, which discards all writes to these volumes since ${since}, run:`,

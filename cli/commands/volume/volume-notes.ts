@@ -11,7 +11,6 @@ import { pinOf } from '../../../proto/options/placement-constraint.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
@@ -55,7 +54,7 @@ async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[
   );
   if (uses.length === 0) return [];
   const startFirst = await servicesLabelled(client, 'shoal.drain=start-first');
-  return [...groupBy(uses, ({ user }) => userName(user)).values()].map((own) => ({
+  return [...Map.groupBy(uses, ({ user }) => userName(user)).values()].map((own) => ({
     ...own[0]!.user,
     volumes: own.map(({ volume }) => volume),
     staysOnDrain: startFirst.some(({ ID }) => ID === own[0]!.user.ServiceID),

@@ -1,7 +1,6 @@
 /** Lists the paths and local volumes that a project mounts, and names the volumes and configs that replace the paths. */
 
 import { boundPathOf, isLocalVolume } from '../../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isOfSystem } from '../../../proto/syntax/host-directory.ts';
 import { hashOf, type Project, type ProjectMount, unescaped } from '../project/project.ts';
 
@@ -93,7 +92,7 @@ export function sourcesOf(project: Project, { directory, unresolved }: SourceOpt
     const relative = relativePath(normalized(directory), path);
     return [{ path, relative, ...formOf(use, relative), use }];
   });
-  return [...groupBy(mounted, ({ path }) => path).values()]
+  return [...Map.groupBy(mounted, ({ path }) => path).values()]
     .map((all): Source => {
       const withForm = (wanted: Source['form']) => all.find(({ form }) => form === wanted);
       const { use: _, ...source } = withForm('volume') ?? withForm('relative') ?? all[0]!;
@@ -116,7 +115,7 @@ export function localVolumesOf(project: Project, stackName: string): Map<string,
     const { name = `${stackName}_${source}`, driver, driver_opts = {} } = project.volumes?.[source] ?? {};
     return isLocalVolume(driver, driver_opts) && !name.includes('{{') ? name : '';
   };
-  return groupBy(usesOf(project).filter(nameOf), nameOf);
+  return Map.groupBy(usesOf(project).filter(nameOf), nameOf);
 }
 
 /** The maximum length of a config's name. */

@@ -7,7 +7,6 @@ import {
   isActive,
   isLive,
 } from '../../../proto/objects/task-state.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { SourceSwarm, SourceTask } from '../../import/import-plan.ts';
 
 export type Workload = Pick<SourceSwarm, 'services' | 'tasks' | 'nodes'>;
@@ -41,7 +40,7 @@ export function slotsOf({ tasks, nodes }: Workload, { ID, Spec, JobStatus }: Sou
         task.ServiceID === ID && (task.JobIteration?.Index ?? 0) === (JobStatus?.JobIteration.Index ?? 0),
     )
     .sort((a, b) => Date.parse(a.CreatedAt) - Date.parse(b.CreatedAt));
-  return [...groupBy(own, (task) => (isGlobal ? task.NodeID : (task.Slot ?? 0))).values()]
+  return [...Map.groupBy(own, (task) => (isGlobal ? task.NodeID : (task.Slot ?? 0))).values()]
     .flatMap((history) => {
       const task =
         history.findLast((one) => isActive(one) && hasRunningContainer(one)) ?? currentTask(history);

@@ -4,7 +4,6 @@ import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
 import { defaultPool } from '../../../proto/networks/default-pool.ts';
 import { wireguardPorts } from '../../../proto/options/ports.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import { counted, shortList } from '../../../proto/syntax/wording.ts';
 import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
@@ -103,7 +102,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
       ...planLines(setup, { hosts, cluster: undefined }, choices.release).slice(preparation.length),
       ...containerSteps(inspection),
       ...summaryLines({ ...summary, refused: [], labelled: summary.absent, absent: [] }, []),
-      ...[...groupBy(unowned, ({ name }) => name)].map(
+      ...[...Map.groupBy(unowned, ({ name }) => name)].map(
         ([name, all]) =>
           `= volume ${name} on ${shortList([...new Set(all.map(({ hostname }) => hostname))])}: each node keeps its own`,
       ),
@@ -154,7 +153,7 @@ function withoutSubnets(network: NetworkResource, lans: readonly string[]): Netw
 }
 
 function loginNotes(logins: readonly { readonly origin: string; readonly service: string }[]): string[] {
-  return [...groupBy(logins, ({ origin }) => origin)].map(
+  return [...Map.groupBy(logins, ({ origin }) => origin)].map(
     ([origin, all]) =>
       `the cluster stores the registry login of ${origin} for ${shortList(all.map(({ service }) => service))}`,
   );

@@ -6,7 +6,6 @@ import type { LostAddress } from '../../../proto/generated/shoal/v1/LostAddress.
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
@@ -86,7 +85,7 @@ export class LostAddresses {
     const losses = [...this.#losses.values(), ...ingressLosses(this.#store, this.#losses.keys())];
     const all = losses.flatMap((loss) => addressesOf(this.#store, loss));
     this.#listed = new Set(all.map(({ address }) => address));
-    return groupBy(all, ({ network_id = '' }) => network_id);
+    return Map.groupBy(all, ({ network_id = '' }) => network_id);
   }
 }
 

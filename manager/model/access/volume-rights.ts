@@ -44,7 +44,7 @@ function namesOfSource(spec: ServiceSpec, source: string): Names {
   const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
   if (!named.includes('{{')) return named;
   const parts = named.split(/(\{\{.*?\}\})/s).map((part) => {
-    if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
+    if (!part.startsWith('{{')) return RegExp.escape(part);
     if (part.includes('.Task.Slot')) return '\\d+';
     return /^\{\{\s*\.(Task\.ID|Node\.(ID|Hostname))\s*\}\}$/.test(part) ? '[^_]+' : '.*';
   });

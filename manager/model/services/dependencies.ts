@@ -23,7 +23,6 @@ import {
 } from '../../../proto/objects/task-state.ts';
 import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -164,7 +163,7 @@ function relevantTasks(view: View, service: Service): readonly Task[] {
   const run = service.JobStatus?.JobIteration.Index;
   if (run !== undefined) return tasks.filter((task) => task.JobIteration?.Index === run);
   if (!tasks.some(({ Private }) => Private.IsRestartRequested)) return tasks;
-  return [...groupBy(tasks, slotKey).values()].flatMap((slot) =>
+  return [...Map.groupBy(tasks, slotKey).values()].flatMap((slot) =>
     slot.slice(slot.findLastIndex(({ Private }) => Private.IsRestartRequested) + 1),
   );
 }
@@ -175,7 +174,7 @@ function hasStarted(task: Task): boolean {
 
 /** Whether a replica's program has failed and is not restarted, or has failed twice in a row. One failure may be a power outage. */
 function hasCrashed(tasks: readonly Task[], isDirty: (task: Task) => boolean): boolean {
-  return [...groupBy(tasks, slotKey).values()].some((slot) => {
+  return [...Map.groupBy(tasks, slotKey).values()].some((slot) => {
     const task = currentTask(slot);
     if (!task || isDirty(task)) return false;
     const { Status, Private } = task;

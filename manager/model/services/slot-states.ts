@@ -3,7 +3,6 @@
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { waitsOnFullNetwork } from '../networks/address-supply.ts';
 import { clusterAttachments, hasAddresses } from '../networks/network-attachment.ts';
 import { isRecent } from '../stored-time.ts';
@@ -34,7 +33,7 @@ export function allSlotStates(view: View, service: Service): SlotState[] {
   const tasks = view
     .find('task', 'service', service.ID)
     .filter((task) => task.DesiredState !== 'remove' && task.JobIteration?.Index === iteration);
-  return [...groupBy(tasks, (task) => task.Slot ?? task.NodeID).values()].map((slot) =>
+  return [...Map.groupBy(tasks, (task) => task.Slot ?? task.NodeID).values()].map((slot) =>
     stateOf(view, slot, iteration !== undefined),
   );
 }

@@ -1,7 +1,6 @@
 /** The changes that stop or start a service. The orchestrator then stops and creates the tasks. Pure. */
 import type { Service } from '../../../proto/objects/objects.ts';
 import { currentTask, isLive } from '../../../proto/objects/task-state.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { type Change, markTask } from '../change.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -14,7 +13,9 @@ export function stopChanges(_view: View, service: Service): Change[] {
 
 /** Starts each replica in its own slot, whatever the restart policy is. That includes replicas that had exited before. A job is not repeated. */
 export function startChanges(view: View, { IsStopped, ...service }: Service): Change[] {
-  const slots = service.JobStatus ? [] : groupBy(view.find('task', 'service', service.ID), slotKey).values();
+  const slots = service.JobStatus
+    ? []
+    : Map.groupBy(view.find('task', 'service', service.ID), slotKey).values();
   const restarts = [...slots].flatMap((tasks): Change[] => {
     const task = currentTask(tasks);
     if (!task || isLive(task) || task.Private.IsRestartRequested) return [];

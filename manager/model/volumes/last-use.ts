@@ -4,7 +4,6 @@ import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, currentTask, isTerminal } from '../../../proto/objects/task-state.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfTask } from './claims.ts';
@@ -97,7 +96,7 @@ export function tasksBoundTo(view: View, name: string): Task[] {
  */
 export function lastUses(view: View, name: string): VolumeUse[] {
   const usesOf = (tasks: readonly Task[]): VolumeUse[] =>
-    [...groupBy(tasks, slotKey).values()].flatMap((slot) => lastUseInSlot(view, slot, name) ?? []);
+    [...Map.groupBy(tasks, slotKey).values()].flatMap((slot) => lastUseInSlot(view, slot, name) ?? []);
   const all = tasksBoundTo(view, name);
   const remaining = new Set(all.filter(({ DesiredState }) => DesiredState !== 'remove').map(slotKey));
   const uses = usesOf(all.filter((task) => remaining.has(slotKey(task))));

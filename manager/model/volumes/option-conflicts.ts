@@ -12,7 +12,6 @@ import {
   type VolumeCopy,
 } from '../../../proto/objects/objects.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { hashOfOptions } from '../../../proto/volumes/volume-options.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
@@ -49,7 +48,7 @@ function mountsByName(service: Service): Map<string, NamedMount[]> {
   if (!known.has(service))
     known.set(
       service,
-      groupBy(namedMounts(service), ({ name }) => name),
+      Map.groupBy(namedMounts(service), ({ name }) => name),
     );
   return known.get(service)!;
 }

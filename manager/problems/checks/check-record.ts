@@ -4,7 +4,6 @@
  */
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { ImageId, NodeId } from '../../../proto/objects/ids.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { NamedNode } from '../../model/named-nodes.ts';
 import { theCluster } from '../../model/problem.ts';
 import type { View } from '../../model/view.ts';
@@ -74,7 +73,7 @@ export function pauseMs({ problems, unconfirmed }: CheckRecord, nodeCount: numbe
 export function storedProblems(view: View, nodes: readonly NamedNode[]): Problem[] {
   const stored = view.cluster()?.CheckedProblems ?? [];
   if (stored.length === 0) return [];
-  const nodesById = groupBy(nodes, ({ node }) => node.ID);
+  const nodesById = Map.groupBy(nodes, ({ node }) => node.ID);
   return stored.flatMap((problem) => {
     const { Type, ID } = problem.Object;
     if (Type === 'image') return view.get('image', ID as ImageId) ? problem : [];

@@ -7,7 +7,6 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { wireguardPorts } from '../../../proto/options/ports.ts';
 import { encryptCommand } from '../../../proto/problems/remedies.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Nodes, nodeFault, pathProblemIds } from './faults.ts';
 
@@ -32,7 +31,7 @@ export function natProblems(
   const pairs = new Set(ofNetworks.map(({ From, To }) => `${From} ${To}`));
   const isMutual = ({ From, To }: PortPath) => pairs.has(`${To} ${From}`);
   const perNode = (all: readonly PortPath[], end: 'From' | 'To'): Blockage[] =>
-    [...groupBy(all, (path) => path[end])].map(([id, paths]) => ({
+    [...Map.groupBy(all, (path) => path[end])].map(([id, paths]) => ({
       node: nodes.get(id)!,
       others: namesOf(paths.map((path) => path[end === 'To' ? 'From' : 'To'])),
       paths,

@@ -10,7 +10,6 @@ import {
   senderRemedies,
 } from '../../../proto/problems/firewall-remedies.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Nodes, nodeFault, pathProblemIds } from './faults.ts';
 
@@ -25,7 +24,7 @@ const portUses: Readonly<Record<PortPath['Use'], string>> = {
 /** Returns one problem for each port of a node that a firewall blocks. */
 export function portProblems(nodes: Nodes, { BlockedPorts, Hosts }: HostChecks): Problem[] {
   const names = new Map([...nodes].map(([id, node]) => [id, nodeName(node)]));
-  const groups = groupBy(
+  const groups = Map.groupBy(
     BlockedPorts.filter(({ IsBehindNat }) => !IsBehindNat),
     ({ To, Port, Protocol }) => `${To} ${Port} ${Protocol}`,
   );

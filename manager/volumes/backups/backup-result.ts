@@ -1,7 +1,6 @@
 /** Judges a backup that may have saved only a part. In: the outcome of each part. Out: the operation's error, and each volume's backup state. Pure. */
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import type { BackupState, Volume } from '../../../proto/objects/objects.ts';
-import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { capital, nounWithNames } from '../../../proto/syntax/wording.ts';
 import type { FailedVolume, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { BackupOperation } from '../../model/volumes/backup-policy.ts';
@@ -19,7 +18,7 @@ export interface BackupResult {
 /** Names everything that was not saved. Returns undefined if the backup is complete. */
 export function errorOf(result: BackupResult): string | undefined {
   const { saved, failed, dump } = result;
-  const reasons = [...groupBy(failed, ({ error }) => error)];
+  const reasons = [...Map.groupBy(failed, ({ error }) => error)];
   const isTotal = saved.length === 0 && reasons.length === 1;
   const ofVolumes = reasons.map(([error, volumes]) => {
     const names = nounWithNames(

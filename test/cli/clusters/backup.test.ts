@@ -269,14 +269,11 @@ dgram.Socket.prototype.send = refuse;
 `,
       );
       const before = [readdirSync(folder).sort(), readFileSync(file), statSync(file).mtimeMs];
-      const permission = process.allowedNodeEnvironmentFlags.has('--permission')
-        ? '--permission'
-        : '--experimental-permission';
       const verify = async (...more: string[]) =>
         run(
           process.execPath,
           [
-            ...[permission, '--allow-fs-read=*', '--import', forbidden, ...more],
+            ...['--permission', '--allow-fs-read=*', '--import', forbidden, ...more],
             ...[join(programs, 'shoal.js'), 'backup', 'verify', file, '--key-file', keyFile],
           ],
           { cwd: folder, env: { ...process.env, NO_COLOR: '1', SHOAL_HOST: 'unix:///nowhere/shoal.sock' } },
@@ -286,7 +283,7 @@ dgram.Socket.prototype.send = refuse;
       assert.deepEqual([readdirSync(folder).sort(), readFileSync(file), statSync(file).mtimeMs], before);
       // Checks the test itself: a program that does write or listen must be stopped.
       const tries = (code: string) =>
-        run(process.execPath, [permission, '--allow-fs-read=*', '--import', forbidden, '-e', code], {
+        run(process.execPath, ['--permission', '--allow-fs-read=*', '--import', forbidden, '-e', code], {
           cwd: folder,
         });
       await assert.rejects(tries("require('node:fs').writeFileSync('x', 'x')"), /ERR_ACCESS_DENIED/);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import zlib, { gunzipSync, gzipSync } from 'node:zlib';
+import { gunzipSync, gzipSync } from 'node:zlib';
 import { packTar, unpackTar } from 'modern-tar';
 import type { LocalImage } from '../../../cli/client/local-docker.ts';
 import { gzipped } from '../../../cli/commands/image/compression.ts';
@@ -50,8 +50,6 @@ describe('the blobs of a saved image', () => {
   for (const name of ['classic-20', 'classic-28', 'containerd-28', 'zstd-28'] as const) {
     const { image, archive } = savedImage(name);
     it(`include each wanted layer once, and the configuration, with ${name}`, async () => {
-      if (name === 'zstd-28' && !('createZstdDecompress' in zlib))
-        return assert.rejects(extract(image, archive), /zstd needs Node 22.15.*build the image with gzip/);
       const distinct = [...new Set(image.layers)];
       for (const wanted of [distinct, [], ...distinct.map((one) => [one])]) {
         const { layers, config, saves } = await extract(image, archive, wanted);

@@ -31,7 +31,7 @@ function readJustifications(): Justification[] {
 }
 
 function patternOf(text: string): RegExp {
-  const literal = text.split('…').map((part) => part.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
+  const literal = text.split('…').map((part) => RegExp.escape(part));
   return new RegExp(`^${literal.join('.*')}$`);
 }
 

@@ -65,8 +65,7 @@ describe('notifications: the HTTP client for webhooks', () => {
     assert.deepEqual(await result, { IsDelivered: false, Answer: 'no answer in time' });
   });
 
-  it("uses the proxy from the environment except for loopback, and never shows the proxy's password", async function () {
-    if (!process.allowedNodeEnvironmentFlags.has('--use-env-proxy')) return this.skip();
+  it("uses the proxy from the environment except for loopback, and never shows the proxy's password", async () => {
     const proxy = `http://user:hidden@${receiver.host}`;
     const environment = { HTTP_PROXY: proxy, HTTPS_PROXY: proxy };
     const tunnels: string[] = [];

@@ -19,7 +19,6 @@ import type { NetworkId, NodeId, TaskId } from '../../../../proto/objects/ids.ts
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
-import { groupBy } from '../../../../proto/runtime/grouping.ts';
 import { hostOf } from '../../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../../model/networks/network-attachment.ts';
 import { explainTask } from '../../../model/task-reason.ts';
@@ -164,7 +163,7 @@ async function arrivalsOf(
   const unbroken = ways
     .flatMap(({ targets }) => targets ?? [])
     .filter(({ steps }) => !steps?.some(({ breaks }) => breaks));
-  const byNode = groupBy(unbroken, (target) => target.node_id ?? '');
+  const byNode = Map.groupBy(unbroken, (target) => target.node_id ?? '');
   const answers = await Promise.all(
     [...byNode].map(async ([nodeId, targets]): Promise<Arrived[]> => {
       const node = view.get('node', nodeId as NodeId);

@@ -4,7 +4,6 @@ import type { VolumeSize } from '../../../../proto/api/volumes.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { runsShoald } from '../../../../proto/objects/node.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
-import { groupBy } from '../../../../proto/runtime/grouping.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 
@@ -26,7 +25,7 @@ export async function withSizes<T extends VolumeSize & { readonly NodeID: string
     const node = store.get('node', asId<NodeId>(row.NodeID));
     return node?.Status.State === 'ready' && runsShoald(node) && !isSlotPin(nameOf(row));
   });
-  const batches = [...groupBy(measurable, ({ NodeID }) => NodeID).values()].flatMap((own) =>
+  const batches = [...Map.groupBy(measurable, ({ NodeID }) => NodeID).values()].flatMap((own) =>
     own.slice(0, requestsPerNode).map((_, first) => own.filter((_row, at) => at % requestsPerNode === first)),
   );
   const measured = new Map<T, T>();

@@ -1,5 +1,4 @@
 /** Reduces what a step did under one product to lists that can be compared with the other's. Pure. */
-import { groupBy } from '../../../../proto/runtime/grouping.ts';
 import type { CommandResult } from '../../../warm-client/warm-client.ts';
 import type { Container, EngineEvent } from './engines.ts';
 import { dependenciesOf, type Step, type World } from './sequence.ts';
@@ -159,7 +158,7 @@ function logsOf({ reports }: Observation): Map<string, { time: string; text: str
       text: text!,
     }),
   );
-  return groupBy(lines, ({ replica, service }) => {
+  return Map.groupBy(lines, ({ replica, service }) => {
     const replicas = new Set(lines.filter((one) => one.service === service).map((one) => one.replica));
     return `${service}-${[...replicas].sort().indexOf(replica) + 1}`;
   });
