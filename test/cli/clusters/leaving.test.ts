@@ -151,7 +151,7 @@ describe('a manager that leaves', function () {
     const cases: [name: string, latest: number, newer: (bytes: Buffer) => Uint8Array][] = [
       [segment, 1, withDigit],
       [snapshot, 1, withDigit],
-      [join('raft', 'data-keys'), 4, (bytes) => pack({ ...unpack(bytes), format: 9 })],
+      [join('raft', 'data-keys'), 5, (bytes) => pack({ ...unpack(bytes), format: 9 })],
       ['node.json', 1, withFormat],
       [join('agent', 'format.json'), 1, withFormat],
     ];
