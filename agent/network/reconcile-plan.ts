@@ -169,7 +169,7 @@ export function hasNoOther(
   desired: DesiredDataPlane,
 ): boolean {
   const wanted = new Set(desired.networks.map(bridgeName));
-  return engineBridges !== undefined && engineBridges.isSubsetOf(wanted);
+  return engineBridges?.isSubsetOf(wanted) ?? false;
 }
 
 export function planWithoutRules(

@@ -4,7 +4,7 @@ import { type Job, JobQueue, nextLimit } from './queue.ts';
 
 describe('the queue of test files', () => {
   it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', async () => {
-    const limits = fc.iterator(fc.integer({ min: 1, max: 4 }));
+    const limits = fc.iterator(fc.integer({ min: 1, max: 4 }), { minLength: Infinity });
     await fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 20 }), limits, (quiet, limit) => {
         const jobs = quiet.map(
