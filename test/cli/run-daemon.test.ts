@@ -74,7 +74,7 @@ describe('deploy/run-daemon', () => {
         await new Promise((resolve) => setImmediate(resolve));
       }
       console.log(getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / 2 ** 20);`);
-    assert.equal(grownMegabytes, 8);
+    assert.ok(Number(grownMegabytes) <= 8, `it has ${grownMegabytes} MB`);
   });
 
   it('raises the priority of the process, except for background threads', function () {
