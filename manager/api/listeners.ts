@@ -15,6 +15,7 @@ import { registerPeer } from './access/connections.ts';
 import { refuseRequest } from './engine/engine-proxy.ts';
 import { refuseConnection } from './engine/hijack.ts';
 import { whenClosed } from './http/response-stream.ts';
+import { bytesAfterHead, hasShortBody } from './http/upgrade-body.ts';
 import type { Api } from './server.ts';
 
 const socketMode = 0o660;
@@ -198,7 +199,13 @@ function serveHttp(api: Api): HttpConnections {
   const changes = new Set<Promise<unknown>>();
   let isEnding = false;
   const server = http.createServer(
-    { maxHeaderSize, requestTimeout: 0, headersTimeout, keepAliveTimeout: 0 },
+    {
+      maxHeaderSize,
+      requestTimeout: 0,
+      headersTimeout,
+      keepAliveTimeout: 0,
+      shouldUpgradeCallback: hasShortBody,
+    },
     (request, response) => {
       if (isEnding) {
         response.setHeader('Connection', 'close');
@@ -222,9 +229,14 @@ function serveHttp(api: Api): HttpConnections {
     server.emit('connection', connection);
     connection.resume();
   };
-  server.on('upgrade', (request: http.IncomingMessage, connection: Duplex, rest: Buffer) => {
-    const unhandled = api.upgrade(request, connection, rest);
-    if (unhandled !== undefined) serve(connection, unhandled);
+  server.on('upgrade', async (request: http.IncomingMessage, stream: Duplex, rest: Buffer) => {
+    const connection = request.socket;
+    try {
+      const unhandled = api.upgrade(request, connection, await bytesAfterHead(request, stream, rest));
+      if (unhandled !== undefined) serve(connection, unhandled);
+    } catch {
+      connection.destroy();
+    }
   });
   const track = (connection: net.Socket): void => {
     open.add(connection);
