@@ -32,7 +32,10 @@ function readLine(socket: Duplex, maxBytes: number): Promise<Line> {
     const stop = (): void => void socket.off('readable', read).off('close', closed);
     const closed = (): void => reject(socket.errored ?? new Error('the connection was closed'));
     const read = (): void => {
-      received = Buffer.concat([received, socket.read() ?? Buffer.alloc(0)]);
+      // Each call returns one chunk, and no further event announces those that are left.
+      const chunks = [received];
+      for (let chunk = socket.read(); chunk !== null; chunk = socket.read()) chunks.push(chunk);
+      received = Buffer.concat(chunks);
       const end = received.indexOf(newline);
       if (end < 0 && received.length <= maxBytes) return;
       stop();
