@@ -31,6 +31,10 @@ export interface TaskStatus {
   IsStartFailure?: true;
   /** Set while a project's container keeps running although it has failed its health check without ever passing it. */
   IsUnhealthy?: true;
+  /** Set if the container has a health check, of its spec or its image. The API does not return it. */
+  HasHealthCheck?: true;
+  /** The TCP ports on which a task with routes listens. Absent if its agent doesn't report them. The API does not return them. */
+  Listening?: { Ports: number[]; LoopbackPorts: number[] };
   /** The limit of Private.Isolation that the agent has received. The API does not return it. */
   IsolationLimitMs?: number;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
