@@ -16,7 +16,7 @@ import {
   wireTaskState,
 } from '../proto/objects/task-state.ts';
 import { millisecondsOf, wireTime } from '../proto/rpc/wire-values.ts';
-import type { ContainerState } from './engine/engine.ts';
+import type { ContainerState, Listening } from './engine/engine.ts';
 
 export type WireTask = Task__Output;
 export type WireSecret = Secret__Output;
@@ -50,6 +50,11 @@ export interface AgentStatus {
   readonly isStartFailure?: true;
   /** Set while the container keeps running although it has failed its health check without ever passing it. */
   readonly isUnhealthy?: true;
+  readonly hasHealthCheck?: true;
+  /** Only for a task with routes. */
+  readonly listening?: Listening;
+  /** How many values `listening` has had. Only the node stores this field. */
+  readonly listeningReports?: number;
   /** Only in reports: the default isolation limit that the agent has received for the task. */
   readonly isolationLimitMs?: number;
 }
@@ -81,6 +86,13 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     ...(status?.pull_warning && { pullWarning: status.pull_warning }),
     ...(status?.is_start_failure && { isStartFailure: true }),
     ...(status?.is_unhealthy && { isUnhealthy: true }),
+    ...(status?.has_health_check && { hasHealthCheck: true }),
+    ...(status?.listening && {
+      listening: {
+        ports: status.listening.ports ?? [],
+        loopbackPorts: status.listening.loopback_ports ?? [],
+      },
+    }),
   };
 }
 
@@ -103,6 +115,11 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.isStartFailure) wire.is_start_failure = true;
   if (status.isUnhealthy) wire.is_unhealthy = true;
+  if (status.hasHealthCheck) wire.has_health_check = true;
+  if (status.listening !== undefined) {
+    const { ports, loopbackPorts } = status.listening;
+    wire.listening = { ports: [...ports], loopback_ports: [...loopbackPorts] };
+  }
   if (status.isolationLimitMs) wire.isolation_limit_ms = status.isolationLimitMs;
   if (status.ports !== undefined && status.ports.length > 0) {
     wire.port_status = {

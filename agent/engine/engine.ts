@@ -35,6 +35,13 @@ export interface ContainerHealthCheck {
   readonly hasStartInterval: boolean;
 }
 
+/** The TCP ports on which a container listens, in ascending order. */
+export interface Listening {
+  readonly ports: readonly number[];
+  /** The ports that are open only on a loopback address. */
+  readonly loopbackPorts: readonly number[];
+}
+
 export interface ContainerState {
   readonly id: string;
   readonly name: string;
@@ -58,6 +65,8 @@ export interface ContainerState {
   readonly healthCheck?: ContainerHealthCheck;
   /** Set when the container's image or request declares a TCP port. */
   readonly exposesPorts?: true;
+  /** Set when the socket table of `pid` is not the container's own: it uses the host's network, or a runtime that may be a sandbox. */
+  readonly hidesSockets?: true;
   /** Absent until the container has been inspected, and on engines without networks. */
   readonly network?: {
     readonly hostname: string;
@@ -336,6 +345,8 @@ export interface Engine {
    * index. Absent on engines without images.
    */
   imageDigests?(imageId: string): Promise<readonly string[]>;
+  /** Resolves with undefined when this process can't see the container's sockets, and never rejects. Absent on a simulated engine. */
+  listening?(container: ContainerState): Promise<Listening | undefined>;
   /** Whether the container was stopped by an engine shutdown. Used when the agent missed the container's exit. Undefined when the engine can't tell. */
   endedWithEngine(containerId: string): Promise<boolean | undefined>;
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */

@@ -29,6 +29,7 @@ import {
   nextAction,
   unhealthyReason,
 } from './next-action.ts';
+import { PortMonitor } from './port-monitor.ts';
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
 import { TaskStatus } from './task-status.ts';
@@ -72,6 +73,7 @@ export class TaskController {
   #retry: Timer | undefined;
   #retries = 0;
   readonly #health: HealthMonitor;
+  readonly #ports: PortMonitor;
   readonly #progress: ProgressReporter;
   /** Cancels the task's preparation, or its wait before the start, when the task is no longer needed. */
   #preparing: AbortController | undefined;
@@ -104,6 +106,9 @@ export class TaskController {
     this.#listener = listener;
     this.#progress = new ProgressReporter(options.clock, (message) => this.#reportProgress(message));
     this.#health = new HealthMonitor(options.engine.execs, options.clock, () => this.#inspectAgain());
+    this.#ports = new PortMonitor(options, this.#status, () =>
+      this.isWanted && !this.#isForgotten ? { task: this.#task, view: this.#view } : undefined,
+    );
     if (view !== 'absent') options.networks.adopt(task);
     this.#setView(view);
   }
@@ -201,6 +206,7 @@ export class TaskController {
     this.#isForgotten = true;
     this.#retry?.cancel();
     this.#health.stop();
+    this.#ports.stop();
     this.#preparing?.abort(new Error('the daemon is stopping'));
   }
 
@@ -235,6 +241,7 @@ export class TaskController {
       this.#isBusy = false;
       if (this.#view !== 'unknown') this.#status.clearWaiting();
       this.#watchHealth();
+      this.#ports.watch();
     } catch (error) {
       this.#isBusy = false;
       if (!this.#isForgotten) this.#waitForEngine(error);
@@ -247,6 +254,7 @@ export class TaskController {
       case 'rest':
         return;
       case 'advance':
+        if (action.state === 'running') await this.#ports.read();
         return this.#advance(action.state, action.message, action.err ?? '');
       case 'prepare':
         return await this.#prepare();

@@ -1,7 +1,7 @@
 /** Tracks the status of one task. The state never moves backwards. The error field is also used to say what the task is waiting for. */
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
-import type { ContainerState } from '../engine/engine.ts';
+import type { ContainerState, Listening } from '../engine/engine.ts';
 import type { AgentStatus } from '../message-conversion.ts';
 
 export class TaskStatus {
@@ -36,11 +36,14 @@ export class TaskStatus {
   }
 
   /** Records the container without sending a report. The next status change includes it. */
-  setContainer({ id, pid, exitCode, ports, phase }: ContainerState): void {
+  setContainer({ id, pid, exitCode, ports, phase, healthCheck }: ContainerState): void {
+    // Adding the field to a task that already runs would cause a log entry for each task after an upgrade.
+    const isStarting = taskStateRank[this.#current.state] < taskStateRank.running;
     this.#current = {
       ...this.#current,
       container: { id, pid, exitCode },
       ...(ports.length > 0 && { ports }),
+      ...(healthCheck && isStarting && { hasHealthCheck: true }),
     };
     // If the container has been started, the task is at least `starting`, regardless of the last saved status.
     if (phase !== 'created' && taskStateRank[this.#current.state] < taskStateRank.starting) {
@@ -62,6 +65,12 @@ export class TaskStatus {
   setImageDigests(imageDigests: readonly string[]): void {
     this.#current = { ...this.#current, imageDigests };
     this.#onChange(this.#current);
+  }
+
+  /** Keeps the timestamp too. Before the task runs, no report is sent, because the change to `running` includes the ports. */
+  setListening(listening: Listening, listeningReports: number): void {
+    this.#current = { ...this.#current, listening, listeningReports };
+    if (this.#current.state === 'running') this.#onChange(this.#current);
   }
 
   /** Reports progress in the message until the task is running. */

@@ -4,6 +4,7 @@ import type { DiscreteGenericResource } from '../../proto/generated/docker/swarm
 import type { EngineDescription } from '../../proto/generated/docker/swarmkit/v1/EngineDescription.ts';
 import type { GenericResource } from '../../proto/generated/docker/swarmkit/v1/GenericResource.ts';
 import type { IssueNodeCertificateRequest } from '../../proto/generated/docker/swarmkit/v1/IssueNodeCertificateRequest.ts';
+import type { ListeningPorts } from '../../proto/generated/docker/swarmkit/v1/ListeningPorts.ts';
 import type { LogAttr } from '../../proto/generated/docker/swarmkit/v1/LogAttr.ts';
 import type { LogContext } from '../../proto/generated/docker/swarmkit/v1/LogContext.ts';
 import type { LogMessage } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
@@ -28,6 +29,7 @@ import {
   daemonVersionLabel,
   dataPathLabel,
 } from '../../proto/objects/node-labels.ts';
+import { maxListeningPorts } from '../../proto/objects/task.ts';
 import { maxImageVolumes } from '../../proto/volumes/kept-volumes.ts';
 import {
   address,
@@ -112,6 +114,11 @@ const taskStatus = message<TaskStatus>({
   pull_warning: text(1_024),
   is_start_failure: anyValue,
   is_unhealthy: anyValue,
+  has_health_check: anyValue,
+  listening: message<ListeningPorts>({
+    ports: list(maxListeningPorts, port),
+    loopback_ports: list(maxListeningPorts, port),
+  }),
   isolation_limit_ms: anyValue,
 });
 

@@ -5,6 +5,9 @@ import type { Meta, Version } from './meta.ts';
 import type { GenericResource, Labels, PortConfig } from './service-spec.ts';
 import type { DesiredState, TaskState } from './task-state.ts';
 
+/** The longest list in TaskStatus.Listening. */
+export const maxListeningPorts = 16;
+
 export interface TaskStatus {
   Timestamp: string;
   State: TaskState;

@@ -17,6 +17,9 @@ const hostFaults = [
   /^timed out starting health check/,
 ];
 
+/** The runtimes whose containers use the host's kernel for their sockets, unlike gVisor and Kata. */
+const plainRuntime = /\b(runc|crun|nvidia)\b/;
+
 interface CheckResult {
   Start?: string;
   ExitCode: number;
@@ -36,6 +39,8 @@ export interface InspectAnswer {
   HostConfig?: {
     LogConfig?: LogConfig;
     Memory?: number;
+    NetworkMode?: string;
+    Runtime?: string;
     Privileged?: boolean;
     CapAdd?: string[] | null;
   };
@@ -79,6 +84,7 @@ export function isUnhealthyAfterTimeout({ State }: InspectAnswer): boolean {
 /** `containerdHungAtMs` is when containerd was last found hung. A timeout of a check that began before then doesn't count. */
 export function parseContainerState(answer: InspectAnswer, containerdHungAtMs = 0): ContainerState {
   const { State } = answer;
+  const { NetworkMode, Runtime } = answer.HostConfig ?? {};
   const lastCheck = State.Health?.Log?.at(-1);
   const healthCheck = healthCheckOf(answer.Config);
   const failedChecks = {
@@ -109,6 +115,7 @@ export function parseContainerState(answer: InspectAnswer, containerdHungAtMs = 
     ...(Object.keys(answer.Config.ExposedPorts ?? {}).some((port) => port.endsWith('/tcp')) && {
       exposesPorts: true,
     }),
+    ...((NetworkMode === 'host' || !plainRuntime.test(Runtime || 'runc')) && { hidesSockets: true }),
     network: networkOf(answer),
     ports: portsOf(answer.NetworkSettings?.Ports ?? {}),
   };

@@ -36,6 +36,7 @@ import { DockerExecs } from './docker-execs.ts';
 import { DockerHost, findEngineDirectories, type StorageInfo } from './docker-host.ts';
 import { DockerImages } from './docker-images.ts';
 import { DockerPauses } from './docker-pauses.ts';
+import { readListening } from './docker-sockets.ts';
 import { DockerStorage } from './docker-storage.ts';
 import { DockerVolumes } from './docker-volumes.ts';
 import { DockerRuntimeTests } from './runtime-tests.ts';
@@ -72,6 +73,7 @@ export class DockerEngine implements Engine {
   readonly execs: DockerExecs;
   readonly runtimeTests: DockerRuntimeTests;
   readonly host: DockerHost;
+  readonly listening = readListening;
   readonly meter: DockerStats;
   readonly pauses: DockerPauses | undefined;
   readonly storage: DockerStorage;

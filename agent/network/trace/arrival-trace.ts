@@ -4,6 +4,7 @@
  * that fails.
  */
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { listeners } from '../../engine/socket-table.ts';
 import { bridgeName } from '../desired-state.ts';
 import { memberSetName } from '../nftables/member-rules.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
@@ -24,7 +25,6 @@ export interface Arrival {
 /** The files of /proc/PID/net that list listeners and addresses. */
 export const networkFiles = ['tcp', 'tcp6', 'udp', 'udp6', 'fib_trie', 'if_inet6'] as const;
 
-const listenState = '0A';
 const loopback = /^(0100007F|0B00007F|0{24}01000000)$/;
 
 export function arrivalAt(arrival: Arrival, context: TraceContext): Step[] {
@@ -77,24 +77,6 @@ function listenerStep({ address, port, protocol, files }: Arrival): Step {
   );
   const instead = others.size === 0 ? '' : `; it listens on ${[...others].sort().join(', ')}`;
   return brokenStep(`no program of the task listens on ${portName}${instead}`);
-}
-
-interface Listener {
-  /** The address as /proc writes it: groups of four bytes, in reverse order within each group. */
-  readonly address: string;
-  readonly port: number;
-}
-
-function listeners(files: ReadonlyMap<string, string>, protocol: 'tcp' | 'udp'): Listener[] {
-  return [protocol, `${protocol}6`].flatMap((name) =>
-    (files.get(name) ?? '').split('\n').flatMap((line) => {
-      const [, address, port, remote, state] =
-        /^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) ([0-9A-F]+:[0-9A-F]{4}) (\w\w) /.exec(line) ?? [];
-      if (address === undefined || port === undefined) return [];
-      const isOpen = protocol === 'tcp' ? state === listenState : remote?.endsWith(':0000') === true;
-      return isOpen ? [{ address, port: Number.parseInt(port, 16) }] : [];
-    }),
-  );
 }
 
 /** Whether a socket bound to `own` accepts connections to `address`. */

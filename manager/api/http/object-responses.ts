@@ -197,6 +197,8 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
       ImageDigests: _digests,
       ImageVolumes: _volumes,
       PullWarning: _warning,
+      HasHealthCheck: _check,
+      Listening: _listening,
       IsolationLimitMs: _limit,
       ...Status
     },

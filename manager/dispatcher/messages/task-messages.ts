@@ -201,12 +201,16 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     ...(status.PullWarning && { pull_warning: status.PullWarning }),
     ...(status.IsStartFailure && { is_start_failure: true }),
     ...(status.IsUnhealthy && { is_unhealthy: true }),
+    ...(status.HasHealthCheck && { has_health_check: true }),
+    ...(status.Listening && {
+      listening: { ports: [...status.Listening.Ports], loopback_ports: [...status.Listening.LoopbackPorts] },
+    }),
   };
 }
 
 /** Converts a worker's report. `now` (ms) replaces a missing timestamp; a stock Docker worker's first report has no timestamp. */
 export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatus {
-  const { container, port_status: ports } = status;
+  const { container, listening, port_status: ports } = status;
   return {
     Timestamp: (status.timestamp && dockerTime(status.timestamp)) ?? new Date(now).toISOString(),
     State: taskStateOfWire(status.state),
@@ -225,6 +229,10 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
     ...(status.is_start_failure && { IsStartFailure: true }),
     ...(status.is_unhealthy && { IsUnhealthy: true }),
+    ...(status.has_health_check && { HasHealthCheck: true }),
+    ...(listening && {
+      Listening: { Ports: listening.ports ?? [], LoopbackPorts: listening.loopback_ports ?? [] },
+    }),
     ...(status.isolation_limit_ms && { IsolationLimitMs: status.isolation_limit_ms }),
   };
 }

@@ -108,8 +108,16 @@ describe('dispatcher/wire', () => {
       PortStatus: { Ports: [{ Protocol: 'udp', TargetPort: 53, PublishedPort: 1053, PublishMode: 'host' }] },
       ImageDigests: ['sha256:a'],
       PullWarning: 'the pull failed',
+      HasHealthCheck: true,
+      Listening: { Ports: [80], LoopbackPorts: [9000] },
     };
     assert.deepEqual(dockerTaskStatus(wireTaskStatus(status), 0), status);
+  });
+
+  it('a task that listens on no port differs from one whose ports are unknown', () => {
+    const stored = (status: object) => dockerTaskStatus(overTheWire({ status }).status, 0).Listening;
+    assert.deepEqual(stored({ listening: { ports: [] } }), { Ports: [], LoopbackPorts: [] });
+    assert.equal(stored({}), undefined);
   });
 
   it('a port that a stock engine reports twice is stored once', () => {

@@ -83,7 +83,7 @@ describe('update: a digest is added to the image', () => {
     assert.equal(explainTask(update(world, pinned).store, world.tasks('s')[0]!, world.now), '');
   });
 
-  it('the API hides reported digests, and shows a pull warning only while the task runs', () => {
+  it('the API hides reported digests and readiness, and shows a pull warning only while the task runs', () => {
     const world = running(['sha256:a']);
     const shown = () => taskResponse(world.store, world.tasks('s')[0]!, world.now).Status as TaskStatus;
     report(world, 0, { PullWarning: 'the pull failed' });
@@ -91,6 +91,8 @@ describe('update: a digest is added to the image', () => {
       [shown().Err, shown().ImageDigests, shown().PullWarning],
       ['the pull failed', undefined, undefined],
     );
+    report(world, 0, { HasHealthCheck: true, Listening: { Ports: [80], LoopbackPorts: [] } });
+    assert.deepEqual([shown().HasHealthCheck, shown().Listening], [undefined, undefined]);
     report(world, 0, { State: 'complete' });
     assert.equal(shown().Err, undefined);
   });
