@@ -13,7 +13,7 @@ import { allocate } from './allocator/allocator.ts';
 import { type Change, newMeta } from './model/change.ts';
 import type { Reconciliation } from './model/reconciler-interface.ts';
 import { dirtyTest } from './model/services/dirty-task.ts';
-import { mustStopFirst } from './model/services/never-twice.ts';
+import { updateOrderOf } from './model/services/update-style.ts';
 import { nodeNameById, type View } from './model/view.ts';
 import { claimsOfTask } from './model/volumes/claims.ts';
 import { serviceReconcilers } from './orchestrator/orchestrator.ts';
@@ -134,12 +134,13 @@ class Preview {
       id: old.ID,
       fields: { DesiredState: 'shutdown', Status: { ...old.Status, State: 'shutdown' } },
     };
-    const isStartFirst =
-      service.Spec.UpdateConfig?.Order === 'start-first' && !mustStopFirst(this.#view, service);
+    const order = updateOrderOf(this.#view, service);
+    const isStartFirst = order !== 'stop-first';
     if (!isStartFirst) this.apply([stop]);
     this.apply([{ op: 'create', kind: 'task', object: successor }]);
     this.#place([ID]);
     if (isStartFirst) this.apply([stop]);
+    if (order === 'overlap' && this.#view.get('task', ID)!.Status.State === 'pending') this.#place([ID]);
     return { ...this.#describe(this.#view.get('task', ID)!), From: this.#nodeName(old) };
   }
 

@@ -17,8 +17,9 @@ export function safeguardsOf(project: object): Safeguards {
     if (meant && meant !== key) throw new ShoalError('invalid-argument', `${key}: write ${meant}`);
   }
   const read = (key: string) => {
+    if (entries.get(key) == null) return undefined;
     // A value from a variable is a string.
-    const value = String(entries.get(key) ?? false);
+    const value = String(entries.get(key));
     if (value !== 'true' && value !== 'false')
       throw new ShoalError('invalid-argument', `${key} must be true or false`);
     return value === 'true';

@@ -3,15 +3,15 @@
  * use which tasks are dirty (dirty-task.ts), which tasks this update created (Private.Cause 'update', with the service's
  * revision, after UpdateStatus.StartedAt), and when those tasks ran and ended.
  *
- * An update tries each slot once, or twice if a node can't start the task (slot/start-failures.ts). The slot is busy until its new task runs or has ended, plus the update's delay. At most
- * `Parallelism` slots are busy at a time.
+ * An update tries each slot once, or twice if a node can't start the task (slot/start-failures.ts). The slot is busy until its new task runs or has ended, plus the update's delay.
+ * In a careful update (update-style.ts), it is also busy while it has no new task that is ready. At most `Parallelism` slots are busy at a time.
  *
  * A slot whose new task has no suitable node does not hold up other slots, unless the update has already stopped its old task.
  * Such a slot is not busy if it was already waiting before the update. If its old task still serves, it is retried after the
  * other slots.
  */
 
-import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
+import type { Service, Task, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isAssigned, isStopping } from '../../proto/objects/task-state.ts';
 import { type Change, markTask } from '../model/change.ts';
@@ -20,14 +20,20 @@ import { earlier, nothing, type Reconciliation, reconciliation } from '../model/
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { endedByItself } from '../model/services/failures.ts';
-import { mustStopFirst } from '../model/services/never-twice.ts';
+import { endedByItself, isIntendedExit } from '../model/services/failures.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
+import { nextLookMs, readyAtMs } from '../model/services/readiness.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { buildChangeRecord, managersAsAuthor, withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
-import { hasClosedPort, mayBeRolledBack } from '../model/services/watched-deployment.ts';
+import {
+  awaitsReadiness,
+  type FailureAction,
+  failureActionOf,
+  type UpdateOrder,
+  updateOrderOf,
+} from '../model/services/update-style.ts';
 import { beganAt, timestamp } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
@@ -47,6 +53,8 @@ interface SlotProgress {
   readonly isPostponed: boolean;
   /** The time until which the slot is busy; infinite when unknown. */
   readonly busyUntil: number;
+  /** When to look again whether the slot's new task is ready. */
+  readonly lookAt: number | undefined;
 }
 
 /** A service's context, with the settings of its update or rollback. */
@@ -56,10 +64,12 @@ interface Rollout extends ServiceContext {
   readonly delayMs: number;
   readonly monitorMs: number;
   readonly maxFailureRatio: number;
-  readonly failureAction: NonNullable<UpdateConfig['FailureAction']>;
-  readonly isStartFirst: boolean;
-  /** Whether each new task must prove itself before the next old one stops, so that a rollback finds replicas that still serve. */
+  readonly failureAction: FailureAction;
+  readonly order: UpdateOrder;
+  /** Whether each new task must be ready before the next old one stops, so that a rollback finds replicas that still serve. */
   readonly isCareful: boolean;
+  /** Whether a new task is ready. */
+  readonly isProven: boolean;
 }
 
 /** Whether a change of `task` may let the service's update go on. */
@@ -82,7 +92,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   if (!isRollingOut(service) && plans.every(isCurrent)) return nothing;
   // The slot would look failed and free until the second task is stored.
   if (plans.some(({ isSecondTry }) => isSecondTry)) return nothing;
-  const rollout = rolloutOf(context);
+  const rollout = rolloutOf(context, plans);
   const slots = plans.map((plan) => slotProgress(rollout, plan));
   if (!isRollingOut(service)) return slots.some(needsReplacement) ? begin(context) : nothing;
   const blocked = endBlocked(rollout, slots);
@@ -102,24 +112,25 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
 }
 
 const updatingMessage = 'update in progress';
-/** By then a program that exits at once has exited, and the nodes have reported a closed port. */
-const carefulDelayMs = 5_000;
-const portCheckMs = 1_000;
+/** The scheduler needs this long to notice the room that a stopped task has left. */
+const reschedulingMs = 1_000;
 
-function rolloutOf(context: ServiceContext): Rollout {
-  const { service } = context;
+function rolloutOf(context: ServiceContext, plans: readonly SlotRepair[]): Rollout {
+  const { view, service, now } = context;
   const { config, delayMs, monitorMs } = updateTimes(service);
-  const isCareful =
-    service.UpdateStatus?.State !== 'rollback_started' && mayBeRolledBack(context.view, service);
+  const isCareful = awaitsReadiness(service);
+  const isReady = (task: Task) =>
+    isServing(task) && !context.isDirty(task) && readyAtMs(context, task) <= now;
   return {
     ...context,
     isCareful,
+    isProven: isCareful && plans.some(({ slot }) => slot.tasks.some(isReady)),
     parallelism: config.Parallelism > 0 ? config.Parallelism : Number.POSITIVE_INFINITY,
-    delayMs: isCareful ? Math.max(delayMs, carefulDelayMs) : delayMs,
+    delayMs,
     monitorMs,
     maxFailureRatio: config.MaxFailureRatio ?? 0,
-    failureAction: config.FailureAction || 'pause',
-    isStartFirst: config.Order === 'start-first' && !mustStopFirst(context.view, service),
+    failureAction: failureActionOf(service),
+    order: updateOrderOf(view, service),
   };
 }
 
@@ -146,11 +157,32 @@ function slotProgress(context: Rollout, plan: SlotRepair): SlotProgress {
   );
   const lastSettled = latest(attempts.map(settledAtMs));
   const delayEndsAt = lastSettled === undefined ? 0 : beganAt(lastSettled, context) + context.delayMs;
-  const awaitsPort =
-    context.isCareful && attempts.some((task) => isServing(task) && hasClosedPort(context.view, task));
-  const settledUntil = awaitsPort ? Math.max(delayEndsAt, context.now + portCheckMs) : delayEndsAt;
-  const busyUntil = isUnsettled ? Number.POSITIVE_INFINITY : settledUntil;
-  return { plan, outdated, isDirty, attempts, isPostponed: attempts.length < created.length, busyUntil };
+  // A slot that gets no further task, as on a drained node, can prove nothing.
+  const newest = context.isCareful && attempts.length > 0 && plan.mayReplace ? recent.at(-1) : undefined;
+  const isUnready = newest !== undefined && holdsUp(context, newest, recent, outdated);
+  return {
+    plan,
+    outdated,
+    isDirty,
+    attempts,
+    isPostponed: attempts.length < created.length,
+    busyUntil: isUnsettled || isUnready ? Number.POSITIVE_INFINITY : delayEndsAt,
+    lookAt: isUnready ? nextLookMs(context, newest) : undefined,
+  };
+}
+
+/** Whether a careful update has to wait for the newest of a slot's `recent` tasks. */
+function holdsUp(
+  context: Rollout,
+  newest: Task,
+  recent: readonly Task[],
+  outdated: readonly Task[],
+): boolean {
+  if (recent.some((task) => isIntendedExit(context.service, task))) return false;
+  // A task that was lost with its node, and is not replaced, says nothing about the release.
+  if (!isActive(newest)) return endedByItself(newest);
+  if (stillWaits(newest)) return false;
+  return outdated.length > 0 || readyAtMs(context, newest, context) > context.now;
 }
 
 function isUnschedulable({ Status }: Task): boolean {
@@ -184,7 +216,8 @@ function needsReplacement(progress: SlotProgress): boolean {
  * now stops the old task first. Before that, new tasks get the monitoring period to start, counted from when the service's last old task stopped.
  */
 function endBlocked(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
-  const { monitorMs, isStartFirst } = context;
+  const { monitorMs, order } = context;
+  const isStartFirst = order === 'start-first';
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
   // Let the replacement of a rejected task keep waiting. Rejecting it too would make the slot create tasks endlessly.
   const blocked = tasks.filter(
@@ -195,13 +228,15 @@ function endBlocked(context: Rollout, slots: readonly SlotProgress[]): Reconcili
   if (blocked.length === 0 || tasks.some((task) => isStopping(task) && isReady(task))) return nothing;
   const created = blocked.map(({ CreatedAt }) => Date.parse(CreatedAt));
   const lastChange = latest([...created, ...tasks.map(({ Private }) => Private.EndedAt)]) ?? 0;
-  const dueAt = beganAt(lastChange, context) + monitorMs;
+  const dueAt = beganAt(lastChange, context) + (order === 'overlap' ? reschedulingMs : monitorMs);
   if (dueAt > context.now) return { changes: [], wakeAt: dueAt };
   const Timestamp = timestamp(context.now);
   const changes = blocked.slice(0, slotsAtATime).flatMap((task): Change | Change[] => {
     const old = context.view.get('task', task.Private.TakesOver);
     if (old) return isActive(old) ? stopTask(context, old, `task ${task.ID} needs its address`) : [];
-    if (!isStartFirst) return stopTask(context, task, 'the old task is stopped first');
+    const stop = stopTask(context, task, 'the old task is stopped first');
+    if (order === 'overlap') return [markTask(task, { IsWithdrawn: true }), stop];
+    if (!isStartFirst) return stop;
     const Status = { ...task.Status, Timestamp, State: 'rejected' as const };
     return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
   });
@@ -210,7 +245,7 @@ function endBlocked(context: Rollout, slots: readonly SlotProgress[]): Reconcili
 
 /** Returns the task whose failure exceeds the allowed failure ratio, if any. */
 function failureToActOn(context: Rollout, slots: readonly SlotProgress[]): Task | undefined {
-  if (context.failureAction === 'continue') return undefined;
+  if (context.failureAction === 'continue' || context.failureAction === 'judge') return undefined;
   const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(context, task)));
   // The failure ratio ignores slots that are only waiting. Counting them could keep the ratio low even if every attempted slot has failed.
   const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
@@ -323,7 +358,7 @@ function advance(context: Rollout, slots: readonly SlotProgress[]): Reconciliati
     .slice(0, Math.min(available, slotsAtATime));
   const changes = next.flatMap((progress) => replace(context, progress));
   const delayEndsAt = busy
-    .map((progress) => progress.busyUntil)
+    .map((progress) => progress.lookAt ?? progress.busyUntil)
     .filter(Number.isFinite)
     .reduce<number | undefined>(earlier, undefined);
   const isPending = slots.some(
@@ -348,9 +383,11 @@ function replace(context: Rollout, progress: SlotProgress): Change[] {
   const serving = progress.outdated.find(isServing);
   const replaced = progress.outdated.at(-1) ?? slot.tasks.at(-1);
   const wasWaiting = progress.outdated.length > 0 && !progress.outdated.some(isAssigned);
+  const isStartFirst =
+    context.order === 'start-first' || (context.order === 'overlap' && !progress.isPostponed);
   const creation = createTask(context, slot.place, {
     ...(replaced ? { replaces: replaced.ID } : {}),
-    takesOver: context.isStartFirst ? undefined : serving?.ID,
+    takesOver: isStartFirst ? undefined : serving?.ID,
     cause: 'update',
     marks: wasWaiting ? { WasSlotWaiting: true } : {},
     waits: awaitsStop(context, slot, stopped),
@@ -359,11 +396,12 @@ function replace(context: Rollout, progress: SlotProgress): Change[] {
   return [...stopped.map((task) => stopTask(context, task, 'replaced in a rolling update')), creation];
 }
 
-/** Completes the update when its last task has run for the monitoring period. */
+/** Completes the update when its last task has run for the monitoring period. An update that leaves failures to the judge has no such period. */
 function complete(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
   const { service, now } = context;
   const lastSettled = latest(slots.flatMap((progress) => progress.attempts.map(settledAtMs)));
-  const completeAt = lastSettled === undefined ? now : beganAt(lastSettled, context) + context.monitorMs;
+  const isMonitored = lastSettled !== undefined && context.failureAction !== 'judge';
+  const completeAt = isMonitored ? beganAt(lastSettled, context) + context.monitorMs : now;
   if (completeAt > now) return { changes: [], wakeAt: completeAt };
   const { State, Message = '' } = service.UpdateStatus ?? {};
   const isRollback = State === 'rollback_started';

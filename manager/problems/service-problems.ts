@@ -39,7 +39,7 @@ import {
   type SlotState,
   slotStates,
 } from '../model/services/slot-states.ts';
-import { undoCommand } from '../model/services/watched-deployment.ts';
+import { undoCommand } from '../model/services/undo-command.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';

@@ -44,7 +44,9 @@ export interface NewDeployment {
   readonly revisions: readonly RevisionId[];
   readonly user?: string | undefined;
   readonly origin?: DeployOrigin | undefined;
-  readonly rollsBack?: boolean | undefined;
+  /** What follows a failure: a rollback of everything, the default one, or none. */
+  readonly rollsBack?: 'all' | 'default' | undefined;
+  readonly spared?: readonly RevisionId[] | undefined;
   readonly returnsTo?: number | undefined;
   readonly backups?: readonly Omit<DeployBackup, 'Deployment'>[] | undefined;
 }
@@ -56,10 +58,22 @@ export function newStack(id: StackId, Name: string, Source: string): Stack {
 
 /** Returns the new or existing stack with a deployment of `source` added. `view` is the state before that deployment. */
 export function withDeployment(view: View, stored: Stack, source: string, deployment: NewDeployment): Stack {
-  const { by, what, now, changes, revisions, user, rollsBack, returnsTo, backups = [] } = deployment;
+  const {
+    by,
+    what,
+    now,
+    changes,
+    revisions,
+    user,
+    rollsBack,
+    returnsTo,
+    spared = [],
+    backups = [],
+  } = deployment;
   const concluded = withConcludedDeployment(view, stored, now, { isUndone: returnsTo !== undefined });
   const stack = rollsBack ? withPresentState(view, concluded, now) : concluded;
-  const proven = deploymentsOf(stack).find(isGood)?.Revisions ?? [];
+  const good = deploymentsOf(stack).find(isGood);
+  const proven = good?.Revisions?.filter((id) => !good.Spared?.includes(id)) ?? [];
   const current = stack.Deployment?.Revisions ?? [];
   const services = servicesOfStack(view, stack.Spec.Name);
   const Before = revisionsOf(services);
@@ -75,7 +89,9 @@ export function withDeployment(view: View, stored: Stack, source: string, deploy
     ...(!isAsRecorded && { Before }),
     Outcome: { State: 'pending' },
     Watched: revisions.filter((id) => !proven.includes(id) || !current.includes(id)),
-    ...(rollsBack && { RollsBack: true, ...(user && { User: user }) }),
+    ...(rollsBack && { [rollsBack === 'all' ? 'RollsBack' : 'RollsBackByDefault']: true }),
+    ...(rollsBack && user && { User: user }),
+    ...(spared.length > 0 && { Spared: [...spared] }),
     ...(returnsTo !== undefined && { ReturnsTo: returnsTo }),
   });
   const made = backups.map((backup) => ({ ...backup, Deployment: next.Deployment!.Number! }));
@@ -150,9 +166,9 @@ function earlyOutcome(verdict: Verdict, needsTarget: boolean): DeploymentOutcome
   if (verdict.kind === 'failed') return { State: 'failed', ...verdict.failure };
   const { kind, exit } = verdict;
   if (kind === 'waiting' && exit) return { State: 'failed', ...exit };
-  return kind === 'good' || (kind === 'ready' && needsTarget && !exit)
-    ? goodOutcome(exit)
-    : { State: 'replaced' };
+  const wasReady = kind === 'ready' && !exit;
+  if (kind === 'good' || (wasReady && needsTarget)) return goodOutcome(exit);
+  return { State: 'replaced', ...(wasReady && { WasReady: true }) };
 }
 
 /** `failure` is what the services have recovered from. */
@@ -163,7 +179,8 @@ export function goodOutcome(failure: DeploymentFailure | undefined): DeploymentO
 /** Judges the revisions as if they had been deployed a minute ago, and accepts no exit since. */
 function verdictSince(view: View, revisions: RevisionId[], now: number) {
   const lastMinute = { DeployedAt: timestamp(now - probationMs), Watched: revisions };
-  return verdictOf(view, lastMinute, { now }, 'guarded').kind;
+  const verdict = verdictOf(view, lastMinute, { now });
+  return verdict.kind === 'failed' || verdict.exit ? 'failed' : verdict.kind;
 }
 
 /** Records the running services as a good deployment if the stack has none, as after `docker stack deploy`. A rollback then has a target. */
@@ -184,6 +201,13 @@ function withPresentState(view: View, stack: Stack, now: number): Stack {
 /** Returns the newest good deployment before the current one. */
 export function lastGoodDeployment(stack: Stack): StackDeployment | undefined {
   return stack.History.find(isGood);
+}
+
+/** Returns the deployment to which the default rollback returns. One that was replaced within its first minute must not be undone for its successor's fault. */
+export function lastWorkingDeployment(stack: Stack): StackDeployment | undefined {
+  return stack.History.find(
+    (one) => isGood(one) || (one.Outcome?.State === 'replaced' && one.Outcome.WasReady),
+  );
 }
 
 /** Returns the origin of the services that run now. */

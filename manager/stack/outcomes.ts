@@ -1,24 +1,14 @@
 /**
- * Records the outcome of each stack's deployment, and rolls a failed one back on request. In: the store and the time. Out: changes. Pure.
+ * Records the outcome of each stack's deployment, and acts on a failure. In: the store and the time. Out: changes. Pure.
  * The failure and its rollback are one log entry, so no later leader repeats or misses the rollback.
  */
-import type { NewId } from '../../proto/objects/ids.ts';
 import type { Stack } from '../../proto/objects/objects.ts';
 import { isPaused } from '../../proto/objects/service.ts';
-import type { DeploymentFailure } from '../../proto/objects/stack.ts';
-import { requireGrants } from '../../proto/options/privilege-grants.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { refusalOfChanges } from '../model/access/change-rights.ts';
-import { checkClusterSecrets } from '../model/access/cluster-secrets.ts';
-import { findUser } from '../model/access/users.ts';
-import type { Change } from '../model/change.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import { endedByItself } from '../model/services/failures.ts';
-import { managersAsAuthor } from '../model/services/service-changes.ts';
-import type { View } from '../model/view.ts';
-import { goodOutcome, lastGoodDeployment, withOutcome } from './deployments.ts';
-import { planRollback } from './rollback.ts';
+import { goodOutcome, withOutcome } from './deployments.ts';
+import { afterFailure } from './failed-deploy.ts';
 import { verdictOf } from './verdict.ts';
 
 /** A verdict reads all tasks of the stack. So only failures ask for one at once, and all else waits for this interval. */
@@ -52,43 +42,3 @@ export const deploymentOutcomes: Reconciler = {
     return { changes: [{ op: 'update', kind: 'stack', object: withOutcome(stack, outcome) }] };
   },
 };
-
-function afterFailure(
-  view: View,
-  stack: Stack,
-  failure: DeploymentFailure,
-  now: number,
-  newId: NewId,
-): Change[] {
-  const failed = (more: Partial<DeploymentFailure>) =>
-    withOutcome(stack, { State: 'failed', ...failure, ...more });
-  const record = (more: Partial<DeploymentFailure>): Change[] => [
-    { op: 'update', kind: 'stack', object: failed(more) },
-  ];
-  if (!stack.Deployment!.RollsBack) return record({});
-  const target = lastGoodDeployment(stack);
-  if (!target) return record({ NoRollback: 'the stack has no good deployment to return to' });
-  try {
-    const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true };
-    const { changes } = planRollback(view, failed({ IsRolledBack: true }), target, options);
-    checkRights(view, stack.Deployment!.User, changes);
-    return changes;
-  } catch (error) {
-    if (!isShoalError(error)) throw error;
-    return record({ NoRollback: error.message });
-  }
-}
-
-/** A rollback acts for the user who has deployed, and must not bring back what that user or the cluster may no longer have. */
-function checkRights(view: View, userName: string | undefined, changes: readonly Change[]): void {
-  checkClusterSecrets(view, changes);
-  for (const change of changes)
-    if (change.kind === 'service' && 'object' in change)
-      requireGrants(view.cluster()?.Spec, change.object.Spec.Labels);
-  if (userName === undefined) return;
-  const user = findUser(view, 'name', userName);
-  const refusal = user
-    ? refusalOfChanges(view, user, changes)
-    : `user ${userName}, who deployed it, was removed`;
-  if (refusal) throw new ShoalError('permission-denied', refusal);
-}

@@ -19,7 +19,7 @@ import {
   type ServiceSpec,
   stackLabel,
 } from '../../proto/objects/objects.ts';
-import { isPaused } from '../../proto/objects/service.ts';
+import { type CarefulUpdate, isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { optionPrefix } from '../../proto/options/service-options.ts';
@@ -44,6 +44,7 @@ import {
   resumed,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
+import { carefulOf } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { withDataRules } from './data-rules.ts';
 import {
@@ -73,8 +74,11 @@ export interface PlanOptions {
   /** If the specs come from edit.ts, those that the edited file gives. Services then keep their versions of the secrets and configs that the request lacks. */
   readonly editedSpecs?: readonly ServiceSpec[] | undefined;
   readonly record?: DeployRecord;
+  /** Whether a failure undoes everything, or nothing. Undefined asks for the default. */
+  readonly rollsBack?: boolean | undefined;
+  /** The marks of the services, by their names. Only the request still shows which fields of `update_config` the files have. */
+  readonly careful?: ReadonlyMap<string, CarefulUpdate>;
   /** See NewDeployment. */
-  readonly rollsBack?: boolean;
   readonly user?: string | undefined;
   readonly backups?: NewDeployment['backups'];
   /** The current time, in ms since the epoch. */
@@ -334,7 +338,8 @@ class Plan {
     const existing = this.#view.find('stack', 'name', this.#stackName)[0];
     const isUnchanged = existing?.Source === source && this.#changes.length === 0;
     if (isUnchanged && existing.Deployment?.Outcome?.State !== 'failed') return;
-    const deployment = {
+    const { rollsBack } = this.#options;
+    const deployment: NewDeployment = {
       by: this.#options.by ?? '',
       origin: this.#options.record?.Origin,
       what: isUnchanged ? 'tried again without a change' : this.#describeChanges(),
@@ -342,7 +347,7 @@ class Plan {
       changes: this.#changes,
       revisions: this.#revisions,
       user: this.#options.user,
-      rollsBack: this.#options.rollsBack,
+      rollsBack: rollsBack ? 'all' : rollsBack === undefined ? 'default' : undefined,
       backups: this.#options.backups,
     };
     if (!existing) {
@@ -374,8 +379,15 @@ class Plan {
   markDeployed(name: string): void {
     const existing = this.#view.find('service', 'name', name)[0];
     const FileSettings = this.#fileSettings.get(name)!;
+    const ofFiles = this.#isAsDeployed(name) ? undefined : this.#options.careful?.get(name);
     const marked = (change: Change, service: Service) => {
-      const object = { ...service, Private: { ...service.Private, FileSettings } };
+      // An update that Docker's API has begun goes on as it was.
+      const Careful =
+        service !== existing && (ofFiles ?? existing?.Private.Careful ?? carefulOf(service.Spec));
+      const object = {
+        ...service,
+        Private: { ...service.Private, FileSettings, ...(Careful && { Careful }) },
+      };
       return deployedByShoal({ ...change, object } as Change);
     };
     for (const [at, change] of this.#changes.entries()) {

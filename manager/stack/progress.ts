@@ -75,12 +75,20 @@ export function reportOf(view: View, wait: Wait, now: number): Report {
     ReturnsTo: deployment.ReturnsTo,
   };
   const Services = judged.map((judgement) => withOutcome(serviceProgress(judgement, wait), wait, Deployment));
-  const State = goal === 'outcome' ? stateOfDeployment(Deployment) : stateOfServices(Services, wait);
+  // After a rollback, the services that run are no longer those that the client waits for.
+  const isUndone =
+    isWaitForDeploy(wait) && Deployment?.Outcome.State === 'failed' && Deployment.Outcome.IsRolledBack;
+  const State =
+    goal === 'outcome' || isUndone ? stateOfDeployment(Deployment) : stateOfServices(Services, wait);
   const progress = { At: timestamp(now), State, Services, Deployment };
   if (goal === 'outcome') return { progress, holdMs: 0 };
   // The history must show a failure by the time that the command reports it.
   if (State === 'failed') return { progress, holdMs: verdict === 'failed' ? storingMs : 0 };
   return { progress, holdMs: Services.length > 0 ? (standards[standard].steadyMs ?? 0) : 0 };
+}
+
+function isWaitForDeploy({ goal, deployment }: Wait): boolean {
+  return (goal === 'started' || goal === 'healthy') && deployment !== undefined;
 }
 
 function deploymentOf(view: View, { stack: name, deployment: number }: Wait): StackDeployment | undefined {
@@ -134,11 +142,13 @@ function scenesOf(view: View, wait: Wait, deployment: StackDeployment | undefine
   const isOfDeployment = deployment && (wait.deployment !== undefined || goal === undefined);
   const starts = [since, isOfDeployment ? deployment.DeployedAt : undefined].flatMap((time) => time ?? []);
   const sinceMs = starts.length > 0 ? Math.max(...starts.map(Date.parse)) : askedAtMs;
+  const revisions = (isOfDeployment && deployment.Watched) || [];
+  const watched = new Set(revisions.map((id) => view.get('revision', id)?.ServiceID));
   if (stack !== undefined)
     return servicesOfStack(view, stack)
       .filter((service) => names?.includes(nameInStack(stack, service.Spec)) ?? true)
       .sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name))
-      .map((service) => sceneOf(view, service, { now, sinceMs }));
+      .map((service) => sceneOf(view, service, { now, sinceMs, isWatched: watched.has(service.ID) }));
   return (names ?? []).flatMap((name) => {
     const [id = '', slot] = name.split('/');
     const service = view.get('service', asId<ServiceId>(id));
@@ -180,6 +190,7 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
     Fault: fault?.kind,
     Reason: fault?.reason ?? (explained && whyMissing(scene, explained)) ?? ofUpdate,
     Advice: [...(fault?.advice ?? []), ...undo],
+    TaskID: fault?.task?.ID,
     Done: replicas.length - missing.length,
     Exited: replicas.filter(hasExited).length,
     Total: replicas.length,
@@ -191,12 +202,13 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
 
 /** A service that has failed the awaited deployment has failed the wait too, even if it runs at the moment. For `started`, it is enough that it has started. */
 function withOutcome(service: ServiceProgress, wait: Wait, deployment?: DeploymentProgress): ServiceProgress {
-  const isConcerned = wait.goal === 'healthy' || (wait.goal === 'started' && service.State === 'waiting');
+  const isConcerned = wait.goal === 'healthy' || (wait.goal === 'started' && service.State !== 'ready');
   const outcome = isConcerned && wait.deployment !== undefined ? deployment?.Outcome : undefined;
-  const hasFailed = outcome?.State === 'failed' && outcome.Service === service.Name;
-  return hasFailed && service.State !== 'failed'
-    ? { ...service, State: 'failed', Reason: outcome.Reason }
-    : service;
+  if (outcome?.State !== 'failed' || outcome.Service !== service.Name) return service;
+  // The pause of the update is only the consequence of that failure.
+  if (service.State === 'failed' && service.Fault !== 'update-failed') return service;
+  const Advice = outcome.Advice ? [{ Text: outcome.Advice }] : service.Advice;
+  return { ...service, State: 'failed', Reason: outcome.Reason, Advice };
 }
 
 function stateOfServices(services: readonly ServiceProgress[], { goal }: Wait): ProgressState {

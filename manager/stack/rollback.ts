@@ -31,6 +31,7 @@ import {
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
 import { slotStates } from '../model/services/slot-states.ts';
+import { carefulOf } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import {
   deploymentsOf,
@@ -39,7 +40,7 @@ import {
   type StackChanges,
   withDeployment,
 } from './deployments.ts';
-import { earlierServices } from './undone-deploys.ts';
+import { type EarlierService, earlierServices } from './undone-deploys.ts';
 
 export interface RollbackOptions {
   readonly by: string;
@@ -50,6 +51,8 @@ export interface RollbackOptions {
   readonly runsJobs?: boolean;
   /** Whether the managers undo a failed deployment. */
   readonly isAutomatic?: boolean;
+  /** See StackDeployment.Spared. */
+  readonly spared?: readonly RevisionId[];
 }
 
 /**
@@ -87,12 +90,13 @@ export function planRollback(
   stack: Stack,
   target: StackDeployment,
   options: RollbackOptions,
+  services: readonly EarlierService[] = earlierServices(view, stack, target, options),
 ): StackChanges {
   const what = `stack rollback to ${target.Number}`;
   const changes: Change[] = [];
   const revisions: RevisionId[] = [];
   const summary = emptySummary();
-  for (const { name, existing, revision } of earlierServices(view, stack, target, options)) {
+  for (const { name, existing, revision } of services) {
     if (revision) {
       const next = restoreService(view, revision, existing, what, options);
       changes.push(...(next?.changes ?? []));
@@ -141,10 +145,15 @@ function restoreService(
     ? updateServiceChanges(view, existing, update, now, newId, { by, what })
     : createServiceChanges(spec, now, newId, { by, what });
   const { UpdateStatus, JobStatus, Private } = next.service;
+  const Careful = existing?.Private.Careful ?? carefulOf(spec);
   const service: Service = {
     ...next.service,
     ...(isRollback && UpdateStatus && { UpdateStatus: { ...UpdateStatus, Message: what } }),
-    ...(skips(next.service) && { Private: { ...Private, SkippedRun: JobStatus!.JobIteration.Index } }),
+    Private: {
+      ...Private,
+      Careful,
+      ...(skips(next.service) && { SkippedRun: JobStatus!.JobIteration.Index }),
+    },
   };
   const isOfService = (change: Change) => change.kind === 'service';
   return {

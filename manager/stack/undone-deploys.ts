@@ -52,6 +52,11 @@ export function earlierServices(
   });
 }
 
+/** Returns the names of the services that the current deployment has changed. */
+export function changedServices(view: View, stack: Stack): string[] {
+  return stack.History[0] ? stepsSince(view, stack, stack.History[0]).map(({ name }) => name) : [];
+}
+
 /** The newest step comes first. */
 function stepsSince(view: View, stack: Stack, target: StackDeployment): Step[] {
   const deployments = deploymentsOf(stack);

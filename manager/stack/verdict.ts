@@ -38,18 +38,9 @@ export type Verdict =
     }
   | { readonly kind: 'failed'; readonly failure: DeploymentFailure };
 
-type Watch = Pick<StackDeployment, 'DeployedAt' | 'Watched' | 'RollsBack' | 'ReturnsTo'>;
+type Watch = Pick<StackDeployment, 'DeployedAt' | 'Watched' | 'RollsBack' | 'RollsBackByDefault'>;
 
-function standardOf({ RollsBack, ReturnsTo }: Watch): 'guarded' | 'recorded' {
-  return RollsBack || ReturnsTo !== undefined ? 'guarded' : 'recorded';
-}
-
-export function verdictOf(
-  view: View,
-  deployment: Watch,
-  present: Present,
-  standard = standardOf(deployment),
-): Verdict {
+export function verdictOf(view: View, deployment: Watch, present: Present): Verdict {
   const sinceMs = beganAt(Date.parse(deployment.DeployedAt), present);
   const changed = (deployment.Watched ?? [])
     .filter((id) => !isDeployed(view, id))
@@ -57,14 +48,14 @@ export function verdictOf(
   if (!changed.every((service) => service && hasRolledItselfBack(service))) return { kind: 'replaced' };
   const services = (deployment.Watched ?? []).flatMap((id) => serviceOf(view, id) ?? []);
   const judged = judge(
-    services.map((service) => sceneOf(view, service, { now: present.now, sinceMs })),
-    standard,
+    services.map((service) => sceneOf(view, service, { now: present.now, sinceMs, isWatched: true })),
+    'recorded',
     present,
     awaitedBy(servicesOfStack(view, services[0]?.Spec.Labels[stackLabel] ?? '')),
   ).filter(({ idle }) => !idle);
   const scenes = judged.map(({ scene }) => scene);
   // A command that waits reports a service's own rollback when that has ended.
-  const undone = changed.filter((service) => standard === 'guarded' || !isRollingOut(service!));
+  const undone = changed.filter((service) => deployment.RollsBack || !isRollingOut(service!));
   const failures = [
     ...undone.map((service) => undoneFailure(view, service!)),
     ...judged.flatMap(({ state, scene, fault }) =>
@@ -74,7 +65,8 @@ export function verdictOf(
   const [failure] = failures;
   const isJobRunning = scenes.some(isRunningJob);
   // A migration that a rollback stops halfway does more harm than a longer wait. But a job that has failed may be tried again forever.
-  const sparesJob = isJobRunning && standard === 'guarded' && !failures.some(({ IsJob }) => IsJob);
+  const mayRollBack = deployment.RollsBack ?? deployment.RollsBackByDefault;
+  const sparesJob = isJobRunning && mayRollBack && !failures.some(({ IsJob }) => IsJob);
   if (failure && !sparesJob) return { kind: 'failed', failure };
 
   const [exit] = scenes.flatMap((scene) => {
@@ -112,10 +104,13 @@ export function isAsDeployed(service: Service, deployed: ServiceSpec): boolean {
   return sameServiceSpec(service.Spec, withVersionsOf(service.Spec, kept));
 }
 
-function failureOf(service: Service, { reason, task }: Fault): DeploymentFailure {
+function failureOf(service: Service, { reason, task, advice = [] }: Fault): DeploymentFailure {
+  // Commands would be outdated after a rollback.
+  const Advice = advice.find(({ Command }) => !Command)?.Text;
   return {
     Service: service.Spec.Name,
     Reason: reason,
+    ...(Advice && { Advice }),
     ...(task && { TaskID: task.ID }),
     ...(service.JobStatus && { IsJob: true }),
   };
@@ -151,7 +146,8 @@ function overdueFailure(
     ? explainTask(view, task, now)
     : (service.UpdateStatus?.Message ?? 'it has too few tasks');
   const reason = `it is not ready after ${formatDurationMs(progressDeadlineMs)}: ${cause}`;
-  return failureOf(service, { reason, task });
+  const Text = 'if it needs more time, add a health check with a start_period';
+  return failureOf(service, { reason, task, advice: task ? [] : [{ Text }] });
 }
 
 /**

@@ -80,6 +80,8 @@ export interface ServiceProgress {
   /** Describes the fault, or what the service waits for. */
   readonly Reason?: string | undefined;
   readonly Advice: readonly Remedy[];
+  /** The task whose log may show the cause of the fault. */
+  readonly TaskID?: string | undefined;
   /** How many replicas have reached the goal, how many have ended, and how many there should be. */
   readonly Done: number;
   readonly Exited: number;

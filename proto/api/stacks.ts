@@ -41,6 +41,7 @@ export interface CompiledStack {
 }
 
 export interface Safeguards {
+  /** Undefined asks for the default, which spares services that may have converted their data. */
   readonly rollbackOnFailure?: boolean | undefined;
   readonly backupFirst?: boolean | undefined;
 }
@@ -140,7 +141,7 @@ export function deployBody(compiled: CompiledStack, prune: boolean) {
   return {
     Source: compiled.source,
     Prune: prune,
-    ...(compiled.safeguards?.rollbackOnFailure && { RollbackOnFailure: true }),
+    RollbackOnFailure: compiled.safeguards?.rollbackOnFailure,
     ...(compiled.original && { Original: compiled.original }),
     Compiled: {
       Services: compiled.services,

@@ -34,6 +34,8 @@ export interface Service extends Meta<ServiceId> {
     PreviousRevisionID?: RevisionId;
     /** Set for good once `shoal` has created, updated or deployed the service. Its tasks then get safer defaults than Swarm's. */
     IsDeployedByShoal?: true;
+    /** Set while the service's containers are those of a deploy (manager/model/services/update-style.ts). */
+    Careful?: CarefulUpdate;
     /** The `shoal.*` settings that the files of its stack set, or used to set. A deploy keeps all others (manager/stack/flag-settings.ts). */
     FileSettings?: string[];
     /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
@@ -49,6 +51,12 @@ export interface Service extends Meta<ServiceId> {
     /** Present for an autoscaled service. */
     Autoscale?: AutoscaleState;
   };
+}
+
+/** Says which fields the file's `update_config` has. The spec can't show that, because it is stored with Swarm's defaults. */
+export interface CarefulUpdate {
+  HasOrder?: true;
+  HasFailureAction?: true;
 }
 
 /** A change of a service, with its new revision. */

@@ -18,8 +18,12 @@ export interface StackDeployment {
   Outcome?: DeploymentOutcome;
   /** The revisions that decide the outcome: those that are new, or that no good deployment had. */
   Watched?: RevisionId[];
-  /** Whether the managers roll the stack back if this deployment fails. */
+  /** Whether the managers roll the whole stack back if this deployment fails, as `--rollback-on-failure` asks. */
   RollsBack?: true;
+  /** Whether they take back only this deployment's changes, and spare services that may have converted their data. */
+  RollsBackByDefault?: true;
+  /** If this deployment is such a rollback, the revisions that it has spared. Its outcome says nothing about them. */
+  Spared?: RevisionId[];
   /** The user of the API who has deployed. The managers roll back only with that user's present rights. */
   User?: string;
   /** If this deployment is a rollback, the number of the deployment to which it returns. */
@@ -79,20 +83,24 @@ export type DeploymentOutcome =
   | { readonly State: 'pending' }
   /** `Failure` is set if the deployment had failed, and its services have recovered. */
   | { readonly State: 'good'; readonly Failure?: Pick<DeploymentFailure, 'Service' | 'Reason'> }
-  /** A later deploy, or a change of one of its services, came before the outcome. */
-  | { readonly State: 'replaced' }
+  /** A later deploy, or a change of one of its services, came before the outcome. `WasReady`: all its services were ready, and none had exited. */
+  | { readonly State: 'replaced'; readonly WasReady?: true }
   | ({ readonly State: 'failed' } & DeploymentFailure);
 
 export interface DeploymentFailure {
   /** The name of the service that has failed. */
   readonly Service: string;
   readonly Reason: string;
+  /** What the user can do about it. */
+  readonly Advice?: string;
   readonly TaskID?: TaskId;
   readonly IsJob?: true;
   /** Set if the managers have rolled the stack back. The next deployment is that rollback. */
   readonly IsRolledBack?: true;
-  /** Why the managers have not rolled the stack back, although the deploy asked for that. */
+  /** Why the managers have not rolled the stack back, although the deploy allowed that. */
   readonly NoRollback?: string;
+  /** The services that keep their new image, because they may have converted their data, and the deployment that has their old one. */
+  readonly Stays?: { readonly Services: readonly string[]; readonly Target: number };
 }
 
 /** A snapshot that was made just before a deployment. Retention keeps it until a later deploy is good. */
@@ -109,7 +117,9 @@ export function outcomeText(outcome: DeploymentOutcome | undefined): string {
   if (outcome?.State === 'good' && outcome.Failure)
     return `good, after a failure: ${outcome.Failure.Service}: ${outcome.Failure.Reason}`;
   if (outcome?.State !== 'failed') return outcome?.State ?? '';
-  return `${outcome.IsRolledBack ? 'failed and rolled back' : 'failed'}: ${outcome.Service}: ${outcome.Reason}`;
+  const { IsRolledBack, Stays, Service, Reason } = outcome;
+  const except = Stays ? ` except ${Stays.Services.join(', ')}` : '';
+  return `${IsRolledBack ? `failed and rolled back${except}` : 'failed'}: ${Service}: ${Reason}`;
 }
 
 /** Returns a text such as `3f2a1bc (main, dirty) Fix the cart`. It is empty if the origin is unknown. */

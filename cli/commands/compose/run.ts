@@ -45,6 +45,8 @@ export function addRun(compose: Command, context: Context): void {
       isPartial: true,
       detach: true,
       keepsStdoutFree: true,
+      // A rollback would remove the dependencies while the container uses them.
+      rollbackOnFailure: false,
       backupFirst: flags.backupFirst ?? safeguardsOf(prepared.project).backupFirst,
       oneOff: withNewAnonymousVolumes(prepared.oneOffSpec!, before.name, name),
     });

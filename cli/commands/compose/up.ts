@@ -16,7 +16,7 @@ import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { chosenSafeguards, deployStack, fetchPlan, printPlan } from '../stack/deploy.ts';
 import { messageOption } from '../stack/last-inputs.ts';
-import { awaitOutcome, safeguardOptions, withUndoAdvice } from '../stack/outcome.ts';
+import { awaitOutcome, explainingFailure, safeguardOptions } from '../stack/outcome.ts';
 import { noteWhatIf } from '../what-if.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout, removeAnonymousVolumes } from './down.ts';
@@ -42,8 +42,8 @@ export function addUp(compose: Command, context: Context): void {
     .command('up')
     .description('deploy the project as a stack, and follow its logs')
     .argument('[service...]', 'deploy only these services and their dependencies')
-    .option('-d, --detach', 'exit when the containers have started')
-    .option('--wait', 'exit when the services are running and healthy')
+    .option('-d, --detach', 'exit when new services have started, and changed ones are ready')
+    .option('--wait', 'exit when all services are ready')
     .option('--wait-timeout <seconds>', 'fail when -d or --wait has waited this long')
     .option('--dry-run', 'show the plan without building or applying it')
     .option(...showValuesOption)
@@ -233,7 +233,7 @@ export async function waitForRemoved(context: Context, before: StackState): Prom
 interface Deploy extends Waiting {
   /** The names of the new routes. */
   readonly routes: readonly string[];
-  /** Whether the managers roll the deployment back on a failure. */
+  /** Whether the command waits for the deployment's outcome. */
   readonly isGuarded: boolean;
 }
 
@@ -246,7 +246,10 @@ async function waitForDeploy(
   const { before, deployment, routes, signal } = deploy;
   if (deploy.isGuarded)
     await awaitOutcome(context, before.name, deployment!, { signal, timeoutMs: timeoutSeconds * 1000 });
-  else await waitUntil(context, goal, deploy, timeoutSeconds).catch(withUndoAdvice(context, before.name));
+  else
+    await explainingFailure(context, before.name, deployment, { signal }, (observe) =>
+      waitUntil(context, goal, { ...deploy, observe }, timeoutSeconds),
+    );
   if (!signal?.aborted) await printNewRoutes(context, routes, { signal });
 }
 

@@ -17,19 +17,22 @@ export interface Waiting extends Pick<ProgressQuery, 'awaited' | 'deployment'> {
   readonly before: StackState;
   readonly selected: readonly string[];
   readonly signal?: AbortSignal;
+  readonly observe?: (progress: Progress) => void;
 }
 
 /** A timeout of 0 means none. */
 export async function waitUntil(
   context: Context,
   goal: ProjectGoal,
-  { before, selected, awaited, deployment, signal }: Waiting,
+  { before, selected, awaited, deployment, signal, observe }: Waiting,
   timeoutSeconds = 0,
 ): Promise<void> {
   const { clock } = context;
   const startMs = clock.monotonicMs();
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
-  const onProgress = ({ State, Services }: Progress) => {
+  const onProgress = (progress: Progress) => {
+    observe?.(progress);
+    const { State, Services } = progress;
     const nowMs = clock.monotonicMs();
     for (const service of Services.filter(({ State }) => State !== 'failed')) {
       const text = stateText(service, goal);

@@ -36,10 +36,13 @@ export async function showProgress(
   context: Context,
   query: ProgressQuery,
   { quiet }: WaitFlags,
+  observe?: (progress: Progress) => void,
 ): Promise<Progress | undefined> {
   const screens = new Map<string, Screen>();
   const finished = new Set<string>();
-  const onProgress = ({ State, Services }: Progress) => {
+  const onProgress = (progress: Progress) => {
+    observe?.(progress);
+    const { State, Services } = progress;
     for (const service of Services.filter(({ ID }) => !finished.has(ID))) {
       if (!quiet && query.stack && !screens.has(service.ID)) printNote(service.Name);
       const screen = screens.get(service.ID) ?? new Screen(process.stderr);

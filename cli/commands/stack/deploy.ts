@@ -1,5 +1,6 @@
 /** Plans and deploys a compiled stack, and prints what changes. */
 
+import type { Progress } from '../../../proto/api/progress.ts';
 import type { Plan } from '../../../proto/api/services.ts';
 import {
   type CompiledStack,
@@ -23,7 +24,7 @@ import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { showProgress } from '../service/convergence.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { backUpStack } from './backup-first.ts';
-import { awaitOutcome, withUndoAdvice } from './outcome.ts';
+import { awaitOutcome, explainingFailure } from './outcome.ts';
 
 /** A callback that receives the specs with resolved images, and the registry credentials keyed by service name. */
 export type CompleteSpecs = (
@@ -94,7 +95,9 @@ export async function deployStack(
   else report(done, flags.showValues);
   const deployment = done.Deployment;
   if (!flags.rollbackOnFailure || deployment === undefined)
-    await waitForStack(context, name, deployment, flags).catch(withUndoAdvice(context, name));
+    await explainingFailure(context, name, deployment, flags, (observe) =>
+      waitForStack(context, name, deployment, flags, observe),
+    );
   else if (!flags.detach) await awaitOutcome(context, name, deployment, flags);
   await printNewRoutes(context, routes, flags);
   return { routes, deployment };
@@ -198,9 +201,10 @@ export async function waitForStack(
   stack: string,
   deployment: number | undefined,
   flags: WaitFlags,
+  observe?: (progress: Progress) => void,
 ): Promise<void> {
   if (flags.detach) return;
-  const end = await showProgress(context, { stack, deployment, goal: 'healthy' }, flags);
+  const end = await showProgress(context, { stack, deployment, goal: 'healthy' }, flags, observe);
   if (!end)
     printNote(`Operation continuing in background.\nUse \`${shoal} stack ps ${stack}\` to check progress.`);
   else if (end.State === 'failed') throw failedWait(end);

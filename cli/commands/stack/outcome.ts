@@ -11,18 +11,16 @@ import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shoal, shoalLine } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
-import { afterElection, waitError, waitFor } from '../progress/wait.ts';
-import { lastLogLines } from '../service/logs.ts';
-
-const shownLines = 20;
+import { afterElection, waitError, waitFor, withAdvice } from '../progress/wait.ts';
+import { LastLines } from './last-lines.ts';
 
 export function safeguardOptions(command: Command): Command {
   command
     .option(
       '--rollback-on-failure',
-      'let the managers roll the stack back if the deploy fails, and wait for the outcome',
+      'after a failure, also take back services that may have converted their data; wait for the outcome',
     )
-    .option('--no-rollback-on-failure', 'ignore x-shoal-rollback-on-failure in the file');
+    .option('--no-rollback-on-failure', 'after a failure, only stop the update');
   return backupFirstOptions(command);
 }
 
@@ -57,11 +55,12 @@ export async function awaitOutcome(
   const say = (line: string) => wait.quiet || printNote(line);
   const { clock } = context;
   const { signal, timeoutMs } = wait;
-  const follow = (deployment: number, onProgress?: (progress: Progress) => void) =>
-    waitFor(context, { stack, deployment, goal: 'outcome', services: [] }, { onProgress, signal });
+  const lastLines = new LastLines(context);
   const startMs = clock.monotonicMs();
   let wasReady = false;
-  const onProgress = ({ State, Deployment }: Progress) => {
+  const onProgress = (progress: Progress) => {
+    lastLines.observe(progress);
+    const { State, Deployment } = progress;
     if (Deployment?.IsReady && !wasReady) say('All services run, and are watched for a minute.');
     wasReady ||= Deployment?.IsReady === true;
     if (State === 'waiting' && timeoutMs && clock.monotonicMs() - startMs >= timeoutMs)
@@ -77,7 +76,8 @@ export async function awaitOutcome(
       ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${target.Number}, also if you end this command.`
       : `Waiting for deployment ${number}. It can't be rolled back, because the stack has no good deployment yet.`,
   );
-  const Outcome = (await follow(number, onProgress))?.Deployment?.Outcome;
+  const end = await waitFor(context, { stack, deployment: number, goal: 'outcome' }, { onProgress, signal });
+  const Outcome = end?.Deployment?.Outcome;
   if (Outcome === undefined) return;
   if (Outcome.State === 'good') return void say(`Deployment ${number} is good.`);
   if (Outcome.State !== 'failed')
@@ -85,38 +85,88 @@ export async function awaitOutcome(
       'conflict',
       `the stack was changed again before deployment ${number} had an outcome, so that is not rolled back`,
     );
-  await printLastLines(context, Outcome);
-  const failure = `deployment ${number} has failed: ${failureText(Outcome)}`;
-  if (!Outcome.IsRolledBack)
-    throw new ShoalError(
-      'failed-precondition',
-      `${failure}\nIt was not rolled back, because ${Outcome.NoRollback}. Nothing was removed.`,
-    );
-  say(`Deployment ${number} has failed, and is being rolled back.`);
-  const rollback = (await follow(number + 1))?.Deployment;
-  if (!rollback) throw waitError(failure);
+  await lastLines.print(Outcome);
+  if (Outcome.IsRolledBack) throw await rollbackError(context, stack, number, Outcome, wait);
+  const kept = `It was not rolled back, because ${Outcome.NoRollback}. Nothing was removed.`;
+  throw waitError([failureLines(number, Outcome), kept].join('\n'));
+}
+
+/** Runs a wait for deployment `number`. If that fails, it adds the failed task's last lines, and what the managers have done about it. */
+export async function explainingFailure(
+  context: Context,
+  stack: string,
+  number: number | undefined,
+  options: OutcomeWait,
+  wait: (observe: (progress: Progress) => void) => Promise<void>,
+): Promise<void> {
+  const lastLines = new LastLines(context);
+  try {
+    await wait(lastLines.observe);
+  } catch (cause) {
+    if (!isShoalError(cause, 'failed-precondition')) throw cause;
+    const history = await historyAfterElection(context, stack).catch(() => []);
+    // Without a number, the command has changed nothing, and has waited for the newest deployment or its services.
+    const entry = history.find((one) => number === undefined || one.Number === number);
+    const failure = entry?.Outcome?.State === 'failed' ? entry.Outcome : undefined;
+    if (failure) await lastLines.print(failure);
+    if (failure?.IsRolledBack) throw await rollbackError(context, stack, entry!.Number, failure, options);
+    const lines = failure?.Stays
+      ? staysLines(stack, failure)
+      : await undoLines(context, stack, history, failure).catch(() => []);
+    throw new ShoalError(cause.code, [messageOf(cause), ...lines].join('\n'), { cause });
+  }
+}
+
+/** Waits for the managers' rollback of deployment `number`, and returns the error that reports both. */
+async function rollbackError(
+  context: Context,
+  stack: string,
+  number: number,
+  failure: DeploymentFailure,
+  { quiet, signal }: OutcomeWait,
+): Promise<ShoalError> {
+  if (!quiet) printNote(`Deployment ${number} has failed, and is being rolled back.`);
+  const query = { stack, deployment: number + 1, goal: 'outcome', services: [] } as const;
+  const rollback = (await waitFor(context, query, { signal }))?.Deployment;
+  const head = failureLines(number, failure);
+  if (!rollback) return waitError([head, ...staysLines(stack, failure)].join('\n'));
   const restores = restoreLines(await historyAfterElection(context, stack));
   const { Outcome: second } = rollback;
   const advice =
     second.State === 'failed' ? [readOnly('to see why', `${shoal} service why ${second.Service}`)] : [];
-  throw waitError([failure, rollbackText(stack, rollback), ...restores].join('\n'), advice);
+  const lines = [head, rollbackText(stack, rollback, failure), ...staysLines(stack, failure), ...restores];
+  return waitError(lines.join('\n'), advice);
+}
+
+function failureLines(number: number, failure: DeploymentFailure): string {
+  const advice = failure.Advice ? [{ Text: failure.Advice }] : [];
+  return withAdvice(`deployment ${number} has failed: ${failureText(failure)}`, advice);
+}
+
+function staysLines(stack: string, { Stays }: DeploymentFailure): string[] {
+  if (!Stays) return [];
+  return [
+    ...Stays.Services.map(
+      (name) => `Service ${name} stays on its new image, because that may have converted its data.`,
+    ),
+    `To undo the whole deploy anyway, run: ${shoal} stack rollback --to ${Stays.Target} ${stack}`,
+  ];
 }
 
 function failureText({ Service, Reason }: DeploymentFailure): string {
   return `service ${Service}: ${Reason}`;
 }
 
-function rollbackText(stack: string, { Outcome, ReturnsTo }: DeploymentProgress): string {
+function rollbackText(
+  stack: string,
+  { Outcome, ReturnsTo }: DeploymentProgress,
+  { Stays }: DeploymentFailure,
+): string {
   if (Outcome.State === 'failed')
     return `The rollback to deployment ${ReturnsTo} has failed too: ${failureText(Outcome)}`;
   if (Outcome.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
+  if (Stays) return `Stack ${stack} runs deployment ${ReturnsTo} again, but not all of it.`;
   return `Stack ${stack} runs deployment ${ReturnsTo} again. Its data is as the failed deployment left it.`;
-}
-
-async function printLastLines(context: Context, { Service, TaskID }: DeploymentFailure): Promise<void> {
-  // The task may never have had a container, or may be gone with its service.
-  const lines = TaskID ? await lastLogLines(context, TaskID, shownLines).catch(() => []) : [];
-  if (lines.length > 0) printNote([`The last lines of ${Service}:`, ...lines].join('\n  '));
 }
 
 /**
@@ -150,20 +200,24 @@ function restoreLinesOf({ Number: number, Backups = [] }: HistoryEntry): string[
   ];
 }
 
-/** Adds the command that undoes the newest deployment to the error of a wait for it. */
-export function withUndoAdvice(context: Context, stack: string): (error: unknown) => Promise<never> {
-  return async (cause) => {
-    if (!isShoalError(cause, 'failed-precondition')) throw cause;
-    const commands = await undoCommands(context, stack).catch(() => []);
-    if (commands.length === 0) throw cause;
-    const advice = `To undo the deploy, run: ${commands.join(' && ')}`;
-    throw new ShoalError(cause.code, `${messageOf(cause)}\n${advice}`, { cause });
-  };
+async function undoLines(
+  context: Context,
+  stack: string,
+  history: readonly HistoryEntry[],
+  failure: DeploymentFailure | undefined,
+): Promise<string[]> {
+  const commands = await undoCommands(context, stack, history);
+  if (commands.length === 0) return [];
+  const why = failure?.NoRollback ? [`It was not rolled back, because ${failure.NoRollback}.`] : [];
+  return [...why, `To undo the deploy, run: ${commands.join(' && ')}`];
 }
 
 /** Without a good deployment, as after `docker stack deploy`, each updated service has to go back by itself. */
-async function undoCommands(context: Context, stack: string): Promise<string[]> {
-  const [newest, ...earlier] = await fetchHistory(context, stack);
+async function undoCommands(
+  context: Context,
+  stack: string,
+  [newest, ...earlier]: readonly HistoryEntry[],
+): Promise<string[]> {
   if (!newest || newest.Outcome?.State === 'good') return [];
   const target = earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
   if (target) return [`${shoal} stack rollback --to ${target.Number} ${stack}`];

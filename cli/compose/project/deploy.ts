@@ -36,13 +36,8 @@ export function translateDeploy(translation: Translation, name: string, service:
     placement: placementOf(translation, name, service),
     resources: resourcesOf(service),
     restart_policy: { ...restart, condition },
-    update_config: isJob ? undefined : (deploy.update_config ?? updateOf(condition)),
+    update_config: isJob ? undefined : deploy.update_config,
   };
-}
-
-/** By default an update pauses when a new task exits, but exiting is normal for a service that isn't meant to run forever. */
-function updateOf(restartCondition: string): Section | undefined {
-  return restartCondition === 'any' ? undefined : { failure_action: 'continue' };
 }
 
 const modeFields = {

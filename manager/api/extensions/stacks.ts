@@ -179,6 +179,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       const given = body.Credentials?.[spec.Name] ?? credentials;
       return withCredentials(spec, given || storedCredentials(existing?.Spec));
     });
+    const safeguards = readSafeguards(cluster.store, body);
     const { changes, summary: named } = planStack(
       cluster.store,
       name,
@@ -190,7 +191,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       },
       body.Source,
       {
-        ...readSafeguards(cluster.store, body),
+        ...safeguards,
         record,
         prune: body.Prune === true,
         isPartial: strictFlag(request, 'partial'),
@@ -206,7 +207,9 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
     const warnings = [
       ...named.warnings,
       ...mountWarningsAfter(cluster.store, changes, services),
-      ...services.flatMap((spec) => stopGraceWarnings(cluster.store, spec)),
+      ...services.flatMap((spec) =>
+        stopGraceWarnings(cluster.store, spec, safeguards.careful?.get(spec.Name)),
+      ),
       ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
       ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
       ...expiringLoginWarnings(services),

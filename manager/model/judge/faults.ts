@@ -9,14 +9,20 @@ import type { RestartPolicy, Service, Task } from '../../../proto/objects/object
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
-import { routesOf } from '../../../proto/routes/route.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
-import { endedByItself, failuresWith, lostSince, runsPeriodically } from '../services/failures.ts';
+import {
+  endedByItself,
+  failuresWith,
+  isIntendedExit,
+  lostSince,
+  runsPeriodically,
+} from '../services/failures.ts';
+import { hasClosedPort, routePortsOf } from '../services/readiness.ts';
 import { runs, type SlotState, slotStates } from '../services/slot-states.ts';
-import { hasClosedPort } from '../services/watched-deployment.ts';
+import { failureActionOf } from '../services/update-style.ts';
 import { isRecent } from '../stored-time.ts';
 import type { View } from '../view.ts';
 import {
@@ -24,7 +30,6 @@ import {
   downNodeOf,
   hasExited,
   isDone,
-  isIntendedExit,
   neverRan,
   type Replica,
   type Scene,
@@ -51,10 +56,7 @@ export const faultFinders: Record<FaultKind, (scene: Scene) => Fault | undefined
   'update-paused': updatePaused,
   'update-failed': updateFailed,
   'rolled-back': rolledBack,
-  'gave-up': (scene) => {
-    const fault = staysDown(scene);
-    return fault?.task && fault;
-  },
+  'gave-up': gaveUp,
   'stays-down': staysDown,
   'cannot-start': cannotStart,
   exited,
@@ -180,6 +182,27 @@ function staysDown(scene: Scene): Fault | undefined {
   };
 }
 
+/** A replica's program has failed since the change, and nothing starts it again. A job, and an update that tolerates failures, first try all replicas. */
+function gaveUp(scene: Scene): Fault | undefined {
+  const { service, replicas } = scene;
+  const advice = [
+    {
+      Text: 'if it exits while another service starts, give it a restart policy, or let it depend on that service with the condition service_healthy',
+    },
+  ];
+  const ofAll = staysDown(scene);
+  if (ofAll?.task) return service.JobStatus ? ofAll : { ...ofAll, advice };
+  if (service.JobStatus || failureActionOf(service) !== 'judge') return undefined;
+  const task = firstOf(replicas, (replica) => {
+    const crash = crashesOf(scene, replica).at(-1);
+    const isFinal = crash && crash === replica.tasks.at(-1) && !isActive(crash);
+    return isFinal && !crash.Private.IsRestartRequested ? crash : undefined;
+  });
+  if (!task) return undefined;
+  const reason = `a task exited and will not be restarted because of the restart policy: ${failuresWith(task).Last.Text}`;
+  return { reason, task, advice };
+}
+
 /** A task that a node couldn't start is tried once more, perhaps on another node. Tasks from before the change may fail for a cause that is gone. */
 function cannotStart(scene: Scene): Fault | undefined {
   const { view, service, replicas, sinceMs } = scene;
@@ -202,15 +225,20 @@ export function hasExitedRepeatedly(scene: Scene, replica: Replica): boolean {
   return crashesOf(scene, replica).length >= exitsOfDeploy;
 }
 
-/** An update has its own failure action. */
+/** An update may have its own failure action. */
 function keepsExiting(scene: Scene): Fault | undefined {
   const { service, replicas } = scene;
-  if (isRollingOut(service)) return undefined;
+  if (isRollingOut(service) && failureActionOf(service) !== 'judge') return undefined;
   const isDown = (replica: Replica) => !isDone(scene, replica) && !replica.tasks.some(hasRunningContainer);
   const replica = replicas.find((replica) => isDown(replica) && hasExitedRepeatedly(scene, replica));
   const task = replica && crashesOf(scene, replica).at(-1);
   if (!task) return undefined;
-  return { reason: `it keeps exiting (${task.Status.Err ?? 'with 0'})`, task, advice: [logsRemedy(service)] };
+  const Text =
+    task.Status.State === 'complete'
+      ? 'if it is meant to end, use the restart policy on-failure'
+      : 'if it exits while another service starts, give that service a health check, and depend on it with the condition service_healthy';
+  const reason = `it keeps exiting (${task.Status.Err ?? 'with 0'})`;
+  return { reason, task, advice: [{ Text }, logsRemedy(service)] };
 }
 
 /** Whether a slot is in a crash loop, whenever that began. The loop is over once a task has run more than twice as long as the previous task. */
@@ -229,14 +257,23 @@ export function isLooping(
 }
 
 /** Returns the task that has refused connections for the longest time. */
-function closedPort({ view, service, replicas }: Scene): Fault | undefined {
+function closedPort({ view, service, replicas, isWatched }: Scene): Fault | undefined {
+  if (!isWatched) return undefined;
   const [task] = replicas
     .flatMap(({ tasks }) => tasks.filter((task) => isActive(task) && runs(view, task)))
     .filter((task) => hasClosedPort(view, task))
     .sort((left, right) => (left.Private.RunningSince ?? 0) - (right.Private.RunningSince ?? 0));
   if (!task) return undefined;
-  const ports = new Set(routesOf(service.Spec.Labels).map(({ port }) => port));
-  return { reason: `it refuses connections on the port of its route (${[...ports].join(' or ')})`, task };
+  const wanted = routePortsOf(service.Spec);
+  const reason = `it refuses connections on the port of its route (${wanted.join(' or ')})`;
+  const { Ports = [], LoopbackPorts = [] } = task.Status.Listening ?? {};
+  const others = Ports.filter((port) => !wanted.includes(port));
+  const Text = wanted.some((port) => LoopbackPorts.includes(port))
+    ? 'it listens only on localhost, so make it listen on 0.0.0.0'
+    : others.length > 0
+      ? `it listens on ${others.join(' and ')}, so correct the route or the program. If it opens the route's port later, add a health check with a start_period`
+      : 'if it only starts slowly, add a health check with a start_period';
+  return { reason, task, advice: [{ Text }] };
 }
 
 /** The tasks run on a network that does not work, or no node can publish one of the ports. */

@@ -3,28 +3,38 @@
  * Pure. The tables and times in this file decide every exit status and every outcome.
  */
 import type { FaultKind, Goal, ProgressState, ServiceProgress } from '../../../proto/api/progress.ts';
-import type { Service } from '../../../proto/objects/objects.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
+import { stackByLabel } from '../kinds/kind.ts';
 import { unmetDependencies } from '../services/dependencies.ts';
+import { portReportMs, routePortsOf } from '../services/readiness.ts';
+import { awaitsReadiness } from '../services/update-style.ts';
 import { beganAt, type Present } from '../stored-time.ts';
 import { type Fault, faultFinders, hasExitedRepeatedly } from './faults.ts';
-import { hasExited, hasStarted, isDone, type Replica, type Scene } from './replicas.ts';
+import {
+  followsIntendedExit,
+  hasExited,
+  hasStarted,
+  isDone,
+  isReady,
+  type Replica,
+  type Scene,
+} from './replicas.ts';
 
-/** A deployment is good once its new tasks have lasted this long. They also have this long to open the ports of their routes. */
+/** A deployment is good once its new tasks have lasted this long. */
 export const probationMs = 60_000;
 /** How long a deployment may go on without any task starting. This is Nomad's default too. */
 export const progressDeadlineMs = 10 * 60_000;
 /** How long a service that keeps exiting may take to recover once the others are ready. */
 const recoveryMs = 60_000;
-/** A deploy may change only a route's port. Until the nodes have tested the new port, their reports are about the old one. */
-const portReportMs = 15_000;
 /** The managers may store a task's start before the end of the node's problem that delayed it. */
 const nodeReportMs = 3_000;
+const readingMs = 2_000;
 
-/** A client's goal, or what a deployment must meet to be good: `recorded` normally, and `guarded` if it is a rollback or may be rolled back. */
-export type Standard = Exclude<Goal, 'outcome'> | 'recorded' | 'guarded';
+/** A client's goal, or `recorded`, which a deployment must meet to be good. */
+export type Standard = Exclude<Goal, 'outcome'> | 'recorded';
 
 interface Rules {
   /** Whether a replica has come far enough. */
@@ -47,23 +57,19 @@ const faultsOfDeploy: readonly FaultKind[] = [
   'cannot-start',
   'keeps-exiting',
   'unreachable',
+  'closed-port',
 ];
 
 export const standards: Readonly<Record<Standard, Rules>> = {
   started: { isReached: hasStarted, faults: ['rolled-back', 'update-failed', 'cannot-start', 'unreachable'] },
   // A replica that was down before the deploy is not held against the deployment, because `compose up` is about to start it.
   healthy: {
-    isReached: isDone,
+    isReached: isReady,
     awaitsUpdate: true,
     faults: [...faultsOfDeploy, 'stays-down'],
     steadyMs: 1_000,
   },
-  recorded: { isReached: isDone, awaitsUpdate: true, faults: [...faultsOfDeploy, 'closed-port'] },
-  guarded: {
-    isReached: isDone,
-    awaitsUpdate: true,
-    faults: ['unhealthy', 'exited', 'cannot-start', 'update-failed', 'closed-port'],
-  },
+  recorded: { isReached: isReady, awaitsUpdate: true, faults: faultsOfDeploy },
   converged: {
     isReached: isDone,
     awaitsUpdate: true,
@@ -100,7 +106,7 @@ export function judge(
 ): Judgement[] {
   return scenes.map((scene) => {
     const isAwaited = awaited.includes(scene.service.Spec.Name);
-    const rules = standards[isAwaited && standard === 'started' ? 'healthy' : standard];
+    const rules = rulesFor(scene, standard, isAwaited);
     const missing = scene.replicas.filter((replica) => !rules.isReached(scene, replica));
     const idle = idleReason(scene.service);
     if (rules.skips?.(scene.service) ?? idle) return { scene, missing, idle, state: 'ready' };
@@ -113,9 +119,22 @@ export function judge(
     );
     if (failure) return { scene, missing, fault: failure, state: 'failed' };
     const isChanging = scene.hasSurplus || (rules.awaitsUpdate && isRollingOut(scene.service));
-    const isReady = missing.length === 0 && faults.length === 0 && !isChanging;
-    return { scene, missing, fault: faults[0], state: isReady ? 'ready' : 'waiting' };
+    const isOver = missing.length === 0 && faults.length === 0 && !isChanging;
+    return { scene, missing, fault: faults[0], state: isOver ? 'ready' : 'waiting' };
   });
+}
+
+/** `up -d` doesn't wait for a new service, as with Compose. But a release is in place only when it has replaced the old one. */
+function rulesFor(scene: Scene, standard: Standard, isAwaited: boolean): Rules {
+  if (standard !== 'started') return standards[standard];
+  if (isReplacingTasks(scene)) return standards.healthy;
+  return isAwaited ? { ...standards.healthy, isReached: isDone } : standards.started;
+}
+
+function isReplacingTasks({ service, replicas, sinceMs, isWatched }: Scene): boolean {
+  if (!isWatched || service.JobStatus || !awaitsReadiness(service)) return false;
+  const hasBegun = Date.parse(service.UpdateStatus?.StartedAt ?? '') >= sinceMs;
+  return hasBegun || replicas.some(({ slot, tasks }) => slot && tasks.length === 0);
 }
 
 function idleReason({ IsStopped, Spec }: Service): Judgement['idle'] {
@@ -146,8 +165,14 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
   switch (kind) {
     case 'closed-port': {
       const startMs = beganAt(task?.Private.RunningSince ?? present.now, present);
-      return Math.max(startMs + probationMs, scene.sinceMs + portReportMs);
+      const patienceMs = hasFinishedStarting(scene.service, task!) ? probationMs : progressDeadlineMs;
+      // A deploy may change only a route's port. Until the nodes have tested the new port, their reports are about the old one.
+      return Math.max(startMs + patienceMs, scene.sinceMs + portReportMs);
     }
+    case 'gave-up':
+      return logReadMs(scene, task!, present);
+    case 'unhealthy':
+      return Math.max(logReadMs(scene, task!, present), dependenciesSettledMs(circumstances));
     case 'unreachable':
       return lastStartMs([scene], scene.sinceMs, present) + nodeReportMs;
     case 'keeps-exiting':
@@ -157,12 +182,41 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
   }
 }
 
+/** A rollback removes a service that the deploy has added, together with its logs. A waiting client needs a moment to read those. */
+function logReadMs({ view, service, isWatched }: Scene, { Private, Status }: Task, present: Present): number {
+  const [stack] = view.find('stack', 'name', stackByLabel(service) ?? '');
+  const isAdded = isWatched && !service.PreviousSpec && stack?.History.length;
+  return isAdded ? beganAt(Private.EndedAt ?? Date.parse(Status.Timestamp), present) + readingMs : 0;
+}
+
+/** A program that has no open port and no health check may still be migrating its data. */
+function hasFinishedStarting({ Spec }: Service, { Status }: Task): boolean {
+  const { Ports = [], LoopbackPorts = [] } = Status.Listening ?? {};
+  const isOnLoopback = routePortsOf(Spec).some((port) => LoopbackPorts.includes(port));
+  return Status.HasHealthCheck === true || Ports.length > 0 || isOnLoopback;
+}
+
+/** Returns the time until which a service may suffer from the start of its dependencies. It is 0 if the change has started none. */
+function dependenciesSettledMs({ scene, scenes, present }: Circumstances): number {
+  const { Labels } = scene.service.Spec;
+  // It has already waited for those with another condition.
+  const names = serviceOption(Labels, 'dependsOn')
+    .filter(({ condition }) => condition === 'service_started')
+    .flatMap((dependency) => namesOfDependency(Labels, dependency));
+  const starting = scenes.filter(({ service }) => !service.JobStatus && names.includes(service.Spec.Name));
+  const lastMs = lastStartMs(starting, scene.sinceMs, present);
+  if (starting.some((other) => other.replicas.some((replica) => !isDone(other, replica))))
+    return lastMs + progressDeadlineMs;
+  return latest(starting, 'RunningSince') > scene.sinceMs ? lastMs + recoveryMs : 0;
+}
+
 /** A service may exit because another one isn't up yet, so its time to recover begins when the others are ready. */
-function recoveryEndMs({ scene, scenes, present, isAwaited }: Circumstances): number {
+function recoveryEndMs(circumstances: Circumstances): number {
+  const { scene, scenes, present, isAwaited } = circumstances;
   const { view, service, sinceMs } = scene;
   // As with Compose, a job is awaited while it is tried again, but a dependency that crashes fails the deploy.
   if (service.JobStatus) return sinceMs + progressDeadlineMs;
-  if (isAwaited) return 0;
+  if (isAwaited) return dependenciesSettledMs(circumstances);
   const others = scenes.filter(
     (other) =>
       !idleReason(other.service) && !other.replicas.some((replica) => hasExitedRepeatedly(other, replica)),
@@ -179,9 +233,12 @@ export function isRunningJob({ service, replicas }: Scene): boolean {
   return service.JobStatus !== undefined && replicas.some(({ tasks }) => tasks.some(hasRunningContainer));
 }
 
+/** Leaves out the restarts of a program that ends by design, because those never cease. */
 function latest(scenes: readonly Scene[], time: 'RunningSince' | 'EndedAt'): number {
   return scenes
-    .flatMap(({ replicas }) => replicas.flatMap(({ tasks }) => tasks))
+    .flatMap(({ service, replicas }) =>
+      replicas.flatMap(({ tasks }) => tasks.filter((task) => !followsIntendedExit(service, task, tasks))),
+    )
     .reduce((latestMs, { Private }) => Math.max(latestMs, Private[time] ?? 0), 0);
 }
 

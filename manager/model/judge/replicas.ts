@@ -5,7 +5,8 @@ import { hasRunningContainer, isActive, isLive, isTerminal } from '../../../prot
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
-import { endedByItself, runsPeriodically } from '../services/failures.ts';
+import { endedByItself, isIntendedExit, runsPeriodically } from '../services/failures.ts';
+import { readyAtMs } from '../services/readiness.ts';
 import { allSlotStates, runs, type SlotState } from '../services/slot-states.ts';
 import { reasonForList } from '../task-reason.ts';
 import { nodeNameById, type View } from '../view.ts';
@@ -34,13 +35,15 @@ export interface Scene {
   readonly replicas: readonly Replica[];
   /** Whether replicas that are no longer wanted have yet to be told to stop. */
   readonly hasSurplus: boolean;
+  /** Whether the service decides the outcome of the deployment that is judged. Its tasks must then be ready, and not only run. */
+  readonly isWatched: boolean;
 }
 
 /** With `onlySlot`, the other replicas are left out. */
 export function sceneOf(
   view: View,
   service: Service,
-  times: Pick<Scene, 'now' | 'sinceMs'>,
+  times: Pick<Scene, 'now' | 'sinceMs'> & { readonly isWatched?: boolean },
   onlySlot?: number,
 ): Scene {
   const { Global, GlobalJob } = service.Spec.Mode;
@@ -64,6 +67,7 @@ export function sceneOf(
     sinceMs: byLeadersClock(service, slots, times.sinceMs),
     replicas,
     hasSurplus,
+    isWatched: times.isWatched ?? false,
   };
 }
 
@@ -117,14 +121,6 @@ function numberedPlaces(view: View, { Spec }: Service, slots: readonly SlotState
   return [...byNumber].sort(([left], [right]) => left - right).map(([place, slot]) => ({ place, slot }));
 }
 
-export function isIntendedExit(service: Service, { Status }: Task): boolean {
-  const { Condition = 'any' } = service.Spec.TaskTemplate.RestartPolicy ?? {};
-  return (
-    Status.State === 'complete' &&
-    (service.JobStatus !== undefined || Condition !== 'any' || runsPeriodically(service))
-  );
-}
-
 /** Whether the task ended before its program was executed, for example because its image can't be pulled. */
 export function neverRan({ Status }: Task): boolean {
   return Status.State === 'rejected' || Status.IsStartFailure === true;
@@ -151,8 +147,21 @@ export function isDone({ view, service }: Scene, { task, tasks }: Replica): bool
   if (!task) return false;
   if (tasks.some((own) => isActive(own) && runs(view, own))) return true;
   // A periodic program spends most of its time waiting for the next run.
-  const previous = runsPeriodically(service) && tasks.find(({ ID }) => ID === task.Private.Replaces);
-  return isIntendedExit(service, task) || (!!previous && isIntendedExit(service, previous));
+  return isIntendedExit(service, task) || followsIntendedExit(service, task, tasks);
+}
+
+export function followsIntendedExit(service: Service, { Private }: Task, tasks: readonly Task[]): boolean {
+  const isRestart = runsPeriodically(service) || Private.Cause === 'failure';
+  const previous = isRestart ? tasks.find(({ ID }) => ID === Private.Replaces) : undefined;
+  return previous !== undefined && isIntendedExit(service, previous);
+}
+
+export function isReady(scene: Scene, replica: Replica): boolean {
+  if (!isDone(scene, replica)) return false;
+  const { service, isWatched, now } = scene;
+  const { tasks } = replica;
+  if (!isWatched || tasks.some((task) => isIntendedExit(service, task))) return true;
+  return tasks.some((task) => isActive(task) && readyAtMs(scene, task) <= now);
 }
 
 export function hasStarted(scene: Scene, replica: Replica): boolean {

@@ -1,8 +1,10 @@
 /** Tracks the failures in a slot. Each task stores the failures of earlier tasks, because only a few old tasks are kept. Pure. */
 
+import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
+import { steadyMs } from './readiness.ts';
 
 /** A task that runs this long resets its slot's series of failures. */
 export const stableRunMs = 10 * 60_000;
@@ -19,6 +21,15 @@ export function endedByItself(task: Task): boolean {
 /** Whether a program that exits with 0 is meant to run periodically, which a long restart delay shows. */
 export function runsPeriodically({ Spec }: Service): boolean {
   return (Spec.TaskTemplate.RestartPolicy?.Delay ?? 0) >= periodicDelayNs;
+}
+
+/** Whether the task has exited with 0, and is meant to. That includes a worker that ends after some work, so that it is started afresh. */
+export function isIntendedExit(service: Service, task: Task): boolean {
+  if (task.Status.State !== 'complete') return false;
+  const { Spec, JobStatus } = service;
+  const { Condition = 'any' } = Spec.TaskTemplate.RestartPolicy ?? {};
+  if (JobStatus || Condition !== 'any' || runsPeriodically(service)) return true;
+  return !needsIngress(Spec) && failuresWith(task).Last.RanMs >= steadyMs;
 }
 
 /** Returns the slot's failures, with the exit of `task` as the last failure. `task` must have ended by itself. */

@@ -115,7 +115,11 @@ export function updateServiceChanges(
   }
   const changes = fieldChanges(service.Spec, Spec);
   const summary = changes.length > 0 ? '' : `${isRollback ? 'rollback, ' : ''}nothing differs`;
-  const { Autoscale: _autoscale, ...keptPrivate } = service.Private;
+  const { Autoscale: _autoscale, Careful, ...keptPrivate } = service.Private;
+  // A deploy marks its services afterwards. Scaling must not change a deploy's update halfway.
+  const staysCareful =
+    sameValue(Spec.TaskTemplate, service.Spec.TaskTemplate) &&
+    sameValue(Spec.UpdateConfig, service.Spec.UpdateConfig);
   const next: Service = {
     ...kept,
     Spec,
@@ -126,6 +130,7 @@ export function updateServiceChanges(
     Private: {
       ...keptPrivate,
       ...(Autoscale && { Autoscale }),
+      ...(Careful && staysCareful && { Careful }),
       ...job?.cron,
       RevisionID: target.revision.ID,
       PreviousRevisionID: service.Private.RevisionID,

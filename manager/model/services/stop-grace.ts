@@ -1,5 +1,6 @@
 /** The time that a service's tasks get to stop, and what it means for the service's routes. Pure. */
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { CarefulUpdate } from '../../../proto/objects/service.ts';
 import { defaultGraceMs } from '../../../proto/options/isolation.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
@@ -7,6 +8,7 @@ import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { View } from '../view.ts';
+import { overlapsByDefault } from './update-style.ts';
 
 /** Returns the stop grace period of a service's containers, in ms. */
 export function graceMsOf(spec: ServiceSpec | undefined): number {
@@ -15,14 +17,15 @@ export function graceMsOf(spec: ServiceSpec | undefined): number {
 }
 
 /** Warns if an update can leave the service's routes without a task for longer than requests wait. A wait of 0 says that requests may fail. */
-export function stopGraceWarnings(view: View, spec: ServiceSpec): string[] {
+export function stopGraceWarnings(view: View, spec: ServiceSpec, careful?: CarefulUpdate): string[] {
   const { Name, Labels, Mode, TaskTemplate, UpdateConfig } = spec;
   if (routesOf(Labels).every(({ redirect }) => redirect)) return [];
   const [graceMs, waitMs] = [graceMsOf(spec), serviceOption(Labels, 'route.wait')];
   const mustStopFirst =
     exclusiveVolume(spec) || serviceOption(Labels, 'partition.stopOnIsolation') !== undefined;
-  if (waitMs === 0 || graceMs <= waitMs || (UpdateConfig?.Order === 'start-first' && !mustStopFirst))
-    return [];
+  const overlaps =
+    careful && !careful.HasOrder ? overlapsByDefault(spec) : UpdateConfig?.Order === 'start-first';
+  if (waitMs === 0 || graceMs <= waitMs || (overlaps && !mustStopFirst)) return [];
   const constraints = parseConstraints(TaskTemplate.Placement?.Constraints);
   const tasks = Mode.Global
     ? view.list('node').filter((node) => matchesConstraints(constraints, node)).length

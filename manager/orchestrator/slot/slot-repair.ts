@@ -10,9 +10,11 @@ import { hasRoutes } from '../../../proto/routes/route.ts';
 import { type Change, markTask } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
-import { endedByItself, failuresWith } from '../../model/services/failures.ts';
+import { endedByItself, failuresWith, isIntendedExit } from '../../model/services/failures.ts';
+import { nextLookMs, readyAtMs } from '../../model/services/readiness.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { isAttempt } from '../../model/services/update-progress.ts';
+import { awaitsReadiness } from '../../model/services/update-style.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, stopDeadline, toleratedUntil } from './partition-policy.ts';
@@ -64,7 +66,14 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
     const until = node && toleratedUntil(context, task, node);
     return node && until !== undefined ? [{ task, node, until }] : [];
   });
-  const candidates = chooseKept(context, healthy);
+  // A new task that has ended as it should may never have been ready, but has replaced the old one all the same.
+  const isOutlived =
+    awaitsReadiness(context.service) &&
+    failed.some(({ task }) => !context.isDirty(task) && isIntendedExit(context.service, task));
+  const candidates = chooseKept(
+    context,
+    isOutlived ? healthy.filter((task) => !context.isDirty(task)) : healthy,
+  );
   const kept = candidates.filter((task) => !canBeReplaced(context, task, candidates));
   const dropped = healthy.filter((task) => !kept.includes(task));
   // A failed replacement on a paused node stays active, so that it is retried when the node accepts tasks again.
@@ -93,12 +102,13 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   for (const { task, node, until } of tolerated)
     if (kept.includes(task)) changes.push(...explainToleration(context, task, node, until));
   const tolerationEnds = tolerated.map(({ until }) => until).filter(Number.isFinite);
+  const lookAt = kept.length > 1 ? nextLookMs(context, kept[0]!) : undefined;
   const isLive = kept.length > 0 || successor !== undefined || delayedUntil !== undefined;
   return {
     slot,
     mayReplace,
     changes,
-    wakeAt: tolerationEnds.reduce(earlier, earlier(delayedUntil, starts.wakeAt)),
+    wakeAt: tolerationEnds.reduce(earlier, [starts.wakeAt, lookAt].reduce(earlier, delayedUntil)),
     state: isLive ? 'live' : restState(context, slot),
     ...(isSecondTry && { isSecondTry }),
   };
@@ -124,11 +134,18 @@ function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
   const others = replaceable.filter((task) => task !== lasting);
   // If the node is drained during a start-first update, don't keep the old task in place of the new task.
   const other = others.find((task) => isServing(task) && !context.isDirty(task)) ?? preferred(others);
-  if (lasting && other && isServing(other) && !isServing(lasting)) {
+  if (lasting && other && isServing(other) && !mayReplaceNow(context, lasting, other)) {
     return isCancelled(context, lasting, other) ? [other] : [lasting, other];
   }
   const one = lasting ?? other;
   return one ? [one] : [];
+}
+
+function mayReplaceNow(context: ServiceContext, next: Task, old: Task): boolean {
+  if (!isServing(next)) return false;
+  return (
+    !context.isDirty(old) || !awaitsReadiness(context.service) || readyAtMs(context, next) <= context.now
+  );
 }
 
 /** Whether a replacement that has not started must be cancelled, because a paused update must not stop the serving task. */

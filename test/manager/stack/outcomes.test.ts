@@ -12,6 +12,7 @@ import { Shop } from './shop.ts';
 const minuteMs = 60_000;
 
 const guarded = { rollsBack: true };
+const unguarded = { rollsBack: false };
 const old = ['web:1', 'web:1'];
 
 describe('manager/stack: the outcome of a deployment', () => {
@@ -31,19 +32,14 @@ describe('manager/stack: the outcome of a deployment', () => {
   });
 
   const faults: [string, (shop: Shop) => unknown, string, string[]][] = [
-    ['an exit at once', (one) => one.run().report(one.newest('web').ID, 'failed'), 'app_web', ['web:1']],
-    [
-      'an exit after 20 s',
-      (one) => one.runFor(20_000).report(one.newest('web').ID, 'failed'),
-      'app_web',
-      ['web:2'],
-    ],
+    ['exits at once', (one) => one.crashLoop('web'), 'app_web', ['web:1']],
+    ['exits after 20 s', (one) => one.runFor(20_000).crashLoop('web'), 'app_web', ['web:2']],
     ['a failed job', (one) => one.schedule().report(one.newest('migrate').ID, 'failed'), 'app_migrate', old],
     [
       'a closed port',
-      (one) => one.run().closePort(one.newest('web')).runFor(59_000).pass(3_000),
+      (one) => one.runFor(6_000).closePort(one.newest('web')).runFor(59_000).pass(3_000),
       'app_web',
-      ['web:1', 'web:2'],
+      ['web:2', 'web:2'],
     ],
   ];
   for (const [name, fail, service, serving] of faults) {
@@ -72,7 +68,7 @@ describe('manager/stack: the outcome of a deployment', () => {
     [2, 'good failed'],
   ] as const)
     it(`is "${outcomes}" if ${witnesses} of the other nodes report a closed port`, () => {
-      const task = shop.deploy(2).run().newest('web');
+      const task = shop.deploy(2, unguarded).runFor(6_000).newest('web');
       const others = shop.store.list('node').flatMap(({ ID }) => (ID === task.NodeID ? [] : [ID as string]));
       shop.closePort(task, (node) => others.slice(0, witnesses).includes(node));
       assert.equal(shop.runFor(80_000, 5_000).outcomes, outcomes);
@@ -97,9 +93,8 @@ describe('manager/stack: the outcome of a deployment', () => {
     assert.match(outcomeText(shop.stack.History[0]!.Outcome), /^good, after a failure: app_web: /);
   });
 
-  it('only records a failure without the option, and a rollback then takes the last good deployment', () => {
-    shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
-    shop.deploy(3).run().report(shop.newest('web').ID, 'failed').settle();
+  it('only records a failure with --no-rollback-on-failure, and a rollback then takes the last good deployment', () => {
+    shop.deploy(2, unguarded).crashLoop('web').deploy(3, unguarded).crashLoop('web');
     assert.equal(shop.outcomes, 'good failed failed');
     shop.rollBack(undefined);
     assert.deepEqual(shop.runFor(10_000).serving, old);
@@ -107,7 +102,7 @@ describe('manager/stack: the outcome of a deployment', () => {
   });
 
   it('advises undoing the whole deploy if that has changed several services', () => {
-    shop.deploy(2).run().report(shop.newest('web').ID, 'failed').runFor(10_000);
+    shop.deploy(2, unguarded).crashLoop('web');
     const commands = problemsOf(shop.store, shop.now).flatMap(({ Advice }) =>
       Advice.map((one) => one.Command),
     );
@@ -116,7 +111,7 @@ describe('manager/stack: the outcome of a deployment', () => {
       new Set(['shoal stack rollback --to 1 app']),
     );
     shop.rollBack(1);
-    shop.run().report(shop.newest('web').ID, 'failed').runFor(2_000);
+    shop.crashLoop('web');
     assert.doesNotMatch(JSON.stringify(problemsOf(shop.store, shop.now)), /shoal \w+ rollback/);
   });
 
@@ -140,7 +135,7 @@ describe('manager/stack: the outcome of a deployment', () => {
     };
     setStopped(true).deploy(1, guarded, { web: { image: 'web:2' } });
     assert.equal(shop.runFor(3_000).outcomes, 'good pending');
-    setStopped(undefined).report(shop.newest('web').ID, 'failed').runFor(3_000);
+    setStopped(undefined).crashLoop('web');
     assert.equal(shop.outcomes, 'good failed pending');
   });
 
@@ -150,8 +145,7 @@ describe('manager/stack: the outcome of a deployment', () => {
   });
 
   it('leaves a failed first deploy as it is', () => {
-    shop = new Shop().deploy(1, guarded).run();
-    shop.report(shop.newest('web').ID, 'failed').settle();
+    shop = new Shop().deploy(1, guarded).crashLoop('web');
     assert.deepEqual([shop.outcomes, shop.store.list('service').length], ['failed', 2]);
   });
 
@@ -171,13 +165,13 @@ describe('manager/stack: the outcome of a deployment', () => {
 
   it('returns to an earlier change of a service, which no deployment had', () => {
     hotfix('web:fixed').runFor(20_000).deploy(2, guarded).run();
-    shop.report(shop.newest('web').ID, 'failed').runFor(20_000);
+    shop.crashLoop('web').runFor(20_000);
     assert.deepEqual(shop.serving, ['web:fixed', 'web:fixed']);
   });
 
   it('keeps the last good deployment beyond the history’s limit', () => {
     for (let version = 2; version < 16; version++)
-      shop.deploy(version).schedule().report(shop.newest('migrate').ID, 'failed').runFor(1_000);
+      shop.deploy(version, unguarded).schedule().report(shop.newest('migrate').ID, 'failed').runFor(1_000);
     shop.rollBack(undefined);
     assert.equal(shop.stack.Deployment?.ReturnsTo, 1);
     assert.deepEqual(shop.runFor(10_000).serving, old);
@@ -187,7 +181,7 @@ describe('manager/stack: the outcome of a deployment', () => {
     const backups = (Snapshot: string) => [{ Volume: 'db', Snapshot, At: '' }];
     const kept = () => shop.stack.Backups?.map(({ Snapshot }) => Snapshot);
     shop.deploy(2, { ...guarded, backups: backups('a') }).run();
-    shop.report(shop.newest('web').ID, 'failed').runFor(80_000, 2_000);
+    shop.crashLoop('web').runFor(80_000, 2_000);
     assert.deepEqual([shop.outcomes, kept()], ['good failed good', ['a']]);
     shop.deploy(3, { backups: backups('b') }).run();
     assert.deepEqual(kept(), ['a', 'b']);

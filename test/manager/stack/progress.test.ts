@@ -22,7 +22,12 @@ class App extends World {
   deploy(web: object = {}, image = 'web:1', more: object = {}, keepVersions: string[] = []): this {
     const services = { web: { image, deploy: { ...quickRestart, ...web } }, ...more };
     const compiled = { ...compile(JSON.stringify({ services })), keepVersions };
-    const options = { prune: true, now: this.pass(10).now + this.skewMs, newId: this.newId as never };
+    const options = {
+      prune: true,
+      rollsBack: false,
+      now: this.pass(10).now + this.skewMs,
+      newId: this.newId as never,
+    };
     this.apply(planStack(this.store, 'app', compiled, compiled.source, options).changes);
     return this.settle().schedule();
   }
@@ -74,6 +79,7 @@ const unhealthy = {
   ContainerStatus: { ContainerID: 'c', PID: 7, ExitCode: 0 },
 } as const;
 const noRestart = { restart_policy: { condition: 'none' } };
+const pauses = { update_config: { failure_action: 'pause' } };
 const updated = (app: App, web = {}) => app.deploy(web).runFor(70_000, 5_000).deploy(web, 'web:2');
 const patient = (image: string) => ({ web: { image, stop_grace_period: '30m' } });
 const slowStop = (app: App) =>
@@ -107,7 +113,7 @@ describe('manager/stack: a wait for a deployment that another command overtakes'
       const app = new App().deploy({}, 'web:1', db);
       const wait = { stack: 'app', services: ['web'], deployment: 1, askedAtMs: app.now, mostReplicas: 20 };
       overtake(app);
-      app.runFor(2_000);
+      app.runFor(6_000);
       for (const goal of ['started', 'healthy'] as const) {
         const state = () => reportOf(app.store, { ...wait, goal }, app.now).progress.State;
         if (error) assert.throws(state, error);
@@ -120,9 +126,10 @@ describe('manager/stack: a wait and the history agree', () => {
   const db = { db: { image: 'db', deploy: quickRestart } };
   const needsDb = { labels: { 'shoal.depends-on': 'db:service_healthy' } };
   const cases: [title: string, play: (app: App) => App, verdicts: string][] = [
-    ['a service that runs', (app) => app.deploy().run(), 'ready pending'],
+    ['a service that runs', (app) => app.deploy().runFor(5_000), 'ready pending'],
+    ['a service that has only just started', (app) => app.deploy().runFor(4_000), 'waiting pending'],
     ['one exit', (app) => app.deploy().crash(), 'waiting pending'],
-    ['a recovery after exits', (app) => app.deploy().crash().crash().runFor(1_000), 'ready pending'],
+    ['a recovery after exits', (app) => app.deploy().crash().crash().runFor(6_000), 'ready pending'],
     ['exits for less than a minute', (app) => app.deploy().crash().crash().pass(55_000), 'waiting pending'],
     ['exits for a minute', (app) => app.deploy().crash().crash().pass(62_000), 'failed failed'],
     [
@@ -140,7 +147,8 @@ describe('manager/stack: a wait and the history agree', () => {
     ['one rejection', (app) => app.deploy().become(rejected), 'waiting pending'],
     ['two rejections', (app) => app.deploy().become(rejected).become(rejected), 'failed failed'],
     ['a failing health check', (app) => app.deploy().become(unhealthy), 'failed failed'],
-    ['a paused update', (app) => updated(app).run().crash().runFor(1_000), 'failed failed'],
+    ['one exit in an update', (app) => updated(app).run().crash().runFor(1_000), 'waiting pending'],
+    ['a paused update', (app) => updated(app, pauses).run().crash().runFor(1_000), 'failed failed'],
     [
       'an update that rolls itself back',
       (app) =>
@@ -168,7 +176,7 @@ describe('manager/stack: a wait and the history agree', () => {
     ['an old task that outlasts its grace period', (app) => slowStop(app).pass(41 * 60_000), 'failed failed'],
     [
       'a repeated deploy after the service has recovered',
-      (app) => updated(app).run().crash().runFor(1_000).deploy({}, 'web:2'),
+      (app) => updated(app, pauses).run().crash().runFor(6_000).deploy(pauses, 'web:2'),
       'ready pending',
     ],
   ];
@@ -177,12 +185,12 @@ describe('manager/stack: a wait and the history agree', () => {
 
   it('a failure counts although the deploy has a later time than the leader’s', () => {
     const ahead = () => Object.assign(new App(), { skewMs: 1_500 });
-    assert.equal(updated(ahead()).run().crash().web('started').State, 'failed');
+    assert.equal(updated(ahead(), pauses).run().crash().web('started').State, 'failed');
     assert.equal(ahead().deploy(noRestart).become(rejected).web('started').State, 'failed');
   });
 
   it('a paused update is a problem only until all replicas have run the new spec for a while', () => {
-    const app = updated(new App()).run().crash().runFor(1_000);
+    const app = updated(new App(), pauses).run().crash().runFor(1_000);
     const kinds = () =>
       problemsOf(app.store, app.now).flatMap(({ Kind, Object: { Type } }) =>
         Type === 'service' ? Kind : [],
@@ -193,7 +201,7 @@ describe('manager/stack: a wait and the history agree', () => {
   });
 
   it('a repeated deploy continues a paused update, but only once its new task has recovered', () => {
-    const three = { replicas: 3, update_config: { delay: '5s' } };
+    const three = { replicas: 3, update_config: { delay: '5s', failure_action: 'pause' } };
     const app = updated(new App(), three).run().crash();
     assert.match(app.web().Advice[0]!.Text, /repeat the deploy/);
     assert.equal(app.runFor(1_000).deploy(three, 'web:2').runFor(20_000).count, '1/3');
@@ -290,7 +298,7 @@ describe('manager/stack: the progress of a service', () => {
       makeNode('manager', { Spec: { Role: 'manager' }, Private: { Role: 'manager' } }),
       makeNode('promoted', { Spec: { Role: 'manager' } }),
     ]);
-    app.deploy({ mode: 'global', placement: { constraints: ['node.role==worker'] } }).run();
+    app.deploy({ mode: 'global', placement: { constraints: ['node.role==worker'] } }).runFor(5_000);
     app.setNode('a', { Spec: { Availability: 'pause' } }).settle();
     assert.deepEqual(
       app.web().Replicas.map(({ Name, IsDone }) => `${Name} ${IsDone}`),
@@ -300,7 +308,7 @@ describe('manager/stack: the progress of a service', () => {
 
   it('a single service may be restarted for ever, and its paused update names the way back', () => {
     assert.equal(new App().deploy().crash().crash().pass(120_000).web('converged').State, 'waiting');
-    const { Reason, Advice } = updated(new App()).run().crash().web('converged');
+    const { Reason, Advice } = updated(new App(), pauses).run().crash().web('converged');
     assert.match(Reason!, /^service update paused: /);
     assert.equal(plain(Advice[0]?.Command), 'shoal service rollback app_web');
   });
@@ -311,15 +319,14 @@ describe('manager/stack: the progress of a service', () => {
     assert.equal(new App().deploy().become(rejected).become(rejected).web('started').State, 'failed');
   });
 
-  it('`compose up -d` accepts an update that an unhealthy container has paused, if it has reached every replica', () => {
-    for (const [replicas, status, goal, expected] of [
-      [1, unhealthy, 'started', 'ready'],
-      [1, unhealthy, 'healthy', 'failed'],
-      [2, unhealthy, 'started', 'failed'],
-      [1, { State: 'failed' }, 'started', 'failed'],
+  it('`compose up -d` fails for an unhealthy update, unless the file tolerates failures', () => {
+    for (const [failure_action, goal, expected] of [
+      [undefined, 'started', 'failed'],
+      ['continue', 'started', 'ready'],
+      ['continue', 'healthy', 'failed'],
     ] as const) {
-      const app = updated(new App(), { replicas, update_config: { order: 'start-first' } });
-      assert.equal(app.become(status).web(goal).State, expected);
+      const app = updated(new App(), { update_config: { order: 'start-first', failure_action } });
+      assert.equal(app.become(unhealthy).web(goal).State, expected);
     }
   });
 });

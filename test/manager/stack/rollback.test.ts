@@ -82,7 +82,8 @@ describe('manager/stack: a rollback', () => {
   });
 
   const ways: [way: string, options: Partial<PlanOptions>, undo: () => unknown][] = [
-    ['by the managers', { rollsBack: true }, () => site.crash('web')],
+    ['by the managers', { rollsBack: true }, () => site.crashLoop('web')],
+    ['by default', {}, () => site.crashLoop('web')],
     ['by hand', {}, () => site.rollBack(undefined)],
   ];
   for (const [way, options, undo] of ways)
@@ -153,7 +154,7 @@ describe('manager/stack: a rollback', () => {
       .release({ db: service('db:2') })
       .update('db', { Image: 'db:3' })
       .crash('db');
-    site.release({ web: service('web:2') }, { rollsBack: true }).crash('web');
+    site.release({ web: service('web:2') }, { rollsBack: true }).crashLoop('web');
     assert.deepEqual(site.state, ['db:3', 'web:1']);
   });
 
@@ -176,7 +177,7 @@ describe('manager/stack: a rollback', () => {
       site
         .release({ web: service('web:2') }, { rollsBack: true, user: 'ci' })
         .setUser(later)
-        .crash('web');
+        .crashLoop('web');
       assert.deepEqual(site.state, [refusal ? 'web:2' : 'web:1 leaked']);
       const { Outcome } = site.stack.Deployment!;
       if (refusal) assert.match(Outcome?.State === 'failed' ? Outcome.NoRollback! : '', refusal);

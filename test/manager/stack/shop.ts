@@ -36,6 +36,19 @@ export class Shop extends World {
     return this.active(this.idOf(name)).at(-1)!;
   }
 
+  /** Lets each new task of the service crash, until the current deployment has failed. */
+  crashLoop(name: string): this {
+    const { Number: number } = this.stack.Deployment!;
+    const isPending = () =>
+      this.stack.Deployment!.Number === number && this.stack.Deployment!.Outcome?.State === 'pending';
+    for (let seconds = 0; seconds < 120 && isPending(); seconds += 1) {
+      const task = this.run().newest(name);
+      if (task.Status.State === 'running') this.report(task.ID, 'failed');
+      this.pass(1_000);
+    }
+    return this;
+  }
+
   get stack() {
     return this.store.list('stack')[0]!;
   }
@@ -54,16 +67,22 @@ export class Shop extends World {
       .sort();
   }
 
-  /** Gives a task an address, and lets some of the nodes report it as closed. */
-  closePort({ ID, NodeID }: Task, reports = (node: string) => node === NodeID): this {
+  /** Gives a task an address and the open port 80, and lets some of the nodes report that its route's port is closed. */
+  closePort({ ID, NodeID, Status }: Task, reports = (node: string) => node === NodeID): this {
     const NetworksAttachments = [{ Network: { ID: 'ingress' }, Addresses: ['10.0.0.9/24'] }] as never;
+    const Listening = { Ports: [80], LoopbackPorts: [] };
     const statusOf = (node: NodeId) => ({
       IsServing: true,
       Problems: [],
       ClosedAddresses: reports(node) ? ['10.0.0.9'] : [],
     });
     this.apply([
-      { op: 'merge', kind: 'task', id: ID, fields: { NetworksAttachments } },
+      {
+        op: 'merge',
+        kind: 'task',
+        id: ID,
+        fields: { NetworksAttachments, Status: { ...Status, Listening } },
+      },
       ...this.store
         .list('node')
         .map(

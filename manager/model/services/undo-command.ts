@@ -1,0 +1,19 @@
+/** Finds the command that undoes a service's update. Pure. */
+import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import type { View } from '../view.ts';
+
+/**
+ * Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it.
+ * There is no command after a rollback of the stack, because undoing that would bring the failed release back.
+ */
+export function undoCommand(view: View, { Spec, Private }: Service): string | undefined {
+  const [stack] = view.find('stack', 'name', Spec.Labels[stackLabel] ?? '');
+  const { Watched = [], Outcome, ReturnsTo } = stack?.Deployment ?? {};
+  const isFromDeploy = Watched.includes(Private.RevisionID);
+  if (isFromDeploy && ReturnsTo !== undefined) return undefined;
+  const target = stack?.History.find((one) => one.Outcome?.State === 'good');
+  return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
+    ? `${shoal} stack rollback --to ${target.Number} ${stack!.Spec.Name}`
+    : `${shoal} service rollback ${Spec.Name}`;
+}

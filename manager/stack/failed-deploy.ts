@@ -1,0 +1,141 @@
+/** Decides what follows a deployment's failure: which services go back, which stay, and whether an update is paused. In: the store and the failure. Out: changes. Pure. */
+import type { NewId } from '../../proto/objects/ids.ts';
+import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import type { DeploymentFailure, StackDeployment } from '../../proto/objects/stack.ts';
+import { requireGrants } from '../../proto/options/privilege-grants.ts';
+import { namesOfDependency, serviceOption } from '../../proto/options/service-options.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { refusalOfChanges } from '../model/access/change-rights.ts';
+import { checkClusterSecrets } from '../model/access/cluster-secrets.ts';
+import { findUser } from '../model/access/users.ts';
+import type { Change } from '../model/change.ts';
+import { managersAsAuthor } from '../model/services/service-changes.ts';
+import { failureActionOf, hasData } from '../model/services/update-style.ts';
+import type { View } from '../model/view.ts';
+import { mayHaveStarted } from '../model/volumes/last-use.ts';
+import { lastGoodDeployment, lastWorkingDeployment, withOutcome } from './deployments.ts';
+import { planRollback } from './rollback.ts';
+import { changedServices, type EarlierService, earlierServices } from './undone-deploys.ts';
+
+export function afterFailure(
+  view: View,
+  stack: Stack,
+  failure: DeploymentFailure,
+  now: number,
+  newId: NewId,
+): Change[] {
+  const [culprit] = view.find('service', 'name', failure.Service);
+  const failed = (more: Partial<DeploymentFailure>) =>
+    withOutcome(stack, { State: 'failed', ...failure, ...more });
+  const stop = (more: Partial<DeploymentFailure>): Change[] => [
+    { op: 'update', kind: 'stack', object: failed(more) },
+    ...pause(view, culprit, failure),
+  ];
+  const { RollsBack, RollsBackByDefault, User } = stack.Deployment!;
+  if (!RollsBack && !RollsBackByDefault) return stop({});
+  const target = RollsBack ? lastGoodDeployment(stack) : lastWorkingDeployment(stack);
+  if (!target) return stop({ NoRollback: 'the stack has no good deployment to return to' });
+  try {
+    const all = earlierServices(view, stack, target, { isAutomatic: true });
+    const { undone, staying } = RollsBack
+      ? { undone: all, staying: [] }
+      : defaultChoice(view, stack, culprit, all);
+    const stays = staysOf(staying, target);
+    if (undone.length === 0 && staying.length > 0) return stop(stays);
+    const spared = staying.map(({ Private }) => Private.RevisionID);
+    const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true, spared };
+    const { changes } = planRollback(view, failed({ IsRolledBack: true, ...stays }), target, options, undone);
+    checkRights(view, User, changes);
+    const goesBack = undone.some(({ name }) => name === failure.Service);
+    return goesBack ? changes : [...changes, ...pause(view, culprit, failure)];
+  } catch (error) {
+    if (!isShoalError(error)) throw error;
+    return stop({ NoRollback: error.message });
+  }
+}
+
+function staysOf(staying: readonly Service[], target: StackDeployment): Pick<DeploymentFailure, 'Stays'> {
+  const Services = staying.map(({ Spec }) => Spec.Name);
+  return Services.length > 0 ? { Stays: { Services, Target: target.Number! } } : {};
+}
+
+/** Throws a ShoalError with the reason if the default is to undo nothing. */
+function defaultChoice(
+  view: View,
+  stack: Stack,
+  culprit: Service | undefined,
+  all: readonly EarlierService[],
+): { undone: EarlierService[]; staying: Service[] } {
+  const names = changedServices(view, stack);
+  const name = culprit?.Spec.Name ?? '';
+  if (!names.includes(name))
+    throw new ShoalError('failed-precondition', `this deploy has not changed service ${name}`);
+  const action = culprit?.Private.Careful?.HasFailureAction && culprit.Spec.UpdateConfig?.FailureAction;
+  if (action && action !== 'rollback')
+    throw new ShoalError('failed-precondition', `service ${name} has the failure action ${action}`);
+  const changed = all.filter((one) => names.includes(one.name));
+  const staying = changed.flatMap(({ existing, revision }) =>
+    existing && mayHaveConvertedData(view, existing, revision?.Spec) ? existing : [],
+  );
+  // A service that stays could never start again without a dependency that the deploy has added.
+  const needed = new Set(staying.flatMap(({ Spec }) => dependenciesOf(view, Spec)));
+  const undone = changed.filter(
+    ({ name, existing, revision }) => !staying.includes(existing!) && (revision || !needed.has(name)),
+  );
+  return { undone, staying };
+}
+
+/** A job goes back without running, so it can do no harm. */
+function mayHaveConvertedData(view: View, service: Service, earlier: ServiceSpec | undefined): boolean {
+  if (service.JobStatus || !hasData(service.Spec)) return false;
+  const imageOf = (spec: ServiceSpec | undefined) => spec?.TaskTemplate.ContainerSpec.Image;
+  const image = imageOf(service.Spec);
+  if (image === imageOf(earlier)) return false;
+  return view
+    .find('task', 'service', service.ID)
+    .some((task) => imageOf(view.get('revision', task.RevisionID)?.Spec) === image && mayHaveStarted(task));
+}
+
+/** Includes indirect dependencies. */
+function dependenciesOf(view: View, { Labels }: ServiceSpec, found = new Set<string>()): string[] {
+  for (const name of serviceOption(Labels, 'dependsOn').flatMap((one) => namesOfDependency(Labels, one))) {
+    if (found.has(name)) continue;
+    found.add(name);
+    for (const { Spec } of view.find('service', 'name', name)) dependenciesOf(view, Spec, found);
+  }
+  return [...found];
+}
+
+/** An update that leaves its failures to the judge would otherwise go on whenever its new task happens to run. */
+function pause(view: View, service: Service | undefined, { Reason, TaskID }: DeploymentFailure): Change[] {
+  if (!service || !isRollingOut(service) || failureActionOf(service) !== 'judge') return [];
+  const isRollback = service.UpdateStatus!.State === 'rollback_started';
+  const { PausedBy: _, ...Private } = service.Private;
+  // The update resumes when the task that has paused it runs, and one with a closed port already does.
+  const task = view.get('task', TaskID);
+  const object: Service = {
+    ...service,
+    Private: { ...Private, ...(task && task.Status.State !== 'running' && { PausedBy: task.ID }) },
+    UpdateStatus: {
+      ...service.UpdateStatus,
+      State: isRollback ? 'rollback_paused' : 'paused',
+      Message: `${isRollback ? 'rollback' : 'update'} paused, because ${Reason}`,
+    },
+  };
+  return [{ op: 'update', kind: 'service', object }];
+}
+
+/** A rollback acts for the user who has deployed, and must not bring back what that user or the cluster may no longer have. */
+function checkRights(view: View, userName: string | undefined, changes: readonly Change[]): void {
+  checkClusterSecrets(view, changes);
+  for (const change of changes)
+    if (change.kind === 'service' && 'object' in change)
+      requireGrants(view.cluster()?.Spec, change.object.Spec.Labels);
+  if (userName === undefined) return;
+  const user = findUser(view, 'name', userName);
+  const refusal = user
+    ? refusalOfChanges(view, user, changes)
+    : `user ${userName}, who deployed it, was removed`;
+  if (refusal) throw new ShoalError('permission-denied', refusal);
+}

@@ -1,0 +1,298 @@
+/** Releases without any flag, with the real orchestrator and scheduler, and programs that follow a script. */
+import assert from 'node:assert/strict';
+import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
+import { carefulOf } from '../../../manager/model/services/update-style.ts';
+import { deploymentsOf } from '../../../manager/stack/deployments.ts';
+import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
+import { reportOf } from '../../../manager/stack/progress.ts';
+import type { Goal } from '../../../proto/api/progress.ts';
+import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
+import { type DeploymentFailure, outcomeText } from '../../../proto/objects/stack.ts';
+import { isActive } from '../../../proto/objects/task-state.ts';
+import { compile } from '../../cli/compose/compiler/files.ts';
+import { makeNetwork, makeNode } from '../orchestrator/world/objects.ts';
+import { Shop } from './shop.ts';
+
+const listening = (...Ports: number[]) => ({ Listening: { Ports, LoopbackPorts: [] } });
+const crash = { State: 'failed', Err: 'exit 1' } as const;
+
+/** Each returns a task's status after it has run for `seconds`. `sinceDeploy` is in seconds too. */
+const programs: Record<string, (seconds: number, sinceDeploy: number) => Partial<TaskStatus>> = {
+  good: () => listening(80),
+  checked: () => ({ HasHealthCheck: true }),
+  migrates: (seconds) => (seconds < 300 ? listening() : listening(80)),
+  'awaits-db': (seconds, sinceDeploy) =>
+    sinceDeploy - seconds > 40 ? listening(80) : seconds < 3 ? listening() : crash,
+  cycles: (seconds) => (seconds < 40 ? {} : { State: 'complete' }),
+  once: () => ({ State: 'complete' }),
+  crashes: (seconds) => (seconds < 1 ? listening() : crash),
+  'crashes-later': (seconds) => (seconds < 20 ? listening(80) : crash),
+  'other-port': () => listening(9000),
+  'never-listens': () => listening(),
+};
+
+function nodeWithMesh(id: string) {
+  const Labels = { [engineIdLabel]: id, [dataPlaneLabel]: 'vxlan' };
+  return makeNode(id, {
+    Description: { Engine: { Labels, Plugins: [{ Type: 'Network', Name: 'overlay' }] } },
+  });
+}
+
+class Site extends Shop {
+  number = 0;
+  #deployedMs = 0;
+  /** The fewest tasks of `web` that have listened on port 80 at one time, since the last deploy. */
+  fewest = 0;
+  /** The most tasks of `web` that have run at one time, since the last deploy. */
+  most = 0;
+
+  constructor(names = ['n1', 'n2', 'n3']) {
+    super(names.map(nodeWithMesh), { hasRealScheduler: true });
+    this.apply([{ op: 'create', kind: 'network', object: makeNetwork('ingress', { Ingress: true }) }]);
+  }
+
+  release(services: Record<string, object>, options: Partial<PlanOptions> = {}): this {
+    const compiled = compile(JSON.stringify({ services, volumes: { data: {} } }));
+    const careful = new Map(compiled.services.map((spec) => [spec.Name, carefulOf(spec)]));
+    const all = { prune: true, now: this.pass(10).now, newId: this.newId as never, careful, ...options };
+    this.apply(planStack(this.store, 'app', compiled, compiled.source, all).changes);
+    this.number = this.stack.Deployment!.Number!;
+    [this.#deployedMs, this.fewest, this.most] = [this.now, Number.POSITIVE_INFINITY, 0];
+    return this;
+  }
+
+  live(seconds: number, isOver = () => false): this {
+    for (let passed = 0; passed < seconds && !isOver(); passed += 1) {
+      const running = this.run()
+        .store.list('task')
+        .filter(({ Status }) => Status.State === 'running');
+      for (const task of running) this.#step(task);
+      this.#reportClosedPorts();
+      const own = this.settle()
+        .tasks(this.idOf('web'))
+        .filter(({ Status }) => Status.State === 'running');
+      const open = own.filter((task) => isActive(task) && task.Status.Listening?.Ports.includes(80));
+      [this.fewest, this.most] = [Math.min(this.fewest, open.length), Math.max(this.most, own.length)];
+      this.pass(1_000);
+    }
+    return this;
+  }
+
+  #step(task: Task): void {
+    const program = programs[this.image(task).split(':')[0]!]!;
+    const status = program(
+      (this.now - task.Private.RunningSince!) / 1000,
+      (this.now - this.#deployedMs) / 1000,
+    );
+    const Status = { ...task.Status, ...status };
+    if (JSON.stringify(Status) !== JSON.stringify(task.Status))
+      this.apply([{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }]);
+  }
+
+  #reportClosedPorts(): void {
+    const ClosedAddresses = this.running(this.idOf('web'))
+      .filter(({ Status }) => Status.Listening && !Status.Listening.Ports.includes(80))
+      .flatMap(({ NetworksAttachments = [] }) => NetworksAttachments.flatMap(({ Addresses }) => Addresses))
+      .map((address) => address.split('/')[0]!);
+    const fields = { RouteServer: { IsServing: true, Problems: [], ClosedAddresses } };
+    this.apply(this.store.list('node').map(({ ID: id }) => ({ op: 'merge', kind: 'node', id, fields })));
+  }
+
+  /** Returns how a command's wait ends, and after how many seconds. */
+  wait(goal: Goal = 'healthy'): [state: string, seconds: number] {
+    const wait = { stack: 'app', deployment: this.number, goal, askedAtMs: this.now, mostReplicas: 0 };
+    const state = () => reportOf(this.store, wait, this.now).progress.State;
+    this.live(1).live(1_000, () => state() !== 'waiting');
+    return [state(), Math.round((this.now - wait.askedAtMs) / 1000)];
+  }
+
+  get outcome() {
+    return deploymentsOf(this.stack).find((one) => one.Number === this.number)!.Outcome!;
+  }
+
+  get failure(): DeploymentFailure {
+    return this.outcome.State === 'failed' ? this.outcome : assert.fail(outcomeText(this.outcome));
+  }
+
+  /** Lives until the deployment and its rollback have their outcomes. */
+  conclude(): this {
+    return this.live(1_000, () => this.stack.Deployment!.Outcome!.State !== 'pending');
+  }
+
+  get images(): string[] {
+    return this.store
+      .list('service')
+      .map(({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image)
+      .sort();
+  }
+}
+
+const routed = (image: string, deploy: object = {}, more: object = {}) => ({
+  image,
+  deploy: { labels: { 'shoal.route': 'a.test=80' }, ...deploy },
+  ...more,
+});
+const data = { volumes: ['data:/data'] };
+const noRestart = { restart_policy: { condition: 'none' } };
+const proven = (services: Record<string, object>, site = new Site()) => site.release(services).conclude();
+
+describe('manager/stack: a release without any flag', () => {
+  for (const replicas of [1, 3]) {
+    for (const image of ['good:2', 'migrates', 'awaits-db'])
+      it(`${image} × ${replicas} is good, and all replicas serve throughout`, () => {
+        const site = proven({ web: routed('good', { replicas }) });
+        assert.equal(site.release({ web: routed(image, { replicas }) }).wait('started')[0], 'ready');
+        assert.deepEqual(site.serving, Array(replicas).fill(image));
+        assert.deepEqual([site.conclude().outcome.State, site.fewest], ['good', replicas]);
+      });
+
+    const bad: [image: string, deploy: object, advice: RegExp, seconds: number][] = [
+      ['crashes', {}, /service_healthy/, 70],
+      ['crashes', noRestart, /restart policy/, 5],
+      ['other-port', {}, /it listens on 9000/, 65],
+      ['never-listens', {}, /start_period/, 610],
+    ];
+    for (const [image, deploy, advice, limit] of bad)
+      it(`${image} × ${replicas} ${JSON.stringify(deploy)} fails within ${limit} s, and stops no old task`, () => {
+        const site = proven({ web: routed('good', { replicas, ...deploy }) });
+        const old = site.running(site.idOf('web')).map(({ ID }) => ID);
+        const [state, seconds] = site
+          .release({ web: routed(image, { replicas, ...deploy }) })
+          .wait('started');
+        assert.deepEqual([state, seconds <= limit], ['failed', true], `${seconds} s`);
+        assert.match(site.conclude().failure.Advice!, advice);
+        assert.deepEqual([site.outcomes, site.images], ['good failed good', ['good']]);
+        assert.deepEqual(
+          site.running(site.idOf('web')).map(({ ID }) => ID),
+          old,
+        );
+      });
+
+    it(`a crash after 20 s × ${replicas} goes back after the command has ended`, () => {
+      const site = proven({ web: routed('good', { replicas }) });
+      assert.equal(site.release({ web: routed('crashes-later', { replicas }) }).wait()[0], 'ready');
+      assert.deepEqual(site.conclude().serving, Array(replicas).fill('good'));
+      assert.equal(site.outcomes, 'good failed good');
+    });
+  }
+
+  for (const [web, seconds] of [
+    [{ image: 'good:2' }, 5],
+    [{ image: 'checked' }, 1],
+    [routed('good:2'), 1],
+  ] as const)
+    it(`${JSON.stringify(web)} is awaited for ${seconds} s`, () =>
+      assert.deepEqual(
+        proven({ web: { image: 'good' } })
+          .release({ web })
+          .wait(),
+        ['ready', seconds],
+      ));
+
+  it('only the first replica of a worker holds up the next one, and two never overlap', () => {
+    const site = proven({ web: { image: 'good', deploy: { replicas: 5 } } });
+    assert.deepEqual(site.release({ web: { image: 'good:2', deploy: { replicas: 5 } } }).wait(), [
+      'ready',
+      10,
+    ]);
+    assert.equal(site.most, 5);
+  });
+
+  it('a worker that ends and starts again by design is good', () => {
+    const site = proven({ web: { image: 'good' } }).release({ web: { image: 'cycles' } });
+    assert.equal(site.conclude().outcomes, 'good good');
+  });
+
+  it('a program with a port that only runs once replaces the old one', () => {
+    const site = proven({ web: routed('good', noRestart) }).release({ web: routed('once', noRestart) });
+    assert.deepEqual([site.wait()[0], site.serving], ['ready', []]);
+  });
+
+  const memory = { resources: { reservations: { memory: '5G' } } };
+  const stopsFirst: [why: string, deploy: object, more?: object][] = [
+    ['data', {}, data],
+    ['a host’s port', {}, { ports: [{ target: 80, published: 81, mode: 'host' }] }],
+    ['an explicit order', { update_config: { order: 'stop-first' } }],
+    ['no memory for both', memory],
+    ['no node for both', { placement: { max_replicas_per_node: 1 } }],
+  ];
+  for (const [why, deploy, more] of stopsFirst)
+    it(`the old task stops first with ${why}`, () => {
+      const site = proven({ web: routed('good', deploy, more) }, new Site(['n1']));
+      const [state, seconds] = site.release({ web: routed('good:2', deploy, more) }).wait();
+      assert.deepEqual([state, seconds <= 3, site.most, site.serving], ['ready', true, 1, ['good:2']]);
+    });
+
+  it('an update_config without an order or a failure action keeps those defaults', () => {
+    const deploy = { replicas: 4, update_config: { parallelism: 2 } };
+    const site = proven({ web: routed('good', deploy) }).release({ web: routed('awaits-db', deploy) });
+    assert.deepEqual([site.conclude().outcomes, site.fewest, site.most], ['good good', 4, 6]);
+  });
+
+  for (const [title, deploy, options] of [
+    ['--no-rollback-on-failure', {}, { rollsBack: false }],
+    ['failure_action: pause', { update_config: { failure_action: 'pause' } }, {}],
+  ] as const)
+    it(`${title} only stops`, () => {
+      const web = (image: string) => ({ web: routed(image, { replicas: 3, ...deploy }) });
+      const site = proven(web('good')).release(web('crashes'), options).conclude().live(30);
+      assert.deepEqual([site.outcomes, site.images, site.fewest], ['good failed', ['crashes'], 3]);
+      assert.equal(site.service(site.idOf('web')).UpdateStatus?.State, 'paused');
+      assert.deepEqual([site.release(web('good:2')).wait()[0], site.fewest], ['ready', 3]);
+    });
+
+  it('an update through Docker’s API stops the old task first, as Swarm does', () => {
+    const site = proven({ web: routed('good') });
+    const web = site.service(site.idOf('web'));
+    const spec = {
+      ...web.Spec,
+      TaskTemplate: { ...web.Spec.TaskTemplate, ContainerSpec: { Image: 'crashes' } },
+    };
+    site.apply(updateServiceChanges(site.store, web, { spec }, site.now, site.newId as never).changes);
+    assert.equal(site.live(3).service(web.ID).UpdateStatus?.State, 'paused');
+    assert.deepEqual(site.serving, []);
+  });
+
+  describe('with data', () => {
+    const before = { web: routed('good'), db: { image: 'good:db', ...data } };
+    const stays = { Services: ['app_db'], Target: 1 };
+
+    it('a database on a new image stays while the rest goes back, and the printed rollback takes it back', () => {
+      const site = proven(before).release({ web: routed('crashes'), db: { image: 'good:new', ...data } });
+      assert.deepEqual([site.conclude().images, site.failure.Stays], [['good', 'good:new'], stays]);
+      assert.match(outcomeText(site.outcome), /^failed and rolled back except app_db: /);
+      site.rollBack(1);
+      assert.deepEqual(site.images, ['good', 'good:db']);
+    });
+
+    it('it stays also if it has failed itself, and then never counts as proven', () => {
+      const broken = { web: routed('good:2'), db: { image: 'crashes', ...data } };
+      const site = proven(before).release(broken).conclude();
+      assert.deepEqual([site.images, site.failure.Stays], [['crashes', 'good'], stays]);
+      assert.match(site.release(broken).conclude().failure.NoRollback!, /has not changed service app_db/);
+    });
+
+    it('it goes back if only its settings are new, or with --rollback-on-failure', () => {
+      const site = proven(before);
+      site.release({ web: routed('crashes'), db: { ...before.db, environment: ['A=1'] } }).conclude();
+      assert.deepEqual([site.failure.IsRolledBack, site.failure.Stays], [true, undefined]);
+      site.release({ ...before, db: { image: 'crashes', ...data } }, { rollsBack: true }).conclude();
+      assert.deepEqual(site.images, ['good', 'good:db']);
+    });
+
+    it('a dependency that the deploy has added stays with it', () => {
+      const deploy = { labels: { 'shoal.depends-on': 'cache:service_started' } };
+      const added = { cache: { image: 'good:cache' }, other: { image: 'good:other' } };
+      const site = proven(before);
+      site.release({ web: routed('crashes'), db: { image: 'good:new', deploy, ...data }, ...added });
+      assert.deepEqual(site.conclude().images, ['good', 'good:cache', 'good:new']);
+    });
+  });
+
+  it('a release that was replaced within its first minute is not undone for the next one’s fault', () => {
+    const site = proven({ web: routed('good') });
+    site.release({ web: routed('good:2') }).live(10);
+    assert.deepEqual(site.release({ web: routed('crashes') }).conclude().images, ['good:2']);
+  });
+});
