@@ -15,6 +15,11 @@ const guarded = { rollsBack: true };
 const unguarded = { rollsBack: false };
 const old = ['web:1', 'web:1'];
 
+function keepsFailing(shop: Shop): void {
+  for (let tries = 0; tries < 30 && shop.outcomes === 'good pending'; tries++)
+    shop.schedule().report(shop.newest('migrate').ID, 'failed').pass(25_000);
+}
+
 describe('manager/stack: the outcome of a deployment', () => {
   let shop: Shop;
   beforeEach(() => {
@@ -34,7 +39,7 @@ describe('manager/stack: the outcome of a deployment', () => {
   const faults: [string, (shop: Shop) => unknown, string, string[]][] = [
     ['exits at once', (one) => one.crashLoop('web'), 'app_web', ['web:1']],
     ['exits after 20 s', (one) => one.runFor(20_000).crashLoop('web'), 'app_web', ['web:2']],
-    ['a failed job', (one) => one.schedule().report(one.newest('migrate').ID, 'failed'), 'app_migrate', old],
+    ['a job that keeps failing', keepsFailing, 'app_migrate', old],
     [
       'a closed port',
       (one) => one.runFor(6_000).closePort(one.newest('web')).runFor(59_000).pass(3_000),

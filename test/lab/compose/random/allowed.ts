@@ -157,11 +157,6 @@ export const allowed: readonly Allowed[] = [
         ),
   },
   {
-    reason: 'pauses the update',
-    note: /update paused/,
-    explains: (_, { shoal }) => [...shoal.events, ...shoal.containers].some(({ loops }) => loops),
-  },
-  {
     reason: 'Any other node needs the registry',
     note: /connection refused/,
     needsDown: true,

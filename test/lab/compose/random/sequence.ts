@@ -127,7 +127,12 @@ export interface Place {
 export function filesOf(world: World, place: Place): Record<string, string | object> {
   const services = world.services.map((service) => [service.name, definitionOf(world, service, place)]);
   return {
-    'compose.yaml': { services: Object.fromEntries(services), volumes: { data: {} } },
+    // Compose takes nothing back, and a rollback could come during any later step.
+    'compose.yaml': {
+      services: Object.fromEntries(services),
+      volumes: { data: {} },
+      'x-shoal-rollback-on-failure': false,
+    },
     '.env': `${world.variable}\n`,
     'app.env': `${world.variable}\n`,
     'app.conf': `${world.versions.file}\n`,
@@ -149,6 +154,11 @@ function definitionOf(world: World, service: Service, { project, repository, fol
     command: ['/program'],
     restart,
     scale: service.scale,
+    // Compose replaces all containers with broken ones too.
+    deploy:
+      /^(fails|sick)$/.test(program) && !service.isJob
+        ? { update_config: { failure_action: 'continue' } }
+        : undefined,
     profiles: service.hasProfile ? ['extra'] : undefined,
     pull_policy: service.pullsAlways && image !== 'build' ? 'always' : undefined,
     depends_on: needs.length > 0 ? Object.fromEntries(needs) : undefined,
