@@ -107,7 +107,7 @@ export const table: readonly Row[] = [
   {
     checks: [
       ...below('lab', 'compose hosts maintenance nodes operator'),
-      ...below('campaign', 'compare-compose operator'),
+      ...below('campaign', 'compare-compose operator releases'),
       'bench/survival',
     ],
     covers: projects,
@@ -141,5 +141,6 @@ export const campaigns: readonly (readonly [
   ['faults', 'faults', 1_900, 'npm run faults -- --minutes 30'],
   ['operator', 'operator', 12_000, 'npm run operator -- --steps 500'],
   ['compare-compose', 'compare-compose', 3_000, 'npm run compare-compose -- --sequences 200 --continue'],
+  ['releases', 'releases', 2_200, 'npm run releases -- --count 200'],
   ['flags', 'lab/docker/docker-flags.test', 200, 'npm run flags'],
 ];

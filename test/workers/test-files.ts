@@ -124,6 +124,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/life': { seconds: 200, isCampaign: true },
   'lab/compose/random': { seconds: 110 },
   'lab/compose/random-parts': { seconds: 1 },
+  'lab/compose/random-releases': { seconds: 210 },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },
   'lab/compose/tutorial': { seconds: 100 },
   'lab/dashboard/dashboard': { seconds: 70 },
