@@ -15,7 +15,7 @@ import {
   judge,
   lastJobEndMs,
   lastStartMs,
-  probationMs,
+  probationEndMs,
   progressDeadlineMs,
 } from '../model/judge/judge.ts';
 import { downNodeOf, type Scene, sceneOf } from '../model/judge/replicas.ts';
@@ -78,7 +78,10 @@ export function verdictOf(view: View, deployment: Watch, present: Present): Verd
   // `compose up` starts a stopped service just after its deploy.
   const needsProbation = judged.length > 0 || services.some(({ IsStopped }) => IsStopped);
   if (judged.every(({ state }) => state === 'ready'))
-    return { kind: needsProbation && present.now < progressMs + probationMs ? 'ready' : 'good', exit };
+    return {
+      kind: needsProbation && present.now < probationEndMs(scenes, sinceMs, present) ? 'ready' : 'good',
+      exit,
+    };
   const overdue = overdueFailure(view, judged, progressMs, present);
   return overdue ? { kind: 'failed', failure: overdue } : { kind: 'waiting', exit };
 }

@@ -150,6 +150,8 @@ export interface Task extends Meta<TaskId> {
     IsKilled?: true;
     /** When the task's Status first reached running, in ms since the epoch. The store maintains this field. */
     RunningSince?: number;
+    /** When the task last reported other listening ports after it had begun to run, in ms since the epoch. The store maintains this field. */
+    PortsChangedAt?: number;
     /** When the task's Status first became terminal, in ms since the epoch. The store maintains this field. */
     EndedAt?: number;
     /** When the task's DesiredState first went beyond running, in ms since the epoch. The store maintains this field. */

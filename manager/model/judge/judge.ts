@@ -234,7 +234,7 @@ export function isRunningJob({ service, replicas }: Scene): boolean {
 }
 
 /** Leaves out the restarts of a program that ends by design, because those never cease. */
-function latest(scenes: readonly Scene[], time: 'RunningSince' | 'EndedAt'): number {
+function latest(scenes: readonly Scene[], time: 'RunningSince' | 'PortsChangedAt' | 'EndedAt'): number {
   return scenes
     .flatMap(({ service, replicas }) =>
       replicas.flatMap(({ tasks }) => tasks.filter((task) => !followsIntendedExit(service, task, tasks))),
@@ -245,6 +245,11 @@ function latest(scenes: readonly Scene[], time: 'RunningSince' | 'EndedAt'): num
 /** Returns when the newest task began to run, or `sinceMs` if that is later. */
 export function lastStartMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
   return beganAt(Math.max(sinceMs, latest(scenes, 'RunningSince')), present);
+}
+
+/** A program without a health check counts as running while it migrates its data. Its probation begins only when it opens its route's port. */
+export function probationEndMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
+  return lastStartMs(scenes, Math.max(sinceMs, latest(scenes, 'PortsChangedAt')), present) + probationMs;
 }
 
 export function lastJobEndMs(scenes: readonly Scene[]): number {

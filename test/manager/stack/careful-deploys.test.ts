@@ -28,6 +28,7 @@ const programs: Record<string, (seconds: number, sinceDeploy: number) => Partial
   once: () => ({ State: 'complete' }),
   crashes: (seconds) => (seconds < 1 ? listening() : crash),
   'crashes-later': (seconds) => (seconds < 20 ? listening(80) : crash),
+  'migrates-and-crashes': (seconds) => (seconds < 65 ? listening() : seconds < 85 ? listening(80) : crash),
   'other-port': () => listening(9000),
   'never-listens': () => listening(),
 };
@@ -189,6 +190,11 @@ describe('manager/stack: a release without any flag', () => {
           .wait(),
         ['ready', seconds],
       ));
+
+  it('a release is still watched after a migration that has taken more than a minute', () => {
+    const site = proven({ web: routed('good') }).release({ web: routed('migrates-and-crashes') });
+    assert.deepEqual([site.conclude().outcomes, site.images], ['good failed good', ['good']]);
+  });
 
   it('only the first replica of a worker holds up the next one, and two never overlap', () => {
     const site = proven({ web: { image: 'good', deploy: { replicas: 5 } } });
