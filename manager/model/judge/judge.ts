@@ -166,8 +166,9 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
     case 'closed-port': {
       const startMs = beganAt(task?.Private.RunningSince ?? present.now, present);
       const patienceMs = hasFinishedStarting(scene.service, task!) ? probationMs : progressDeadlineMs;
-      // A deploy may change only a route's port. Until the nodes have tested the new port, their reports are about the old one.
-      return Math.max(startMs + patienceMs, scene.sinceMs + portReportMs);
+      // The nodes' reports are outdated until they have tested a port that the deploy has changed, or that the program has just opened.
+      const changedMs = Math.max(scene.sinceMs, beganAt(task?.Private.PortsChangedAt ?? 0, present));
+      return Math.max(startMs + patienceMs, changedMs + portReportMs);
     }
     case 'gave-up':
       return logReadMs(scene, task!, present);

@@ -47,6 +47,8 @@ class Site extends Shop {
   fewest = 0;
   /** The most tasks of `web` that have run at one time, since the last deploy. */
   most = 0;
+  /** How much later than a task's agent the nodes that serve routes notice that its port is open. */
+  probeLagMs = 0;
 
   constructor(names = ['n1', 'n2', 'n3']) {
     super(names.map(nodeWithMesh), { hasRealScheduler: true });
@@ -93,7 +95,11 @@ class Site extends Shop {
 
   #reportClosedPorts(): void {
     const ClosedAddresses = this.running(this.idOf('web'))
-      .filter(({ Status }) => Status.Listening && !Status.Listening.Ports.includes(80))
+      .filter(
+        ({ Status, Private: { PortsChangedAt = 0 } }) =>
+          Status.Listening &&
+          (!Status.Listening.Ports.includes(80) || this.now < PortsChangedAt + this.probeLagMs),
+      )
       .flatMap(({ NetworksAttachments = [] }) => NetworksAttachments.flatMap(({ Addresses }) => Addresses))
       .map((address) => address.split('/')[0]!);
     const fields = { RouteServer: { IsServing: true, Problems: [], ClosedAddresses } };
@@ -194,6 +200,12 @@ describe('manager/stack: a release without any flag', () => {
   it('a release is still watched after a migration that has taken more than a minute', () => {
     const site = proven({ web: routed('good') }).release({ web: routed('migrates-and-crashes') });
     assert.deepEqual([site.conclude().outcomes, site.images], ['good failed good', ['good']]);
+  });
+
+  it('a port that opens after a migration is not held to be closed while the nodes have yet to test it', () => {
+    const site = proven({ web: routed('good') });
+    site.probeLagMs = 5_000;
+    assert.equal(site.release({ web: routed('migrates') }).conclude().outcomes, 'good good');
   });
 
   it('only the first replica of a worker holds up the next one, and two never overlap', () => {
