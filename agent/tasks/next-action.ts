@@ -2,6 +2,7 @@
  * Decides the next action for a task. Pure. In: the task's status, its desired state, and the container's last state. The caller asks again after each
  * action until the result is `rest`. No state is kept, so a daemon that was killed continues where it stopped.
  */
+import { exitAfterHealthy } from '../../proto/objects/task.ts';
 import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/task-state.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
 import type { ContainerState } from '../engine/engine.ts';
@@ -123,8 +124,7 @@ function whileStarting(container: ContainerState): Action {
 function whileRunning(container: ContainerState): Action {
   // Treat this exit as a failure. A server exits with 0 when its engine or host shuts down, but the on-failure restart policy must still replace it.
   if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
-    const err = 'task: exit (0): its container was stopped, or its program exited';
-    return { kind: 'advance', state: 'failed', message: 'started', err };
+    return { kind: 'advance', state: 'failed', message: 'started', err: exitAfterHealthy };
   }
   if (container.phase !== 'running') return ended(container);
   return container.health === 'unhealthy' ? { kind: 'stop' } : rest;

@@ -111,14 +111,20 @@ export function changeForReport(
   if (compareTaskStates(state, task.Status.State) < 0) return undefined;
   const status = dockerTaskStatus(report.status, now);
   if (isSameReport(task.Status, status)) return undefined;
-  // Clients show this time as the start of the state, so a new message must not look like a restart.
   const keepsRunning = state === 'running' && task.Status.State === 'running';
-  const Status = keepsRunning ? { ...status, Timestamp: task.Status.Timestamp } : status;
+  const Status = keepsRunning ? whileRunning(task.Status, status, now) : status;
   return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
 }
 
-/** Whether a report equals the stored status, apart from its time. */
-function isSameReport(stored: TaskStatus, reported: TaskStatus): boolean {
+/** Clients show the time stamp as the start of the state, so a new message must not look like a restart. */
+function whileRunning(stored: TaskStatus, reported: TaskStatus, now: number): TaskStatus {
+  const hasSamePorts = stored.Listening?.Ports.join() === reported.Listening?.Ports.join();
+  const PortsChangedAt = hasSamePorts ? stored.PortsChangedAt : now;
+  return { ...reported, Timestamp: stored.Timestamp, ...(PortsChangedAt && { PortsChangedAt }) };
+}
+
+/** Whether a report equals the stored status, apart from its times. */
+function isSameReport({ PortsChangedAt: _, ...stored }: TaskStatus, reported: TaskStatus): boolean {
   if (stored.State !== reported.State) return false;
   return JSON.stringify({ ...stored, Timestamp: '' }) === JSON.stringify({ ...reported, Timestamp: '' });
 }

@@ -23,17 +23,12 @@ export function withMoment(
   const begins = Status.State === 'running' && Private.RunningSince === undefined;
   const ends = isTerminal(Status.State) && Private.EndedAt === undefined;
   const retires = !isActive(task) && Private.RetiredAt === undefined;
-  const portsChange =
-    previous?.Status.State === 'running' &&
-    Status.State === 'running' &&
-    previous.Status.Listening?.Ports.join() !== Status.Listening?.Ports.join();
   const isVisible = !previous || isVisibleChange(previous, task);
-  if (!begins && !ends && !retires && !portsChange && !isVisible) return Private;
+  if (!begins && !ends && !retires && !isVisible) return Private;
   const next = { ...Private };
   if (begins) next.RunningSince = now;
   if (ends) next.EndedAt = now;
   if (retires) next.RetiredAt = now;
-  if (portsChange) next.PortsChangedAt = now;
   if (isVisible) {
     // Uses concat, because a spread copy reserves memory for sixteen more elements in each task's list.
     next.History = bounded((previous?.Private.History ?? []).concat(momentOf(previous, task, now, because)));

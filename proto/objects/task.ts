@@ -38,11 +38,16 @@ export interface TaskStatus {
   HasHealthCheck?: true;
   /** The TCP ports on which a task with routes listens. Absent if its agent doesn't report them. The API does not return them. */
   Listening?: { Ports: number[]; LoopbackPorts: number[] };
+  /** When the leader last heard of other ports of the running task, in ms since the epoch. The API does not return it. */
+  PortsChangedAt?: number;
   /** The limit of Private.Isolation that the agent has received. The API does not return it. */
   IsolationLimitMs?: number;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
+
+/** The error of a healthy container that has exited with 0. Its task counts as failed, so that the policy `on-failure` restarts a stopped server. */
+export const exitAfterHealthy = 'task: exit (0): its container was stopped, or its program exited';
 
 export interface NetworkAttachment {
   NetworkID: NetworkId;
@@ -150,8 +155,6 @@ export interface Task extends Meta<TaskId> {
     IsKilled?: true;
     /** When the task's Status first reached running, in ms since the epoch. The store maintains this field. */
     RunningSince?: number;
-    /** When the task last reported other listening ports after it had begun to run, in ms since the epoch. The store maintains this field. */
-    PortsChangedAt?: number;
     /** When the task's Status first became terminal, in ms since the epoch. The store maintains this field. */
     EndedAt?: number;
     /** When the task's DesiredState first went beyond running, in ms since the epoch. The store maintains this field. */

@@ -55,11 +55,12 @@ export async function waitUntil(
 }
 
 function stateText(service: ServiceProgress, goal: ProjectGoal): string {
-  const { State, Idle, Fault, Reason, Done, Exited, Total, IsJob } = service;
+  const { State, Idle, Fault, Reason, Done, Exited, Total, IsJob, Replicas } = service;
   if (Idle) return Idle === 'stopped' ? 'stopped' : 'runs on its schedule';
   if (State === 'ready' && Total > 0 && Exited === Total) return 'exited';
   if (State === 'ready') return goal === 'healthy' ? 'running' : 'started';
-  if (Fault && Reason) return Reason;
-  const count = `${Done} of ${Total} ${IsJob ? 'completed' : 'started'}`;
+  if (Fault && Reason) return Fault === 'closed-port' ? `waiting, because ${Reason}` : Reason;
+  const isWatched = Replicas.some((replica) => replica.State === 'running' && !replica.IsDone);
+  const count = `${Done} of ${Total} ${IsJob ? 'completed' : isWatched ? 'ready' : 'started'}`;
   return Reason ? `${count} (${Reason})` : count;
 }

@@ -111,7 +111,7 @@ export async function explainingFailure(
     if (failure) await lastLines.print(failure);
     if (failure?.IsRolledBack) throw await rollbackError(context, stack, entry!.Number, failure, options);
     const lines = failure?.Stays
-      ? staysLines(stack, failure)
+      ? [`Deployment ${entry!.Number} has failed.`, ...staysLines(stack, failure)]
       : await undoLines(context, stack, history, failure).catch(() => []);
     throw new ShoalError(cause.code, [messageOf(cause), ...lines].join('\n'), { cause });
   }

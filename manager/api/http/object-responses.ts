@@ -199,6 +199,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
       PullWarning: _warning,
       HasHealthCheck: _check,
       Listening: _listening,
+      PortsChangedAt: _portsChangedAt,
       IsolationLimitMs: _limit,
       ...Status
     },

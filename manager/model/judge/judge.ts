@@ -167,7 +167,7 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
       const startMs = beganAt(task?.Private.RunningSince ?? present.now, present);
       const patienceMs = hasFinishedStarting(scene.service, task!) ? probationMs : progressDeadlineMs;
       // The nodes' reports are outdated until they have tested a port that the deploy has changed, or that the program has just opened.
-      const changedMs = Math.max(scene.sinceMs, beganAt(task?.Private.PortsChangedAt ?? 0, present));
+      const changedMs = Math.max(scene.sinceMs, beganAt(task?.Status.PortsChangedAt ?? 0, present));
       return Math.max(startMs + patienceMs, changedMs + portReportMs);
     }
     case 'gave-up':
@@ -208,7 +208,7 @@ function dependenciesSettledMs({ scene, scenes, present }: Circumstances): numbe
   const lastMs = lastStartMs(starting, scene.sinceMs, present);
   if (starting.some((other) => other.replicas.some((replica) => !isDone(other, replica))))
     return lastMs + progressDeadlineMs;
-  return latest(starting, 'RunningSince') > scene.sinceMs ? lastMs + recoveryMs : 0;
+  return latest(starting, ({ Private }) => Private.RunningSince) > scene.sinceMs ? lastMs + recoveryMs : 0;
 }
 
 /** A service may exit because another one isn't up yet, so its time to recover begins when the others are ready. */
@@ -235,25 +235,40 @@ export function isRunningJob({ service, replicas }: Scene): boolean {
 }
 
 /** Leaves out the restarts of a program that ends by design, because those never cease. */
-function latest(scenes: readonly Scene[], time: 'RunningSince' | 'PortsChangedAt' | 'EndedAt'): number {
+function latest(scenes: readonly Scene[], timeOf: (task: Task) => number | undefined): number {
   return scenes
     .flatMap(({ service, replicas }) =>
       replicas.flatMap(({ tasks }) => tasks.filter((task) => !followsIntendedExit(service, task, tasks))),
     )
-    .reduce((latestMs, { Private }) => Math.max(latestMs, Private[time] ?? 0), 0);
+    .reduce((latestMs, task) => Math.max(latestMs, timeOf(task) ?? 0), 0);
 }
 
 /** Returns when the newest task began to run, or `sinceMs` if that is later. */
 export function lastStartMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
-  return beganAt(Math.max(sinceMs, latest(scenes, 'RunningSince')), present);
+  return beganAt(
+    Math.max(
+      sinceMs,
+      latest(scenes, ({ Private }) => Private.RunningSince),
+    ),
+    present,
+  );
 }
 
 /** A program without a health check counts as running while it migrates its data. Its probation begins only when it opens its route's port. */
 export function probationEndMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
-  return lastStartMs(scenes, Math.max(sinceMs, latest(scenes, 'PortsChangedAt')), present) + probationMs;
+  return (
+    lastStartMs(
+      scenes,
+      Math.max(
+        sinceMs,
+        latest(scenes, ({ Status }) => Status.PortsChangedAt),
+      ),
+      present,
+    ) + probationMs
+  );
 }
 
 export function lastJobEndMs(scenes: readonly Scene[]): number {
   const jobs = scenes.filter(({ service }) => service.JobStatus);
-  return latest(jobs, 'EndedAt');
+  return latest(jobs, ({ Private }) => Private.EndedAt);
 }

@@ -1,5 +1,7 @@
 /** Releases without any flag, with the real orchestrator and scheduler, and programs that follow a script. */
 import assert from 'node:assert/strict';
+import { wireTaskStatus } from '../../../manager/dispatcher/messages/task-messages.ts';
+import { changeForReport } from '../../../manager/dispatcher/status-batch.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { carefulOf } from '../../../manager/model/services/update-style.ts';
 import { deploymentsOf } from '../../../manager/stack/deployments.ts';
@@ -9,6 +11,7 @@ import type { Goal } from '../../../proto/api/progress.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
 import { type DeploymentFailure, outcomeText } from '../../../proto/objects/stack.ts';
+import { exitAfterHealthy } from '../../../proto/objects/task.ts';
 import { isActive } from '../../../proto/objects/task-state.ts';
 import { compile } from '../../cli/compose/compiler/files.ts';
 import { makeNetwork, makeNode } from '../orchestrator/world/objects.ts';
@@ -25,6 +28,8 @@ const programs: Record<string, (seconds: number, sinceDeploy: number) => Partial
   'awaits-db': (seconds, sinceDeploy) =>
     sinceDeploy - seconds > 40 ? listening(80) : seconds < 3 ? listening() : crash,
   cycles: (seconds) => (seconds < 40 ? {} : { State: 'complete' }),
+  'checked-cycles': (seconds) =>
+    seconds < 20 ? { HasHealthCheck: true } : { State: 'failed', Err: exitAfterHealthy },
   once: () => ({ State: 'complete' }),
   crashes: (seconds) => (seconds < 1 ? listening() : crash),
   'crashes-later': (seconds) => (seconds < 20 ? listening(80) : crash),
@@ -88,17 +93,17 @@ class Site extends Shop {
       (this.now - task.Private.RunningSince!) / 1000,
       (this.now - this.#deployedMs) / 1000,
     );
-    const Status = { ...task.Status, ...status };
-    if (JSON.stringify(Status) !== JSON.stringify(task.Status))
-      this.apply([{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }]);
+    const report = { task_id: task.ID, status: wireTaskStatus({ ...task.Status, ...status }) };
+    const change = changeForReport(this.store, task.NodeID!, report, this.now);
+    if (change) this.apply([change]);
   }
 
   #reportClosedPorts(): void {
     const ClosedAddresses = this.running(this.idOf('web'))
       .filter(
-        ({ Status, Private: { PortsChangedAt = 0 } }) =>
+        ({ Status }) =>
           Status.Listening &&
-          (!Status.Listening.Ports.includes(80) || this.now < PortsChangedAt + this.probeLagMs),
+          (!Status.Listening.Ports.includes(80) || this.now < (Status.PortsChangedAt ?? 0) + this.probeLagMs),
       )
       .flatMap(({ NetworksAttachments = [] }) => NetworksAttachments.flatMap(({ Addresses }) => Addresses))
       .map((address) => address.split('/')[0]!);
@@ -217,10 +222,11 @@ describe('manager/stack: a release without any flag', () => {
     assert.equal(site.most, 5);
   });
 
-  it('a worker that ends and starts again by design is good', () => {
-    const site = proven({ web: { image: 'good' } }).release({ web: { image: 'cycles' } });
-    assert.equal(site.conclude().outcomes, 'good good');
-  });
+  for (const image of ['cycles', 'checked-cycles'])
+    it(`a worker that ends and starts again by design is good: ${image}`, () => {
+      const site = proven({ web: { image: 'good' } }).release({ web: { image } });
+      assert.equal(site.conclude().outcomes, 'good good');
+    });
 
   it('a program with a port that only runs once replaces the old one', () => {
     const site = proven({ web: routed('good', noRestart) }).release({ web: routed('once', noRestart) });
