@@ -14,7 +14,10 @@
 import type { Service, Task, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isAssigned, isStopping } from '../../proto/objects/task-state.ts';
+import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Change, markTask } from '../model/change.ts';
+import { probationMs, progressDeadlineMs } from '../model/judge/judge.ts';
+import { stackByLabel } from '../model/kinds/kind.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
@@ -25,7 +28,12 @@ import { firstMissing, referencesOf } from '../model/services/object-references.
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { nextLookMs, readyAtMs } from '../model/services/readiness.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
-import { buildChangeRecord, managersAsAuthor, withRecord } from '../model/services/service-changes.ts';
+import {
+  buildChangeRecord,
+  managersAsAuthor,
+  pauseChange,
+  withRecord,
+} from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import {
   awaitsReadiness,
@@ -53,8 +61,8 @@ interface SlotProgress {
   readonly isPostponed: boolean;
   /** The time until which the slot is busy; infinite when unknown. */
   readonly busyUntil: number;
-  /** When to look again whether the slot's new task is ready. */
-  readonly lookAt: number | undefined;
+  /** The new task for whose readiness a careful update waits. */
+  readonly awaited: Task | undefined;
 }
 
 /** A service's context, with the settings of its update or rollback. */
@@ -99,16 +107,21 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   if (blocked.changes.length > 0) return blocked;
   const failed = failureToActOn(rollout, slots);
   if (failed) return { changes: [actOnFailure(rollout, failed)] };
+  const stalled = pauseStalled(rollout, slots);
+  if (stalled.changes.length > 0) return stalled;
   const unmet = slots.some(isUntried) ? unmetDependencies(view, service, 'update') : [];
   const message = unmet[0] ?? updatingMessage;
   // A rollback's message gives the reason for the rollback and must be kept.
   if (State === 'updating' && Message !== message) return { changes: [setStatus(service, State, message)] };
   // A running task is never stopped for a replacement that could not start.
-  if (unmet.length > 0) return nothing;
+  if (unmet.length > 0) return stalled;
   const postponed = postpone(rollout, slots);
   if (postponed.changes.length > 0) return postponed;
   const next = advance(rollout, slots);
-  return reconciliation(next.changes, [blocked.wakeAt, postponed.wakeAt].reduce(earlier, next.wakeAt));
+  return reconciliation(
+    next.changes,
+    [blocked.wakeAt, stalled.wakeAt, postponed.wakeAt].reduce(earlier, next.wakeAt),
+  );
 }
 
 const updatingMessage = 'update in progress';
@@ -158,16 +171,18 @@ function slotProgress(context: Rollout, plan: SlotRepair): SlotProgress {
   const lastSettled = latest(attempts.map(settledAtMs));
   const delayEndsAt = lastSettled === undefined ? 0 : beganAt(lastSettled, context) + context.delayMs;
   // A slot that gets no further task, as on a drained node, can prove nothing.
-  const newest = context.isCareful && attempts.length > 0 && plan.mayReplace ? recent.at(-1) : undefined;
-  const isUnready = newest !== undefined && holdsUp(context, newest, recent, outdated);
+  const newest = context.isCareful && plan.mayReplace ? recent.at(-1) : undefined;
+  // A crash loop soon pushes the attempt out of the slot's history.
+  const isTried = attempts.length > 0 || newest?.Private.Failures !== undefined;
+  const awaited = newest && isTried && holdsUp(context, newest, recent, outdated) ? newest : undefined;
   return {
     plan,
     outdated,
     isDirty,
     attempts,
     isPostponed: attempts.length < created.length,
-    busyUntil: isUnsettled || isUnready ? Number.POSITIVE_INFINITY : delayEndsAt,
-    lookAt: isUnready ? nextLookMs(context, newest) : undefined,
+    busyUntil: isUnsettled || awaited ? Number.POSITIVE_INFINITY : delayEndsAt,
+    awaited,
   };
 }
 
@@ -241,6 +256,26 @@ function endBlocked(context: Rollout, slots: readonly SlotProgress[]): Reconcili
     return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
   });
   return { changes };
+}
+
+/** The judge ends a careful update that fails. If a later change has ended its watch, the update must not wait for ever. */
+function pauseStalled(context: Rollout, slots: readonly SlotProgress[]): Reconciliation {
+  const { view, service, now } = context;
+  const starts = slots.flatMap(({ awaited }) => {
+    const { Failures, RunningSince, EndedAt } = awaited?.Private ?? {};
+    return Failures?.Since ?? RunningSince ?? EndedAt ?? [];
+  });
+  if (starts.length === 0) return nothing;
+  const dueAt =
+    beganAt(
+      starts.reduce((left, right) => Math.min(left, right)),
+      context,
+    ) + progressDeadlineMs;
+  if (dueAt > now) return { changes: [], wakeAt: dueAt };
+  const [stack] = view.find('stack', 'name', stackByLabel(service) ?? '');
+  if (stack?.Deployment?.Outcome?.State === 'pending') return { changes: [], wakeAt: now + probationMs };
+  const reason = `a new task is not ready after ${formatDurationMs(progressDeadlineMs)}`;
+  return { changes: [pauseChange(service, reason)] };
 }
 
 /** Returns the task whose failure exceeds the allowed failure ratio, if any. */
@@ -358,7 +393,7 @@ function advance(context: Rollout, slots: readonly SlotProgress[]): Reconciliati
     .slice(0, Math.min(available, slotsAtATime));
   const changes = next.flatMap((progress) => replace(context, progress));
   const delayEndsAt = busy
-    .map((progress) => progress.lookAt ?? progress.busyUntil)
+    .map(({ awaited, busyUntil }) => (awaited && nextLookMs(context, awaited)) ?? busyUntil)
     .filter(Number.isFinite)
     .reduce<number | undefined>(earlier, undefined);
   const isPending = slots.some(

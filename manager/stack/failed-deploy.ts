@@ -10,7 +10,7 @@ import { refusalOfChanges } from '../model/access/change-rights.ts';
 import { checkClusterSecrets } from '../model/access/cluster-secrets.ts';
 import { findUser } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';
-import { managersAsAuthor } from '../model/services/service-changes.ts';
+import { managersAsAuthor, pauseChange } from '../model/services/service-changes.ts';
 import { failureActionOf, hasData } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { mayHaveStarted } from '../model/volumes/last-use.ts';
@@ -110,20 +110,9 @@ function dependenciesOf(view: View, { Labels }: ServiceSpec, found = new Set<str
 /** An update that leaves its failures to the judge would otherwise go on whenever its new task happens to run. */
 function pause(view: View, service: Service | undefined, { Reason, TaskID }: DeploymentFailure): Change[] {
   if (!service || !isRollingOut(service) || failureActionOf(service) !== 'judge') return [];
-  const isRollback = service.UpdateStatus!.State === 'rollback_started';
-  const { PausedBy: _, ...Private } = service.Private;
-  // The update resumes when the task that has paused it runs, and one with a closed port already does.
-  const task = view.get('task', TaskID);
-  const object: Service = {
-    ...service,
-    Private: { ...Private, ...(task && task.Status.State !== 'running' && { PausedBy: task.ID }) },
-    UpdateStatus: {
-      ...service.UpdateStatus,
-      State: isRollback ? 'rollback_paused' : 'paused',
-      Message: `${isRollback ? 'rollback' : 'update'} paused, because ${Reason}`,
-    },
-  };
-  return [{ op: 'update', kind: 'service', object }];
+  // A task with a closed port already runs, and would resume the update at once.
+  const isRunning = view.get('task', TaskID)?.Status.State === 'running';
+  return [pauseChange(service, Reason, isRunning ? undefined : TaskID)];
 }
 
 /** A rollback acts for the user who has deployed, and must not bring back what that user or the cluster may no longer have. */

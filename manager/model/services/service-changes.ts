@@ -7,7 +7,7 @@
  */
 
 import { endpointOf } from '../../../proto/networks/published-ports.ts';
-import type { NewId, RevisionId, ServiceId } from '../../../proto/objects/ids.ts';
+import type { NewId, RevisionId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import type {
   CronRun,
   Service,
@@ -193,6 +193,23 @@ function isPausedByRejection(view: View, service: Service): boolean {
   if (!isPaused(service)) return false;
   const tasks = view.find('task', 'service', service.ID);
   return tasks.some((task) => isAttempt(service, task) && task.Status.State === 'rejected');
+}
+
+/** Pauses the update or rollback. It resumes by itself once task `pausedBy` runs. */
+export function pauseChange(service: Service, reason: string, pausedBy?: TaskId): Change {
+  const isRollback = service.UpdateStatus?.State === 'rollback_started';
+  const { PausedBy: _, ...Private } = service.Private;
+  const UpdateStatus: UpdateStatus = {
+    ...service.UpdateStatus,
+    State: isRollback ? 'rollback_paused' : 'paused',
+    Message: `${isRollback ? 'rollback' : 'update'} paused, because ${reason}`,
+  };
+  const object = {
+    ...service,
+    UpdateStatus,
+    Private: { ...Private, ...(pausedBy && { PausedBy: pausedBy }) },
+  };
+  return { op: 'update', kind: 'service', object };
 }
 
 export function resumed(service: Service, now: number, cause: string): Service {

@@ -14,14 +14,15 @@ import { waitFor } from '../../lab/lab.ts';
 import { plain } from '../../plain.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { needsCompose } from './plugin.ts';
-import { ProjectFolder, shoalCompose } from './project-folder.ts';
+import { ProjectFolder, shoalCompose, writeFiles } from './project-folder.ts';
 
 const depends_on = { migrate: { condition: 'service_completed_successfully' } };
 const services = {
   // The node's label stands for the schema: the old migration can't run on the new one.
   migrate: { image: 'job:exit-0', deploy: { placement: { constraints: ['node.labels.schema==${V}'] } } },
   web: { image: 'web:${V}', restart: 'always', depends_on },
-  api: { image: '${API}', restart: 'always', depends_on },
+  // With a restart policy, it would have a minute to recover.
+  api: { image: '${API}', depends_on },
 };
 
 describe('a deploy that fails', function () {
@@ -49,7 +50,7 @@ describe('a deploy that fails', function () {
   it('is marked in the history, and names a command that takes all services back without the old migration', async () => {
     project = new ProjectFolder('shop', { 'compose.yaml': { services } });
     assert.equal((await up('1', 'api:1', '--wait')).status, 0);
-    const { status, stderr } = await up('2', 'fail:exit-1', '--wait');
+    const { status, stderr } = await up('2', 'fail:exit-1', '--wait', '--no-rollback-on-failure');
     assert.equal(status, 1);
     assert.doesNotMatch(stderr, /service rollback/);
     assert.match(await daemon.out('stack', 'history', 'shop'), /\n2 .* failed: shop_api: .*\n1 .* good/);
@@ -79,11 +80,11 @@ describe('a deploy that fails', function () {
     });
 
   it('is not in the history if `up --wait` succeeds, although a container has exited meanwhile', async () => {
-    const app = { image: 'web', restart: 'always', labels: { 'shoal.simulated.exit-after-ms': '4000' } };
+    const app = { image: 'web', restart: 'always', labels: { 'shoal.simulated.exit-after-ms': '6000' } };
     const db = {
       image: 'db',
       healthcheck: { test: 'true' },
-      labels: { 'shoal.simulated.health-after-ms': '4500' },
+      labels: { 'shoal.simulated.health-after-ms': '6500' },
     };
     project = new ProjectFolder('agree', { 'compose.yaml': { services: { app, db } } });
     assert.equal((await up('1', '', '--wait')).status, 0);
@@ -92,26 +93,41 @@ describe('a deploy that fails', function () {
     await daemon.out('stack', 'rm', 'agree');
   });
 
-  it('is rolled back on request, which the file can make too, and the command fails', async () => {
-    project = new ProjectFolder('safe', {
-      'compose.yaml': { services, 'x-shoal-rollback-on-failure': true },
-    });
-    assert.equal((await up('1', 'api:1', '--wait', '--no-rollback-on-failure')).status, 0);
+  it('is rolled back without any flag, and the command fails', async () => {
+    project = new ProjectFolder('safe', { 'compose.yaml': { services } });
+    assert.equal((await up('1', 'api:1', '--wait')).status, 0);
     const { status, stderr } = await up('2', 'fail:exit-1', '-d');
     assert.equal(status, 1);
-    assert.match(stderr, /deployment 2 has failed: service safe_api: .*\nStack safe runs deployment 1 again/);
+    assert.match(
+      stderr,
+      /deployment 2 has failed: service safe_api: .*\n.*restart policy.*\nStack safe runs deployment 1 again/,
+    );
     assert.deepEqual(await images('safe'), good);
     await waitFor('the problem', 30_000, async () =>
       /stack safe was rolled back to deployment 1/.test((await daemon.shoal('doctor')).stdout),
     );
   });
 
+  it('leaves a service with data on its new image, unless the file or the printed command takes it back', async () => {
+    const db = { image: '${API}', volumes: ['data:/data'] };
+    const file = { services: { db }, volumes: { data: {} } };
+    project = new ProjectFolder('kept', { 'compose.yaml': file });
+    assert.equal((await up('1', 'db:1', '--wait')).status, 0);
+    const { status, stderr } = await up('1', 'fail:exit-1', '-d');
+    assert.deepEqual([status, await images('kept')], [1, ['fail:exit-1 0/1']]);
+    await daemon.out(.../kept_db stays on its new image.*\n.*run: shoal (.*)/.exec(stderr)![1]!.split(' '));
+    assert.deepEqual(await images('kept'), ['db:1 1/1']);
+    writeFiles(project.path, { 'compose.yaml': { ...file, 'x-shoal-rollback-on-failure': true } });
+    assert.equal((await up('1', 'fail:exit-1', '-d')).status, 1);
+    assert.deepEqual(await images('kept'), ['db:1 1/1']);
+  });
+
   it('names a rollback of each updated service if the stack has no deployment to return to', async () => {
-    const app = { image: '${API}', restart: 'always' };
+    const app = { image: '${API}' };
     project = new ProjectFolder('older', { 'compose.yaml': { services: { app } } });
     const label = ['--label', 'com.docker.stack.namespace=older'];
     await daemon.out('service', 'create', '--no-resolve-image', '--name', 'older_app', ...label, 'api:1');
-    const { stderr } = await up('1', 'fail:exit-1', '--wait');
+    const { stderr } = await up('1', 'fail:exit-1', '--wait', '--no-rollback-on-failure');
     await daemon.out(.../run: shoal (service rollback .*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('older'), ['api:1 1/1']);
   });
@@ -128,7 +144,7 @@ describe('a deploy that fails', function () {
       [1, 'api:1', 'ready'],
       [2, 'fail:exit-1', 'failed'],
     ] as const) {
-      await up('1', image, '--wait');
+      await up('1', image, '--wait', '--no-rollback-on-failure');
       const query = { stack: 'guess', goal: 'healthy', deployment } as const;
       const expected = [State, 'guess_api 1', 'guess_migrate 1', 'guess_web 1'];
       assert.deepEqual(summary(await fetchProgress(context, query)), expected);

@@ -278,6 +278,25 @@ describe('manager/stack: a release without any flag', () => {
     assert.deepEqual(site.serving, []);
   });
 
+  it('a crash loop of a worker never reaches its second replica', () => {
+    const web = (image: string) => ({
+      web: { image, deploy: { replicas: 3, restart_policy: { delay: '1s' } } },
+    });
+    const site = proven(web('good')).release(web('crashes')).conclude();
+    assert.deepEqual([site.outcomes, site.fewest], ['good failed good', 2]);
+  });
+
+  it('an update that nobody watches any more is paused after 10 minutes', () => {
+    const site = proven({ web: routed('good') })
+      .release({ web: routed('crashes') })
+      .live(3);
+    const web = site.service(site.idOf('web'));
+    const spec = { ...web.Spec, Labels: { ...web.Spec.Labels, team: 'shop' } };
+    site.apply(updateServiceChanges(site.store, web, { spec }, site.now, site.newId as never).changes);
+    assert.deepEqual([site.live(620).outcomes, site.fewest], ['good replaced', 1]);
+    assert.equal(site.service(web.ID).UpdateStatus?.State, 'paused');
+  });
+
   describe('with data', () => {
     const before = { web: routed('good'), db: { image: 'good:db', ...data } };
     const stays = { Services: ['app_db'], Target: 1 };

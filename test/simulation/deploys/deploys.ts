@@ -5,6 +5,7 @@ import { type Change, newMeta } from '../../../manager/model/change.ts';
 import { newVersion } from '../../../manager/model/services/config-secret-versions.ts';
 import { managersAsAuthor, updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { explainUpdate } from '../../../manager/model/services/update-progress.ts';
+import { carefulOf } from '../../../manager/model/services/update-style.ts';
 import type { View } from '../../../manager/model/view.ts';
 import { deploymentsOf } from '../../../manager/stack/deployments.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
@@ -54,7 +55,7 @@ function releaseOf(random: SeededRandom, version: number): string {
       mode,
       labels,
       ...(mode === 'replicated' && { replicas: 2 }),
-      ...(!isJob && { update_config }),
+      ...(!isJob && pick([{}, { update_config }])),
     };
     return [
       service,
@@ -84,8 +85,9 @@ function actionOf(view: View, random: SeededRandom, version: number, now: number
     return planStack(view, name, compiled, source, {
       ...options,
       prune: false,
+      careful: new Map(compiled.services.map((spec) => [spec.Name, carefulOf(spec)])),
       user: findUser(view, 'name', user.Name)?.Name,
-      rollsBack: random.integer(4) > 0,
+      rollsBack: [undefined, undefined, true, false][random.integer(4)],
     }).changes;
   }
   if (draw < 8) return rollBackStack(view, name, undefined, { ...options, runsJobs: draw === 7 }).changes;
