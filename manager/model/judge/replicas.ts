@@ -4,7 +4,7 @@ import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.
 import { hasRunningContainer, isActive, isLive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { dirtyTest } from '../services/dirty-task.ts';
+import { outdatedTest } from '../services/dirty-task.ts';
 import { endedByItself, isIntendedExit, runsPeriodically } from '../services/failures.ts';
 import { readyAtMs } from '../services/readiness.ts';
 import { allSlotStates, runs, type SlotState } from '../services/slot-states.ts';
@@ -50,7 +50,7 @@ export function sceneOf(
   const slots = allSlotStates(view, service);
   const isGlobal = (Global ?? GlobalJob) !== undefined;
   const places = isGlobal ? nodePlaces(view, service, slots) : numberedPlaces(view, service, slots);
-  const isDirty = dirtyTest(view, service);
+  const isDirty = outdatedTest(view, service);
   const replicas = places
     .filter(({ place }) => onlySlot === undefined || place === onlySlot)
     .map(({ place, slot }): Replica => {

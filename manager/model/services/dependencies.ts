@@ -26,7 +26,7 @@ import { assertNever } from '../../../proto/runtime/errors.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
-import { dirtyTest } from './dirty-task.ts';
+import { dirtyTest, outdatedTest } from './dirty-task.ts';
 import { mayStillWork } from './kept-tasks.ts';
 
 /**
@@ -207,7 +207,7 @@ export function isResponsive({ Status, Private }: ClusterNode): boolean {
 }
 
 function missingCompletions(view: View, service: Service, tasks: readonly Task[]): string | undefined {
-  const isDirty = dirtyTest(view, service);
+  const isDirty = outdatedTest(view, service);
   const slots = new Set(tasks.map(slotKey));
   const done = new Set(
     tasks.filter((task) => task.Status.State === 'complete' && !isDirty(task)).map(slotKey),

@@ -39,6 +39,11 @@ export function dirtyTest(view: View, service: Service): (task: Task) => boolean
   };
 }
 
+/** As `dirtyTest`, but a job's run stays valid when its spec changes without a new run, as with a rotated secret. */
+export function outdatedTest(view: View, service: Service): (task: Task) => boolean {
+  return service.JobStatus ? () => false : dirtyTest(view, service);
+}
+
 interface Comparison {
   readonly difference: Difference;
   /** If set, `difference` applies only to tasks whose image has this digest. */

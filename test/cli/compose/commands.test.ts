@@ -289,7 +289,7 @@ describe('shoal compose', function () {
     for (const line of ['up -d', 'run app']) {
       assert.match(
         await failure(line),
-        /Error: service db: it keeps exiting .*exit \(1\).*\n.*shoal compose logs db/,
+        /Error: service db: it keeps exiting .*exit \(1\).*\n.*\n.*shoal compose logs db/,
       );
       await out('down');
     }
@@ -426,7 +426,7 @@ describe('shoal compose', function () {
     const web = {
       image: 'web',
       stop_grace_period: '70s',
-      deploy: { labels: { 'shoal.route': 'slow.example.com=80' } },
+      deploy: { labels: { 'shoal.route': 'slow.example.com=80' }, update_config: { order: 'stop-first' } },
     };
     project = new ProjectFolder('slow', { 'compose.yaml': { services: { web } } });
     // No node of this cluster can run a task with routes.

@@ -158,6 +158,14 @@ describe('manager/stack: a rollback', () => {
     assert.deepEqual(site.state, ['db:3', 'web:1']);
   });
 
+  it('is not caused by a new secret of a job that has completed, and of the service that waits for it', () => {
+    const migrate = { ...service('migrate', 'key'), deploy: { mode: 'replicated-job' } };
+    const labels = { 'shoal.depends-on': 'migrate:service_completed_successfully' };
+    const services = { migrate, web: { ...service('web', 'key'), deploy: { labels } } };
+    site.release(services).prove().release(services, {}, 'second').prove();
+    assert.deepEqual([site.outcomes, site.state], ['good good', ['migrate second', 'web second']]);
+  });
+
   it('says so if no deploy has left anything to undo', () => {
     site.release({ web: service('web:1') }).update('web', { Image: 'web:2' });
     assert.match(site.rollBack(1).warnings.join(), /no deploy since deployment 1 .*service rollback/);
