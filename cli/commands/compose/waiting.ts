@@ -60,7 +60,7 @@ function stateText(service: ServiceProgress, goal: ProjectGoal): string {
   if (State === 'ready' && Total > 0 && Exited === Total) return 'exited';
   if (State === 'ready') return goal === 'healthy' ? 'running' : 'started';
   if (Fault && Reason) return Fault === 'closed-port' ? `waiting, because ${Reason}` : Reason;
-  const isWatched = Replicas.some((replica) => replica.State === 'running' && !replica.IsDone);
+  const isWatched = !Reason && Replicas.some((replica) => replica.State === 'running' && !replica.IsDone);
   const count = `${Done} of ${Total} ${IsJob ? 'completed' : isWatched ? 'ready' : 'started'}`;
   return Reason ? `${count} (${Reason})` : count;
 }
