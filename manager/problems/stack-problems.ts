@@ -23,10 +23,13 @@ export function stackProblems(
     ...view.find('service', 'stack', Name),
   ];
   if (!service) return [];
+  const except = Outcome.Stays
+    ? ` except for ${Outcome.Stays.Services.join(', ')}, whose new image may have converted its data`
+    : '';
   return [
     problemOf(serviceObject(service), 'update-rolled-back', {
       topic: `deployment-${number}`,
-      Cause: `stack ${Name} was rolled back to deployment ${Deployment!.ReturnsTo}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
+      Cause: `stack ${Name} was rolled back to deployment ${Deployment!.ReturnsTo}${except}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
       Advice: [
         readOnly(
           'to see the deployments, and the commands that restore their backups',

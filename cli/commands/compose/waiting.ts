@@ -32,7 +32,9 @@ export async function waitUntil(
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
   const onProgress = (progress: Progress) => {
     observe?.(progress);
-    const { State, Services } = progress;
+    const { State, Services, Deployment } = progress;
+    // The services that are ready now are those of the earlier release.
+    if (Deployment?.Outcome.State === 'failed' && Deployment.Outcome.IsRolledBack) return;
     const nowMs = clock.monotonicMs();
     for (const service of Services.filter(({ State }) => State !== 'failed')) {
       const text = stateText(service, goal);

@@ -12,6 +12,7 @@ import { readOnly } from '../../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
+import { stackByLabel } from '../kinds/kind.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
 import {
   endedByItself,
@@ -116,7 +117,16 @@ function updatePaused({ view, service }: Scene): Fault | undefined {
 
 function updateFailed(scene: Scene): Fault | undefined {
   const fault = isHarmlessPause(scene) ? undefined : updatePaused(scene);
-  return fault && { ...fault, advice: [{ Text: 'if its new tasks recover, repeat the deploy to continue' }] };
+  return (
+    fault && {
+      ...fault,
+      advice: [
+        {
+          Text: 'correct the service and deploy it again, or repeat the deploy once its new tasks have recovered',
+        },
+      ],
+    }
+  );
 }
 
 /** If the update has reached every replica, its pause leaves nothing undone. It then counts only if a crash since the change has caused it. */
@@ -233,12 +243,16 @@ function keepsExiting(scene: Scene): Fault | undefined {
   const replica = replicas.find((replica) => isDown(replica) && hasExitedRepeatedly(scene, replica));
   const task = replica && crashesOf(scene, replica).at(-1);
   if (!task) return undefined;
-  const Text =
-    task.Status.State === 'complete'
-      ? 'if it is meant to end, use the restart policy on-failure'
-      : 'if it exits while another service starts, give that service a health check, and depend on it with the condition service_healthy';
   const reason = `it keeps exiting (${task.Status.Err ?? 'with 0'})`;
-  return { reason, task, advice: [{ Text }, logsRemedy(service)] };
+  return { reason, task, advice: [{ Text: remedyForExits(scene, task) }, logsRemedy(service)] };
+}
+
+function remedyForExits({ view, service }: Scene, { Status }: Task): string {
+  if (Status.State === 'complete') return 'if it is meant to end, use the restart policy on-failure';
+  const isAlone = view.find('service', 'stack', stackByLabel(service) ?? '').length <= 1;
+  return isAlone
+    ? 'correct the cause that its log shows, and deploy again'
+    : 'if it exits while another service starts, give that service a health check, and depend on it with the condition service_healthy';
 }
 
 /** Whether a slot is in a crash loop, whenever that began. The loop is over once a task has run more than twice as long as the previous task. */

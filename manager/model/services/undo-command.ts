@@ -9,7 +9,9 @@ import type { View } from '../view.ts';
  */
 export function undoCommand(view: View, { Spec, Private }: Service): string | undefined {
   const [stack] = view.find('stack', 'name', Spec.Labels[stackLabel] ?? '');
-  const { Watched = [], Outcome, ReturnsTo } = stack?.Deployment ?? {};
+  const { Watched = [], Outcome, ReturnsTo, Spared } = stack?.Deployment ?? {};
+  if (Spared?.includes(Private.RevisionID))
+    return `${shoal} stack rollback --to ${ReturnsTo} ${stack!.Spec.Name}`;
   const isFromDeploy = Watched.includes(Private.RevisionID);
   if (isFromDeploy && ReturnsTo !== undefined) return undefined;
   const target = stack?.History.find((one) => one.Outcome?.State === 'good');

@@ -273,7 +273,8 @@ secrets: {key: {file: key.txt}}`;
   });
 
   it('obeys the safeguards of the file, and ends with the outcome of its deployment', async () => {
-    const service = 'image: "web:1", deploy: {restart_policy: {delay: 10ms}}';
+    const service =
+      'image: "web:1", healthcheck: {test: "true"}, deploy: {restart_policy: {condition: none}}';
     await deployFile('news', `x-shoal-rollback-on-failure: true\nservices: {web: {${service}}}`);
     await show(page, 'services/news_web');
     await rowWith(page, 'news_web.1', 'running');

@@ -54,7 +54,7 @@ describe('cli: a stop grace period above the wait of routes', () => {
     const web = {
       image: 'web',
       stop_grace_period: '70s',
-      deploy: { labels: { 'shoal.route': 'web.test=80' } },
+      deploy: { labels: { 'shoal.route': 'web.test=80' }, update_config: { order: 'stop-first' } },
     };
     const project = new ProjectFolder('slow', { 'compose.yaml': { services: { web } } });
     const deploy = [

@@ -160,7 +160,7 @@ describe('manager/stack: a release without any flag', () => {
       });
 
     const bad: [image: string, deploy: object, advice: RegExp, seconds: number][] = [
-      ['crashes', {}, /service_healthy/, 70],
+      ['crashes', {}, /its log shows/, 70],
       ['crashes', noRestart, /restart policy/, 5],
       ['other-port', {}, /it listens on 9000/, 65],
       ['never-listens', {}, /start_period/, 610],

@@ -2,8 +2,11 @@ import assert from 'node:assert/strict';
 import { get, type IncomingMessage } from 'node:http';
 import { jsonLines } from '../../../../proto/api/follow-progress.ts';
 import type { Progress } from '../../../../proto/api/progress.ts';
+import type { Task } from '../../../../proto/objects/objects.ts';
 import { TwoStacks } from '../access/two-stacks.ts';
 import { testTask } from '../host.ts';
+
+const healthy = (task: Task): Task => ({ ...task, Status: { ...task.Status, HasHealthCheck: true } });
 
 describe('api: /swarm/progress', () => {
   let cluster: TwoStacks;
@@ -26,7 +29,8 @@ describe('api: /swarm/progress', () => {
     );
     const seen: string[] = [];
     for await (const { State, Services } of await follow('stack=shop&goal=healthy')) {
-      if (seen.length === 0) host.apply([{ op: 'create', kind: 'task', object: testTask(host, ID) }]);
+      if (seen.length === 0)
+        host.apply([{ op: 'create', kind: 'task', object: healthy(testTask(host, ID)) }]);
       seen.push(`${State} ${Services[0]!.Done}`);
     }
     assert.deepEqual([...new Set(seen)], ['waiting 0', 'waiting 1', 'ready 1']);
@@ -47,7 +51,7 @@ describe('api: /swarm/progress', () => {
     const user = await cluster.user({ Role: 'view', Stacks: ['shop'] });
     const shown = async (query: string) => {
       const { Services, Deployment }: Progress = (await user.get(`/swarm/progress?${query}`)).json;
-      return [Services.map(({ Name, Done }) => `${Name} ${Done}`), Deployment?.Number];
+      return [Services.map(({ Name, Total }) => `${Name} ${Total}`), Deployment?.Number];
     };
     assert.deepEqual(await shown('stack=shop'), [['shop_web 1'], 2]);
     assert.deepEqual(await shown('stack=bank'), [[], undefined]);
