@@ -12,6 +12,9 @@ import { cause, explainTask, type Reason } from '../task-reason.ts';
 import type { View } from '../view.ts';
 import { unmetDependencies } from './dependencies.ts';
 import { dirtyTest } from './dirty-task.ts';
+import { endedByItself, isIntendedExit } from './failures.ts';
+import { type Observer, readyAtMs } from './readiness.ts';
+import { awaitsReadiness, failureActionOf } from './update-style.ts';
 
 const defaultMonitorMs = 5_000;
 
@@ -51,6 +54,8 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   const far = `${new Set(done.map(slotKey)).size} of ${slots} tasks updated`;
   const waiting = [...current, ...outdated].find((task) => task.Status.State !== 'running');
   if (waiting) return cause(`${far}; task ${waiting.ID}: ${explainTask(view, waiting, now)}`);
+  const unready = awaitsReadiness(service) && explainReadiness({ view, service, now }, done, tasks);
+  if (unready) return cause(`${far}; ${unready}`);
   const { delayMs, monitorMs } = updateTimes(service);
   const settled = tasks.filter((task) => isAttempt(service, task)).flatMap((task) => settledAtMs(task) ?? []);
   const lastMs = settled.reduce((last, at) => Math.max(last, at), 0);
@@ -58,7 +63,7 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
     return cause(
       `${far}; the next task will be updated after the update delay, at ${timestamp(lastMs + delayMs)}`,
     );
-  if (outdated.length === 0 && lastMs + monitorMs > now)
+  if (outdated.length === 0 && lastMs + monitorMs > now && failureActionOf(service) !== 'judge')
     return cause(`${far}; monitoring for failures until ${timestamp(lastMs + monitorMs)}`);
   if (outdated.length > 0 && unmetDependencies(view, service, 'update').length > 0)
     return cause(`${far}; the next task will be updated when the service's dependencies are met`);
@@ -69,4 +74,25 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   if (failed)
     return cause(`${far}; task ${failed.ID} is ${failed.Status.State}: ${explainTask(view, failed, now)}`);
   return { kind: 'step', by: 'managers', text: `${far}; waiting for the managers to continue` };
+}
+
+function explainReadiness(
+  observer: Observer,
+  running: readonly Task[],
+  all: readonly Task[],
+): string | undefined {
+  const { service, now } = observer;
+  const task = running.find((one) => readyAtMs(observer, one) > now);
+  if (task) {
+    const readyMs = readyAtMs(observer, task);
+    return Number.isFinite(readyMs)
+      ? `task ${task.ID} counts as ready at ${timestamp(readyMs)}`
+      : `task ${task.ID} refuses connections on the port of its route`;
+  }
+  const replaced = new Set(all.map(({ Private }) => Private.Replaces));
+  const isOfUpdate = ({ CreatedAt }: Task) => CreatedAt >= (service.UpdateStatus?.StartedAt ?? '');
+  const ended = all.find(
+    (one) => isOfUpdate(one) && endedByItself(one) && !isIntendedExit(service, one) && !replaced.has(one.ID),
+  );
+  return ended && `task ${ended.ID} has ended, and has no successor`;
 }
