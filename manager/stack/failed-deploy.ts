@@ -69,9 +69,9 @@ function defaultChoice(
 ): { undone: EarlierService[]; staying: Service[] } {
   const names = changedServices(view, stack);
   const name = culprit?.Spec.Name ?? '';
-  if (!names.includes(name))
+  if (!names.includes(name) || !culprit?.Private.Careful)
     throw new ShoalError('failed-precondition', `this deploy has not changed service ${name}`);
-  const action = culprit?.Private.Careful?.HasFailureAction && culprit.Spec.UpdateConfig?.FailureAction;
+  const action = culprit.Private.Careful.HasFailureAction && culprit.Spec.UpdateConfig?.FailureAction;
   if (action && action !== 'rollback')
     throw new ShoalError('failed-precondition', `service ${name} has the failure action ${action}`);
   const changed = all.filter((one) => names.includes(one.name));

@@ -21,6 +21,7 @@ import {
 } from '../../proto/objects/objects.ts';
 import { type CarefulUpdate, isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { optionPrefix } from '../../proto/options/service-options.ts';
 import { routeLabel } from '../../proto/routes/route.ts';
@@ -141,6 +142,16 @@ function checkMerged(
     const advice = `The deploy keeps ${kept.join(', ')}, which the files don't set. To remove a label, run: ${shoal} service update --label-rm LABEL ${spec.Name}`;
     throw new ShoalError(error.code, `${error.message}\n${advice}`, { cause: error });
   }
+}
+
+/** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */
+function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
+  const unforced = (one: ServiceSpec) => ({ ...one, TaskTemplate: { ...one.TaskTemplate, ForceUpdate: 0 } });
+  return (
+    !existing.JobStatus &&
+    !view.find('task', 'service', existing.ID).some(isActive) &&
+    sameServiceSpec(unforced(existing.Spec), unforced(spec))
+  );
 }
 
 class Plan {
@@ -382,8 +393,8 @@ class Plan {
     const ofFiles = this.#isAsDeployed(name) ? undefined : this.#options.careful?.get(name);
     const marked = (change: Change, service: Service) => {
       // An update that Docker's API has begun goes on as it was.
-      const Careful =
-        service !== existing && (ofFiles ?? existing?.Private.Careful ?? carefulOf(service.Spec));
+      const isRelease = service !== existing && !(existing && isRunAgain(this.#view, existing, service.Spec));
+      const Careful = isRelease && (ofFiles ?? existing?.Private.Careful ?? carefulOf(service.Spec));
       const object = {
         ...service,
         Private: { ...service.Private, FileSettings, ...(Careful && { Careful }) },

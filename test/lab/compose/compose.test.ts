@@ -125,7 +125,7 @@ describe('lab: shoal compose compared with docker compose', () => {
 
   it('shows the logs of a container with a terminal, and the logs of a foreground run', async () => {
     assert.equal(await shoal('parts')('logs', 'terminal'), 'terminal-1  | one\r\nterminal-1  | two\r\n');
-    assert.match(await shoal('queue')('up', 'once'), /_once\nonce-1 {2}\| 3\n$/);
+    assert.match(await shoal('queue')('up', 'once'), /_once\n.*ForceUpdate.*\nonce-1 {2}\| 3\n$/);
   });
 
   it('`up` restarts a replica that has exited, and leaves the running replica alone', async () => {

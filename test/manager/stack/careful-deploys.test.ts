@@ -60,8 +60,9 @@ class Site extends Shop {
     this.apply([{ op: 'create', kind: 'network', object: makeNetwork('ingress', { Ingress: true }) }]);
   }
 
-  release(services: Record<string, object>, options: Partial<PlanOptions> = {}): this {
+  release(services: Record<string, object>, options: Partial<PlanOptions> = {}, forced = ''): this {
     const compiled = compile(JSON.stringify({ services, volumes: { data: {} } }));
+    for (const spec of compiled.services) if (spec.Name === forced) spec.TaskTemplate.ForceUpdate = 1;
     const careful = new Map(compiled.services.map((spec) => [spec.Name, carefulOf(spec)]));
     const all = { prune: true, now: this.pass(10).now, newId: this.newId as never, careful, ...options };
     this.apply(planStack(this.store, 'app', compiled, compiled.source, all).changes);
@@ -295,6 +296,18 @@ describe('manager/stack: a release without any flag', () => {
     site.apply(updateServiceChanges(site.store, web, { spec }, site.now, site.newId as never).changes);
     assert.deepEqual([site.live(620).outcomes, site.fewest], ['good replaced', 1]);
     assert.equal(site.service(web.ID).UpdateStatus?.State, 'paused');
+  });
+
+  it('an unchanged service that exits again when `up` starts it takes no release back', () => {
+    const services = (image: string) => ({
+      web: routed(image),
+      task: { image: 'good:t', deploy: noRestart },
+    });
+    const site = proven(services('good'));
+    site.report(site.newest('task').ID, 'failed').live(2).release(services('good:2'), {}, 'app_task').live(1);
+    site.report(site.newest('task').ID, 'failed').conclude();
+    assert.deepEqual(site.images, ['good:2', 'good:t']);
+    assert.match(site.failure.NoRollback!, /has not changed service app_task/);
   });
 
   describe('with data', () => {
