@@ -203,10 +203,14 @@ export function lastGoodDeployment(stack: Stack): StackDeployment | undefined {
   return stack.History.find(isGood);
 }
 
-/** Returns the deployment to which the default rollback returns. One that was replaced within its first minute must not be undone for its successor's fault. */
-export function lastWorkingDeployment(stack: Stack): StackDeployment | undefined {
-  return stack.History.find(
-    (one) => isGood(one) || (one.Outcome?.State === 'replaced' && one.Outcome.WasReady),
+/**
+ * Returns the deployment to which the managers return. They never undo a rollback. By default, they also keep a deployment that was ready when the next one
+ * replaced it.
+ */
+export function automaticTarget({ Deployment, History }: Stack): StackDeployment | undefined {
+  const wasReady = ({ Outcome }: StackDeployment) => Outcome?.State === 'replaced' && Outcome.WasReady;
+  return History.find(
+    (one) => isGood(one) || one.ReturnsTo !== undefined || (!Deployment?.RollsBack && wasReady(one)),
   );
 }
 

@@ -14,7 +14,7 @@ import { managersAsAuthor, pauseChange } from '../model/services/service-changes
 import { failureActionOf, hasData } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { mayHaveStarted } from '../model/volumes/last-use.ts';
-import { lastGoodDeployment, lastWorkingDeployment, withOutcome } from './deployments.ts';
+import { automaticTarget, withOutcome } from './deployments.ts';
 import { planRollback } from './rollback.ts';
 import { changedServices, type EarlierService, earlierServices } from './undone-deploys.ts';
 
@@ -34,7 +34,7 @@ export function afterFailure(
   ];
   const { RollsBack, RollsBackByDefault, User } = stack.Deployment!;
   if (!RollsBack && !RollsBackByDefault) return stop({});
-  const target = RollsBack ? lastGoodDeployment(stack) : lastWorkingDeployment(stack);
+  const target = automaticTarget(stack);
   if (!target) return stop({ NoRollback: 'the stack has no good deployment to return to' });
   try {
     const all = earlierServices(view, stack, target, { isAutomatic: true });
@@ -69,9 +69,9 @@ function defaultChoice(
 ): { undone: EarlierService[]; staying: Service[] } {
   const names = changedServices(view, stack);
   const name = culprit?.Spec.Name ?? '';
-  if (!names.includes(name) || !culprit?.Private.Careful)
+  if (!names.includes(name))
     throw new ShoalError('failed-precondition', `this deploy has not changed service ${name}`);
-  const action = culprit.Private.Careful.HasFailureAction && culprit.Spec.UpdateConfig?.FailureAction;
+  const action = culprit?.Private.Careful?.HasFailureAction && culprit.Spec.UpdateConfig?.FailureAction;
   if (action && action !== 'rollback')
     throw new ShoalError('failed-precondition', `service ${name} has the failure action ${action}`);
   const changed = all.filter((one) => names.includes(one.name));

@@ -58,6 +58,7 @@ import {
 import { fileSettingsOf, withFlagSettings, withSettingsOf } from './flag-settings.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
+import { isOnlyForced } from './undone-deploys.ts';
 
 /** Additional checks of specs. They throw a ShoalError. */
 export interface SpecChecks {
@@ -146,11 +147,10 @@ function checkMerged(
 
 /** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */
 function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
-  const unforced = (one: ServiceSpec) => ({ ...one, TaskTemplate: { ...one.TaskTemplate, ForceUpdate: 0 } });
   return (
     !existing.JobStatus &&
     !view.find('task', 'service', existing.ID).some(isActive) &&
-    sameServiceSpec(unforced(existing.Spec), unforced(spec))
+    isOnlyForced(existing.Spec, spec)
   );
 }
 

@@ -4,6 +4,7 @@
  */
 import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceRevision, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
+import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { hasRolledItselfBack } from '../model/judge/faults.ts';
@@ -54,7 +55,19 @@ export function earlierServices(
 
 /** Returns the names of the services that the current deployment has changed. */
 export function changedServices(view: View, stack: Stack): string[] {
-  return stack.History[0] ? stepsSince(view, stack, stack.History[0]).map(({ name }) => name) : [];
+  const steps = stack.History[0] ? stepsSince(view, stack, stack.History[0]) : [];
+  return steps.flatMap(({ name, before, after }) =>
+    before && after && isOnlyForced(before.Spec, after.Spec) ? [] : name,
+  );
+}
+
+/** Whether an update only starts the same containers anew. */
+export function isOnlyForced(before: ServiceSpec, after: ServiceSpec): boolean {
+  const unforced = (spec: ServiceSpec) => ({
+    ...spec,
+    TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 0 },
+  });
+  return sameServiceSpec(unforced(before), unforced(after));
 }
 
 /** The newest step comes first. */

@@ -57,6 +57,8 @@ export function backupFirstTests(hosts: () => { manager: LabHost; worker: LabHos
   });
 
   it('--backup-first saves them before `compose run`, and leaves standard output to the container', async () => {
+    // `run` leaves a deployed dependency as it is.
+    await compose(3, ['down']);
     const { stdout, stderr } = await compose(4, ['run', '-T', '--no-resolve-image', 'tool', 'echo', 'ran']);
     assert.equal(stdout, 'ran\n', stderr);
     await requireSnapshot(4, stderr);

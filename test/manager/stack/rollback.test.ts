@@ -166,6 +166,17 @@ describe('manager/stack: a rollback', () => {
     assert.deepEqual([site.outcomes, site.state], ['good good', ['migrate second', 'web second']]);
   });
 
+  it('by the managers never undoes a rollback by hand', () => {
+    site
+      .release({ web: service('web:1') })
+      .prove()
+      .release({ web: service('web:2') })
+      .prove()
+      .rollBack(1);
+    site.release({ web: service('web:3') }, { rollsBack: true }).crashLoop('web');
+    assert.deepEqual(site.state, ['web:1']);
+  });
+
   it('says so if no deploy has left anything to undo', () => {
     site.release({ web: service('web:1') }).update('web', { Image: 'web:2' });
     assert.match(site.rollBack(1).warnings.join(), /no deploy since deployment 1 .*service rollback/);
