@@ -266,11 +266,8 @@ function pauseStalled(context: Rollout, slots: readonly SlotProgress[]): Reconci
     return Failures?.Since ?? RunningSince ?? EndedAt ?? [];
   });
   if (starts.length === 0) return nothing;
-  const dueAt =
-    beganAt(
-      starts.reduce((left, right) => Math.min(left, right)),
-      context,
-    ) + progressDeadlineMs;
+  const firstMs = starts.reduce((left, right) => Math.min(left, right));
+  const dueAt = beganAt(firstMs, context) + progressDeadlineMs;
   if (dueAt > now) return { changes: [], wakeAt: dueAt };
   const [stack] = view.find('stack', 'name', stackByLabel(service) ?? '');
   if (stack?.Deployment?.Outcome?.State === 'pending') return { changes: [], wakeAt: now + probationMs };

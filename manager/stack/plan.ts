@@ -21,7 +21,6 @@ import {
 } from '../../proto/objects/objects.ts';
 import { type CarefulUpdate, isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
-import { isActive } from '../../proto/objects/task-state.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { optionPrefix } from '../../proto/options/service-options.ts';
 import { routeLabel } from '../../proto/routes/route.ts';
@@ -45,7 +44,7 @@ import {
   resumed,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
-import { carefulOf } from '../model/services/update-style.ts';
+import { carefulOf, isRunAgain } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { withDataRules } from './data-rules.ts';
 import {
@@ -58,7 +57,6 @@ import {
 import { fileSettingsOf, withFlagSettings, withSettingsOf } from './flag-settings.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
-import { isOnlyForced } from './undone-deploys.ts';
 
 /** Additional checks of specs. They throw a ShoalError. */
 export interface SpecChecks {
@@ -143,15 +141,6 @@ function checkMerged(
     const advice = `The deploy keeps ${kept.join(', ')}, which the files don't set. To remove a label, run: ${shoal} service update --label-rm LABEL ${spec.Name}`;
     throw new ShoalError(error.code, `${error.message}\n${advice}`, { cause: error });
   }
-}
-
-/** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */
-function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
-  return (
-    !existing.JobStatus &&
-    !view.find('task', 'service', existing.ID).some(isActive) &&
-    isOnlyForced(existing.Spec, spec)
-  );
 }
 
 class Plan {

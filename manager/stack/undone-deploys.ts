@@ -4,11 +4,11 @@
  */
 import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceRevision, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
-import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { hasRolledItselfBack } from '../model/judge/faults.ts';
 import { withLaterChanges } from '../model/services/later-changes.ts';
+import { isOnlyForced } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { deploymentsOf } from './deployments.ts';
 import { isAsDeployed } from './verdict.ts';
@@ -59,15 +59,6 @@ export function changedServices(view: View, stack: Stack): string[] {
   return steps.flatMap(({ name, before, after }) =>
     before && after && isOnlyForced(before.Spec, after.Spec) ? [] : name,
   );
-}
-
-/** Whether an update only starts the same containers anew. */
-export function isOnlyForced(before: ServiceSpec, after: ServiceSpec): boolean {
-  const unforced = (spec: ServiceSpec) => ({
-    ...spec,
-    TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 0 },
-  });
-  return sameServiceSpec(unforced(before), unforced(after));
 }
 
 /** The newest step comes first. */

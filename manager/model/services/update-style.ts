@@ -5,6 +5,8 @@
 import { hasIngressPorts, isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec, UpdateConfig } from '../../../proto/objects/objects.ts';
 import type { CarefulUpdate } from '../../../proto/objects/service.ts';
+import { sameServiceSpec } from '../../../proto/objects/spec-normalization.ts';
+import { isActive } from '../../../proto/objects/task-state.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
@@ -23,6 +25,24 @@ export function carefulOf({ UpdateConfig }: Pick<ServiceSpec, 'UpdateConfig'>): 
     ...(UpdateConfig?.Order && { HasOrder: true }),
     ...(UpdateConfig?.FailureAction && { HasFailureAction: true }),
   };
+}
+
+/** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */
+export function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
+  return (
+    !existing.JobStatus &&
+    !view.find('task', 'service', existing.ID).some(isActive) &&
+    isOnlyForced(existing.Spec, spec)
+  );
+}
+
+/** Whether an update only starts the same containers anew. */
+export function isOnlyForced(before: ServiceSpec, after: ServiceSpec): boolean {
+  const unforced = (spec: ServiceSpec) => ({
+    ...spec,
+    TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 0 },
+  });
+  return sameServiceSpec(unforced(before), unforced(after));
 }
 
 function isRollback({ UpdateStatus }: Service): boolean {
