@@ -142,7 +142,8 @@ function scenesOf(view: View, wait: Wait, deployment: StackDeployment | undefine
   const isOfDeployment = deployment && (wait.deployment !== undefined || goal === undefined);
   const starts = [since, isOfDeployment ? deployment.DeployedAt : undefined].flatMap((time) => time ?? []);
   const sinceMs = starts.length > 0 ? Math.max(...starts.map(Date.parse)) : askedAtMs;
-  const revisions = (isOfDeployment && deployment.Watched) || [];
+  // Other commands only ask what runs, and must not take a new task for a broken one.
+  const revisions = (wait.deployment !== undefined && deployment?.Watched) || [];
   const watched = new Set(revisions.map((id) => view.get('revision', id)?.ServiceID));
   if (stack !== undefined)
     return servicesOfStack(view, stack)
