@@ -22,7 +22,6 @@ export async function bytesAfterHead(
   rest: Buffer,
 ): Promise<Buffer> {
   const { socket } = request;
-  const buffered = (from: IncomingMessage | Duplex): Buffer => from.read() ?? Buffer.of();
   if (stream === socket) return Buffer.concat([buffered(request), rest]);
   // The socket has its own listener for errors.
   stream.on('error', () => {});
@@ -31,4 +30,11 @@ export async function bytesAfterHead(
   const following = buffered(stream);
   socket.pause().removeAllListeners('data');
   return Buffer.concat([body, following]);
+}
+
+/** Each call of `read` returns only one chunk. */
+function buffered(from: IncomingMessage | Duplex): Buffer {
+  const chunks: Buffer[] = [];
+  for (let chunk = from.read(); chunk !== null; chunk = from.read()) chunks.push(chunk);
+  return Buffer.concat(chunks);
 }
