@@ -245,27 +245,14 @@ function latest(scenes: readonly Scene[], timeOf: (task: Task) => number | undef
 
 /** Returns when the newest task began to run, or `sinceMs` if that is later. */
 export function lastStartMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
-  return beganAt(
-    Math.max(
-      sinceMs,
-      latest(scenes, ({ Private }) => Private.RunningSince),
-    ),
-    present,
-  );
+  const startMs = latest(scenes, ({ Private }) => Private.RunningSince);
+  return beganAt(Math.max(sinceMs, startMs), present);
 }
 
 /** A program without a health check counts as running while it migrates its data. Its probation begins only when it opens its route's port. */
 export function probationEndMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
-  return (
-    lastStartMs(
-      scenes,
-      Math.max(
-        sinceMs,
-        latest(scenes, ({ Status }) => Status.PortsChangedAt),
-      ),
-      present,
-    ) + probationMs
-  );
+  const openedMs = latest(scenes, ({ Status }) => Status.PortsChangedAt);
+  return lastStartMs(scenes, Math.max(sinceMs, openedMs), present) + probationMs;
 }
 
 export function lastJobEndMs(scenes: readonly Scene[]): number {
