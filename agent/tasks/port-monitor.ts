@@ -1,7 +1,8 @@
 /**
- * Watches a task until it listens on the ports of its routes. In: the task and its container. Out: the listening ports, in the task's status.
+ * Watches a task until it listens on the ports of its routes and, in a stack, on its published ports. In: the task and its container. Out: the listening ports, in the task's status.
  * That status outlives the daemon, so a restarted daemon reads only for the tasks that still lack a port.
  */
+import { stackLabel } from '../../proto/objects/objects.ts';
 import { maxListeningPorts } from '../../proto/objects/task.ts';
 import { routesOf } from '../../proto/routes/route.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
@@ -14,8 +15,11 @@ import type { TaskStatus } from './task-status.ts';
 const firstPauseMs = 100;
 const longestPauseMs = 1_000;
 const readingsPerPause = 10;
-/** Each report is a log entry. The last one is kept for the news that all ports are open. */
-const maxReports = 20;
+/** After about ten minutes, no deploy waits for the port, which the program may simply not use. */
+const quickReadings = 600;
+const idlePauseMs = 10_000;
+/** Each report is a log entry. After these, only the opening of a wanted port is reported. */
+const maxReports = 19;
 
 /** Returns undefined once the task should no longer run. */
 type Current = () => { readonly task: WireTask; readonly view: ContainerView } | undefined;
@@ -37,6 +41,7 @@ export class PortMonitor {
   /** Stays set during the reading that it starts. */
   #timer: Timer | undefined;
   #readings = 0;
+  #hasRead = false;
   /** The status doesn't show this if the routes have more ports than it lists. */
   #areAllOpen = false;
 
@@ -51,22 +56,28 @@ export class PortMonitor {
     const view = this.#current()?.view;
     const wanted = this.#wanted();
     if (typeof view !== 'object' || wanted.size === 0) return;
+    this.#hasRead = true;
     const found = await this.#options.engine.listening?.(view);
     if (found === undefined || this.#current() === undefined) return;
     this.#areAllOpen = wanted.isSubsetOf(new Set(found.ports));
     const listening = shortened(found, wanted);
     const { listening: before, listeningReports = 0 } = this.#status.current;
     if (JSON.stringify(listening) === JSON.stringify(before)) return;
-    if (listeningReports < maxReports - (this.#areAllOpen ? 0 : 1))
+    const hasOpened = listening.ports.some((port) => wanted.has(port) && !before?.ports.includes(port));
+    if (listeningReports < maxReports || hasOpened)
       this.#status.setListening(listening, listeningReports + 1);
   }
 
-  /** Reads again while a port is closed. A task that runs without a first reading never gets one, or an upgrade would cause a log entry for each task. */
+  /** Reads again while a port is closed. A task without any report, as after an upgrade, gets one try, because the next deploy compares with it. */
   watch(): void {
     const { state, listening } = this.#status.current;
-    if (this.#timer || this.#areAllOpen || state !== 'running' || listening === undefined) return;
-    if (this.#wanted().isSubsetOf(new Set(listening.ports))) return;
-    const pauseMs = backoffMs(Math.floor(this.#readings++ / readingsPerPause), firstPauseMs, longestPauseMs);
+    if (this.#timer || this.#areAllOpen || state !== 'running' || (this.#hasRead && !listening)) return;
+    if (this.#wanted().isSubsetOf(new Set(listening?.ports))) return;
+    const count = this.#readings++;
+    const pauseMs =
+      count < quickReadings
+        ? backoffMs(Math.floor(count / readingsPerPause), firstPauseMs, longestPauseMs)
+        : idlePauseMs;
     this.#timer = this.#options.clock.after(pauseMs, async () => {
       await this.read();
       this.#timer = undefined;
@@ -79,7 +90,12 @@ export class PortMonitor {
   }
 
   #wanted(): Set<number> {
-    const routes = routesOf(this.#current()?.task.service_annotations?.labels ?? {});
-    return new Set(routes.flatMap(({ port }) => port || []));
+    const { service_annotations, endpoint } = this.#current()?.task ?? {};
+    const labels = service_annotations?.labels ?? {};
+    const published = (stackLabel in labels && endpoint?.spec?.ports) || [];
+    return new Set([
+      ...routesOf(labels).flatMap(({ port }) => port || []),
+      ...published.flatMap(({ protocol = 'TCP', target_port }) => (protocol === 'TCP' && target_port) || []),
+    ]);
   }
 }

@@ -44,7 +44,7 @@ import {
   resumed,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
-import { carefulOf, isRunAgain } from '../model/services/update-style.ts';
+import { carefulAfter, isRunAgain } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { withDataRules } from './data-rules.ts';
 import {
@@ -383,7 +383,7 @@ class Plan {
     const marked = (change: Change, service: Service) => {
       // An update that Docker's API has begun goes on as it was.
       const isRelease = service !== existing && !(existing && isRunAgain(this.#view, existing, service.Spec));
-      const Careful = isRelease && (ofFiles ?? existing?.Private.Careful ?? carefulOf(service.Spec));
+      const Careful = isRelease && carefulAfter(this.#view, existing, service.Spec, ofFiles);
       const object = {
         ...service,
         Private: { ...service.Private, FileSettings, ...(Careful && { Careful }) },

@@ -31,7 +31,7 @@ import {
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
 import { slotStates } from '../model/services/slot-states.ts';
-import { carefulOf } from '../model/services/update-style.ts';
+import { carefulAfter } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import {
   deploymentsOf,
@@ -145,7 +145,7 @@ function restoreService(
     ? updateServiceChanges(view, existing, update, now, newId, { by, what })
     : createServiceChanges(spec, now, newId, { by, what });
   const { UpdateStatus, JobStatus, Private } = next.service;
-  const Careful = existing?.Private.Careful ?? carefulOf(spec);
+  const Careful = carefulAfter(view, existing, spec);
   const service: Service = {
     ...next.service,
     ...(isRollback && UpdateStatus && { UpdateStatus: { ...UpdateStatus, Message: what } }),

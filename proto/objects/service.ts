@@ -53,10 +53,12 @@ export interface Service extends Meta<ServiceId> {
   };
 }
 
-/** Says which fields the file's `update_config` has. The spec can't show that, because it is stored with Swarm's defaults. */
 export interface CarefulUpdate {
+  /** These say which fields the file's `update_config` has. The spec can't show that, because it is stored with Swarm's defaults. */
   HasOrder?: true;
   HasFailureAction?: true;
+  /** The targets of the published ports that an earlier release has served. A new task must listen on them. */
+  ServedPorts?: number[];
 }
 
 /** A change of a service, with its new revision. */

@@ -36,7 +36,7 @@ export interface TaskStatus {
   IsUnhealthy?: true;
   /** Set if the container has a health check, of its spec or its image. The API does not return it. */
   HasHealthCheck?: true;
-  /** The TCP ports on which a task with routes listens. Absent if its agent doesn't report them. The API does not return them. */
+  /** The TCP ports on which a task listens, if it has routes, or published ports in a stack. Absent if its agent doesn't report them. The API does not return them. */
   Listening?: { Ports: number[]; LoopbackPorts: number[] };
   /** When the leader last heard of other ports of the running task, in ms since the epoch. The API does not return it. */
   PortsChangedAt?: number;

@@ -42,7 +42,7 @@ export function addUp(compose: Command, context: Context): void {
     .command('up')
     .description('deploy the project as a stack, and follow its logs')
     .argument('[service...]', 'deploy only these services and their dependencies')
-    .option('-d, --detach', 'exit when new services have started, and changed ones are ready')
+    .option('-d, --detach', 'exit when a new project has started, or the changed services are ready')
     .option('--wait', 'exit when all services are ready')
     .option('--wait-timeout <seconds>', 'fail when -d or --wait has waited this long')
     .option('--dry-run', 'show the plan without building or applying it')

@@ -342,6 +342,7 @@ function isUnchangedEndpoint({ op, object, previous }: Extract<StoreEvent, { kin
     previous !== undefined &&
     (previous.Status.State === 'running') === (object.Status.State === 'running') &&
     isDraining(previous) === isDraining(object) &&
+    previous.Status.PortsChangedAt === object.Status.PortsChangedAt &&
     previous.Status.PortStatus === object.Status.PortStatus &&
     previous.NodeID === object.NodeID &&
     previous.NetworksAttachments === object.NetworksAttachments

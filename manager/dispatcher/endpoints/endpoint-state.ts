@@ -33,6 +33,8 @@ import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import { mayStillWork } from '../../model/services/kept-tasks.ts';
+import { unservedPorts } from '../../model/services/readiness.ts';
+import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { pathsTo } from './peer-paths.ts';
 
@@ -170,9 +172,12 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       ...(port.HostIP ? { address: port.HostIP } : {}),
     }));
   const bound = ports.filter(({ address }) => address !== undefined);
+  const tasks = view.find('task', 'service', id);
   const endpoints = preferringReported(
     view,
-    view.find('task', 'service', id).flatMap((task) => endpointOf(view, service, published, task) ?? []),
+    tasks.flatMap((task) =>
+      isHeldBack(view, service, task) ? [] : (endpointOf(view, service, published, task) ?? []),
+    ),
   );
   const isIdle = service.IsStopped || Spec.Mode.Replicated?.Replicas === 0;
   const portFailure = whyNewPortFails(view, service);
@@ -208,6 +213,17 @@ export function isEndpoint(view: View, task: Task): boolean {
   const node = view.get('node', task.NodeID);
   if (node === undefined || !hasDataPlane(node)) return false;
   return node.Status.State !== 'down' || (node.Status.IsHostUp === true && mayStillWork(view, task));
+}
+
+/** A published port can't retry a refused connection, as a route does. So a new task gets none until it listens, while its slot's old task serves. */
+function isHeldBack(view: View, service: Service, task: Task): boolean {
+  if (unservedPorts(service, task).length === 0) return false;
+  const slot = view.find('task', 'slot', slotKey(task));
+  const earlier = slot.slice(
+    0,
+    slot.findIndex(({ ID }) => ID === task.ID),
+  );
+  return earlier.some((old) => isEndpoint(view, old) && !isDraining(old));
 }
 
 /** Nobody would notice the end of a task on a down node, so it gets traffic only while the service has no other task that could. */

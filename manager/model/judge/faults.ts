@@ -21,7 +21,7 @@ import {
   lostSince,
   runsPeriodically,
 } from '../services/failures.ts';
-import { hasClosedPort, routePortsOf } from '../services/readiness.ts';
+import { hasClosedPort, routePortsOf, unservedPorts } from '../services/readiness.ts';
 import { runs, type SlotState, slotStates } from '../services/slot-states.ts';
 import { failureActionOf } from '../services/update-style.ts';
 import { isRecent } from '../stored-time.ts';
@@ -275,19 +275,29 @@ function closedPort({ view, service, replicas, isWatched }: Scene): Fault | unde
   if (!isWatched) return undefined;
   const [task] = replicas
     .flatMap(({ tasks }) => tasks.filter((task) => isActive(task) && runs(view, task)))
-    .filter((task) => hasClosedPort(view, task))
+    .filter((task) => hasClosedPort(view, task) || unservedPorts(service, task).length > 0)
     .sort((left, right) => (left.Private.RunningSince ?? 0) - (right.Private.RunningSince ?? 0));
   if (!task) return undefined;
-  const wanted = routePortsOf(service.Spec);
-  const reason = `it refuses connections on the port of its route (${wanted.join(' or ')})`;
-  const { Ports = [], LoopbackPorts = [] } = task.Status.Listening ?? {};
+  const isRouted = hasClosedPort(view, task);
+  const wanted = isRouted ? routePortsOf(service.Spec) : unservedPorts(service, task);
+  const reason = isRouted
+    ? `it refuses connections on the port of its route (${wanted.join(' or ')})`
+    : `it refuses connections on ${wanted.join(' and ')}, which it publishes and has served before`;
+  return {
+    reason,
+    task,
+    advice: [{ Text: remedyForPorts(task, wanted, isRouted ? 'the route' : '`ports`') }],
+  };
+}
+
+function remedyForPorts({ Status }: Task, wanted: readonly number[], setting: string): string {
+  const { Ports = [], LoopbackPorts = [] } = Status.Listening ?? {};
+  if (wanted.some((port) => LoopbackPorts.includes(port)))
+    return 'it listens only on localhost, so make it listen on 0.0.0.0';
   const others = Ports.filter((port) => !wanted.includes(port));
-  const Text = wanted.some((port) => LoopbackPorts.includes(port))
-    ? 'it listens only on localhost, so make it listen on 0.0.0.0'
-    : others.length > 0
-      ? `it listens on ${others.join(' and ')}, so correct the route or the program. If it opens the route's port later, add a health check with a start_period`
-      : 'if it only starts slowly, add a health check with a start_period';
-  return { reason, task, advice: [{ Text }] };
+  return others.length > 0
+    ? `it listens on ${others.join(' and ')}, so correct ${setting} or the program. If it opens the port later, add a health check with a start_period`
+    : `if it only starts slowly, add a health check with a start_period. Otherwise correct ${setting} or the program`;
 }
 
 /** The tasks run on a network that does not work, or no node can publish one of the ports. */

@@ -9,9 +9,10 @@ import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import { unmetDependencies } from '../services/dependencies.ts';
-import { portReportMs, routePortsOf } from '../services/readiness.ts';
+import { portReportMs, routePortsOf, unservedPorts } from '../services/readiness.ts';
 import { awaitsReadiness } from '../services/update-style.ts';
 import { beganAt, type Present } from '../stored-time.ts';
+import type { View } from '../view.ts';
 import { type Fault, faultFinders, hasExitedRepeatedly } from './faults.ts';
 import {
   followsIntendedExit,
@@ -31,6 +32,7 @@ export const progressDeadlineMs = 10 * 60_000;
 const recoveryMs = 60_000;
 /** The managers may store a task's start before the end of the node's problem that delayed it. */
 const nodeReportMs = 3_000;
+/** How long a waiting client gets to read the last lines of a service that a rollback removes. */
 const readingMs = 2_000;
 
 /** A client's goal, or `recorded`, which a deployment must meet to be good. */
@@ -124,17 +126,25 @@ export function judge(
   });
 }
 
-/** `up -d` doesn't wait for a new service, as with Compose. But a release is in place only when it has replaced the old one. */
+/** `up -d` only starts a new project, as Compose does. But it waits for a release that replaces containers, or that the managers may take back. */
 function rulesFor(scene: Scene, standard: Standard, isAwaited: boolean): Rules {
   if (standard !== 'started') return standards[standard];
-  if (isReplacingTasks(scene)) return standards.healthy;
+  if (isRelease(scene)) return standards.healthy;
   return isAwaited ? { ...standards.healthy, isReached: isDone } : standards.started;
 }
 
-function isReplacingTasks({ service, replicas, sinceMs, isWatched }: Scene): boolean {
+function isRelease({ view, service, replicas, sinceMs, isWatched }: Scene): boolean {
   if (!isWatched || service.JobStatus || !awaitsReadiness(service)) return false;
+  if (isAddedOnProbation(view, service, sinceMs)) return true;
   const hasBegun = Date.parse(service.UpdateStatus?.StartedAt ?? '') >= sinceMs;
   return hasBegun || replicas.some(({ slot, tasks }) => slot && tasks.length === 0);
+}
+
+/** Whether the deploy has added the service to an existing stack, so that its failure takes the deploy back. */
+function isAddedOnProbation(view: View, service: Service, sinceMs: number): boolean {
+  const { Deployment, History = [] } = view.find('stack', 'name', stackByLabel(service) ?? '')[0] ?? {};
+  const mayRollBack = History.length > 0 && (Deployment?.RollsBack ?? Deployment?.RollsBackByDefault);
+  return mayRollBack === true && Date.parse(service.Private.History?.[0]?.At ?? '') >= sinceMs;
 }
 
 function idleReason({ IsStopped, Spec }: Service): Judgement['idle'] {
@@ -184,16 +194,21 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
 }
 
 /** A rollback removes a service that the deploy has added, together with its logs. A waiting client needs a moment to read those. */
-function logReadMs({ view, service, isWatched }: Scene, { Private, Status }: Task, present: Present): number {
-  const [stack] = view.find('stack', 'name', stackByLabel(service) ?? '');
-  const isAdded = isWatched && !service.PreviousSpec && stack?.History.length;
+function logReadMs(
+  { view, service, sinceMs, isWatched }: Scene,
+  { Private, Status }: Task,
+  present: Present,
+): number {
+  const isAdded = isWatched && isAddedOnProbation(view, service, sinceMs);
   return isAdded ? beganAt(Private.EndedAt ?? Date.parse(Status.Timestamp), present) + readingMs : 0;
 }
 
 /** A program that has no open port and no health check may still be migrating its data. */
-function hasFinishedStarting({ Spec }: Service, { Status }: Task): boolean {
+function hasFinishedStarting(service: Service, task: Task): boolean {
+  const { Status } = task;
   const { Ports = [], LoopbackPorts = [] } = Status.Listening ?? {};
-  const isOnLoopback = routePortsOf(Spec).some((port) => LoopbackPorts.includes(port));
+  const wanted = [...routePortsOf(service.Spec), ...unservedPorts(service, task)];
+  const isOnLoopback = wanted.some((port) => LoopbackPorts.includes(port));
   return Status.HasHealthCheck === true || Ports.length > 0 || isOnLoopback;
 }
 
@@ -249,7 +264,7 @@ export function lastStartMs(scenes: readonly Scene[], sinceMs: number, present: 
   return beganAt(Math.max(sinceMs, startMs), present);
 }
 
-/** A program without a health check counts as running while it migrates its data. Its probation begins only when it opens its route's port. */
+/** A program without a health check counts as running while it migrates its data. Its probation begins only when it opens its port. */
 export function probationEndMs(scenes: readonly Scene[], sinceMs: number, present: Present): number {
   const openedMs = latest(scenes, ({ Status }) => Status.PortsChangedAt);
   return lastStartMs(scenes, Math.max(sinceMs, openedMs), present) + probationMs;

@@ -1,5 +1,5 @@
-/** Decides when a new task is ready: it has passed its health check and opened the ports of its routes, or has neither and has run for 5 s. Pure. */
-import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+/** Decides when a new task is ready: it has passed its health check and opened its ports. Without a health check or a route, it must also run for 5 s. Pure. */
+import type { PortConfig, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { beganAt, type Present } from '../stored-time.ts';
@@ -21,6 +21,38 @@ export function routePortsOf({ Labels }: ServiceSpec): number[] {
   return [...new Set(routesOf(Labels).flatMap(({ port }) => port || []))];
 }
 
+function publishedTcpPorts({ EndpointSpec }: ServiceSpec): PortConfig[] {
+  return (EndpointSpec?.Ports ?? []).filter(({ Protocol = 'tcp' }) => Protocol === 'tcp');
+}
+
+/** Returns the ports on which the tasks of `next` must listen. Files often publish a port that nothing uses, so only one that has worked counts. */
+export function servedPorts(view: View, service: Service, next: ServiceSpec): number[] {
+  const tasks = view.find('task', 'service', service.ID);
+  const served = new Set([
+    ...(service.Private.Careful?.ServedPorts ?? []),
+    ...tasks.flatMap(({ Status }) => (Status.State === 'running' && Status.Listening?.Ports) || []),
+  ]);
+  const working = publishedTcpPorts(service.Spec).filter(({ TargetPort }) => served.has(TargetPort));
+  const continues = ({ TargetPort, PublishedPort }: PortConfig) =>
+    working.some(
+      (old) => old.TargetPort === TargetPort || (PublishedPort && old.PublishedPort === PublishedPort),
+    );
+  return [
+    ...new Set(
+      publishedTcpPorts(next)
+        .filter(continues)
+        .map(({ TargetPort }) => TargetPort),
+    ),
+  ];
+}
+
+/** Returns the served ports on which a task of the service's present spec doesn't listen. An agent that can't see the sockets reports none. */
+export function unservedPorts({ Private }: Service, { Status: { Listening } }: Task): number[] {
+  return Listening
+    ? (Private.Careful?.ServedPorts ?? []).filter((port) => !Listening.Ports.includes(port))
+    : [];
+}
+
 /**
  * Returns the time from which the task is ready if nothing changes, or infinity. `isProven` says that another task of the release is ready, so that
  * this one need not run for 5 s.
@@ -28,6 +60,7 @@ export function routePortsOf({ Labels }: ServiceSpec): number[] {
 export function readyAtMs(observer: Observer, task: Task, { isProven = false } = {}): number {
   const { RunningSince, Failures } = task.Private;
   if (task.Status.State !== 'running' || RunningSince === undefined) return Number.POSITIVE_INFINITY;
+  if (unservedPorts(observer.service, task).length > 0) return Number.POSITIVE_INFINITY;
   const startMs = beganAt(RunningSince, observer);
   const crashedAfterMs = Failures?.Last.State === 'failed' ? Failures.Last.RanMs : 0;
   const proofMs = crashedAfterMs && Math.min(crashedAfterMs + steadyMs, longestProofMs);

@@ -119,6 +119,7 @@ export function updateServiceChanges(
   // A deploy marks its services afterwards. Scaling must not change a deploy's update halfway.
   const staysCareful =
     sameValue(Spec.TaskTemplate, service.Spec.TaskTemplate) &&
+    sameValue(Spec.EndpointSpec, service.Spec.EndpointSpec) &&
     sameValue(Spec.UpdateConfig, service.Spec.UpdateConfig);
   const next: Service = {
     ...kept,

@@ -87,7 +87,7 @@ function explainReadiness(
     const readyMs = readyAtMs(observer, task);
     return Number.isFinite(readyMs)
       ? `task ${task.ID} counts as ready at ${timestamp(readyMs)}`
-      : `task ${task.ID} refuses connections on the port of its route`;
+      : `task ${task.ID} has not opened its port`;
   }
   const replaced = new Set(all.map(({ Private }) => Private.Replaces));
   const isOfUpdate = ({ CreatedAt }: Task) => CreatedAt >= (service.UpdateStatus?.StartedAt ?? '');

@@ -11,7 +11,7 @@ import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
 import { mustStopFirst } from './never-twice.ts';
-import { routePortsOf } from './readiness.ts';
+import { routePortsOf, servedPorts } from './readiness.ts';
 
 /** `overlap` starts the new task first where both fit, and otherwise stops the old one first. */
 export type UpdateOrder = 'stop-first' | 'start-first' | 'overlap';
@@ -25,6 +25,18 @@ export function carefulOf({ UpdateConfig }: Pick<ServiceSpec, 'UpdateConfig'>): 
     ...(UpdateConfig?.Order && { HasOrder: true }),
     ...(UpdateConfig?.FailureAction && { HasFailureAction: true }),
   };
+}
+
+/** Returns the mark for a deploy or rollback that gives a service `spec`. `stated` comes from the files, if those have the service. */
+export function carefulAfter(
+  view: View,
+  existing: Service | undefined,
+  spec: ServiceSpec,
+  stated?: CarefulUpdate,
+): CarefulUpdate {
+  const { ServedPorts: _, ...fields } = stated ?? existing?.Private.Careful ?? carefulOf(spec);
+  const ServedPorts = existing ? servedPorts(view, existing, spec) : [];
+  return { ...fields, ...(ServedPorts.length > 0 && { ServedPorts }) };
 }
 
 /** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */

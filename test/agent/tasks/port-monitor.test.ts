@@ -67,6 +67,19 @@ describe('the reports of a task’s readiness', () => {
     assert.deepEqual(reported().at(-1), [...others.slice(0, 15), 3000]);
   });
 
+  it('cover the published TCP ports of a stack, and become rare for a port that stays closed', async () => {
+    const ports = [{ target_port: 80 }, { target_port: 443 }, { target_port: 53, protocol: 'UDP' as const }];
+    const endpoint = { spec: { ports } };
+    assert.equal((await run([80], { endpoint })).sockets.readings, 0);
+    const service_annotations = { name: 'shop_web', labels: { 'com.docker.stack.namespace': 'shop' } };
+    const { node, sockets, reported, readingsIn } = await run([80], { endpoint, service_annotations });
+    await node.clock.run(600_000);
+    assert.equal(await readingsIn(60_000), 6);
+    sockets.ports = [80, 443];
+    await node.clock.run(10_000);
+    assert.deepEqual([reported(), await readingsIn(60_000)], [[[80], [80, 443]], 0]);
+  });
+
   it('end with the task', async () => {
     const { node, readingsIn } = await run([]);
     node.engine.exit(node.engine.states()[0]!.id, 1);
@@ -81,16 +94,23 @@ describe('the reports of a task’s readiness', () => {
     }
   });
 
-  for (const ports of [[3000], null]) {
-    it(`stay the same after a restart, ${ports ? 'with' : 'without'} a first reading`, async () => {
-      const { node, sockets } = await run(ports, { ...routed('a.example.com=3000'), ...checked });
-      const before = node.managers.last('t1')!;
-      assert.deepEqual([before.has_health_check, before.listening?.ports], [true, ports ?? undefined]);
-      sockets.ports = [3000, 4000];
-      node.managers.reports.length = 0;
-      await node.restart();
-      await node.clock.run(10_000);
-      assert.deepEqual([node.managers.last('t1'), sockets.readings], [before, 1]);
-    });
-  }
+  it('stay the same after a restart', async () => {
+    const { node, sockets } = await run([3000], { ...routed('a.example.com=3000'), ...checked });
+    const before = node.managers.last('t1')!;
+    assert.deepEqual([before.has_health_check, before.listening?.ports], [true, [3000]]);
+    sockets.ports = [3000, 4000];
+    node.managers.reports.length = 0;
+    await node.restart();
+    await node.clock.run(10_000);
+    assert.deepEqual([node.managers.last('t1'), sockets.readings], [before, 1]);
+  });
+
+  it('are tried once for each start of the daemon if a task has none, as after an upgrade', async () => {
+    const { node, sockets, reported, readingsIn } = await run(null);
+    assert.equal(await readingsIn(10_000), 0);
+    sockets.ports = [3000];
+    await node.restart();
+    await node.clock.run(10_000);
+    assert.deepEqual([reported().at(-1), sockets.readings], [[3000], 2]);
+  });
 });

@@ -1,4 +1,4 @@
-/** Deploys ten releases at once without any flag, each in its own project. `npm run releases` deploys many more, one after another. */
+/** Deploys twelve releases at once without any flag, each in its own project. `npm run releases` deploys many more, one after another. */
 import assert from 'node:assert/strict';
 import { workstationMissing } from '../clients/workstation.ts';
 import type { Lab } from '../lab.ts';
@@ -6,12 +6,14 @@ import { images, plainRelease, type Release, releasesOf } from './random-release
 import { faultText, Project, startReleaseLab } from './random-releases/project.ts';
 
 const fixed: Record<string, Partial<Release>> = {
-  'wrong-port': { failure: 'wrong-port', hasRoute: true, replicas: 3 },
-  'late-crash': { failure: 'after-8s', hasRoute: true, replicas: 3 },
+  'wrong-port': { failure: 'wrong-port', entry: 'route', replicas: 3 },
+  'wrong-published-port': { failure: 'wrong-port', entry: 'port', replicas: 2, flag: '-d' },
+  'slow-published-port': { start: 'slowly', entry: 'port' },
+  'late-crash': { failure: 'after-8s', entry: 'route', replicas: 3 },
   'no-restart': { failure: 'at-once', hasHealthCheck: true, restarts: false, replicas: 3, flag: '-d' },
   'before-database': { start: 'after-database', flag: '-d' },
   'ending-worker': { failure: 'ends-by-design', flag: '-d' },
-  'slow-migration': { start: 'after-migration', hasRoute: true, flag: '-d' },
+  'slow-migration': { start: 'after-migration', entry: 'route', flag: '-d' },
   'new-image': { failure: 'never-healthy', hasHealthCheck: true, hasData: true, image: images[1] },
 };
 

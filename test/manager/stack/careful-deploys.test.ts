@@ -1,5 +1,6 @@
 /** Releases without any flag, with the real orchestrator and scheduler, and programs that follow a script. */
 import assert from 'node:assert/strict';
+import { buildServiceState } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import { wireTaskStatus } from '../../../manager/dispatcher/messages/task-messages.ts';
 import { changeForReport } from '../../../manager/dispatcher/status-batch.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
@@ -8,6 +9,7 @@ import { deploymentsOf } from '../../../manager/stack/deployments.ts';
 import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { reportOf } from '../../../manager/stack/progress.ts';
 import type { Goal } from '../../../proto/api/progress.ts';
+import type { ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
 import { type DeploymentFailure, outcomeText } from '../../../proto/objects/stack.ts';
@@ -35,6 +37,7 @@ const programs: Record<string, (seconds: number, sinceDeploy: number) => Partial
   'crashes-later': (seconds) => (seconds < 20 ? listening(80) : crash),
   'migrates-and-crashes': (seconds) => (seconds < 65 ? listening() : seconds < 85 ? listening(80) : crash),
   'other-port': () => listening(9000),
+  localhost: () => ({ HasHealthCheck: true, Listening: { Ports: [], LoopbackPorts: [80] } }),
   'never-listens': () => listening(),
 };
 
@@ -101,6 +104,7 @@ class Site extends Shop {
 
   #reportClosedPorts(): void {
     const ClosedAddresses = this.running(this.idOf('web'))
+      .filter(() => 'shoal.route' in this.service(this.idOf('web')).Spec.Labels)
       .filter(
         ({ Status }) =>
           Status.Listening &&
@@ -308,6 +312,56 @@ describe('manager/stack: a release without any flag', () => {
     site.report(site.newest('task').ID, 'failed').conclude();
     assert.deepEqual(site.images, ['good:2', 'good:t']);
     assert.match(site.failure.NoRollback!, /has not changed service app_task/);
+  });
+
+  describe('behind a published port', () => {
+    const published = (image: string, ports = ['8081:80', '8443:443']) => ({ web: { image, ports } });
+    const reached = (site: Site) =>
+      buildServiceState(site.store, site.idOf('web') as ServiceId)!.endpoints!.map(({ task_id }) =>
+        site.image(site.store.get('task', task_id as TaskId)!),
+      );
+
+    it('a slow start gets no connections, and a port that never worked is not awaited', () => {
+      const site = proven(published('good')).release(published('migrates'));
+      assert.deepEqual(reached(site.live(200)), ['good']);
+      assert.deepEqual(
+        [site.conclude().outcomes, site.fewest, reached(site)],
+        ['good good', 1, ['migrates']],
+      );
+    });
+
+    for (const [image, advice] of [
+      ['other-port', /it listens on 9000, so correct `ports`/],
+      ['localhost', /only on localhost/],
+    ] as const)
+      it(`${image} fails, and stops no old task`, () => {
+        const site = proven(published('good')).release(published(image));
+        assert.deepEqual(site.wait('started')[0], 'failed');
+        assert.match(site.conclude().failure.Advice!, advice);
+        assert.deepEqual([site.outcomes, site.fewest], ['good failed good', 1]);
+      });
+
+    it('a new target of a port that worked is awaited, also at the second try', () => {
+      const site = proven(published('good'));
+      for (const image of ['good:2', 'good:3']) {
+        site.release(published(image, ['8081:81']), { rollsBack: false });
+        assert.match(site.conclude().failure.Reason, /refuses connections on 81/);
+      }
+    });
+
+    it('a port may move, or be given up', () => {
+      const site = proven(published('good')).release(published('other-port', ['8081:9000']));
+      site.conclude().release(published('never-listens', ['53:53/udp']));
+      assert.equal(site.conclude().outcomes, 'good good good');
+    });
+  });
+
+  it('`up -d` waits for an added service whose failure takes the deploy back, but not for a new project', () => {
+    const web = { image: 'good' };
+    const services = { web, worker: { image: 'crashes' } };
+    assert.equal(proven({ web }).release(services).wait('started')[0], 'failed');
+    assert.equal(proven({ web }).release(services, { rollsBack: false }).wait('started')[0], 'ready');
+    assert.equal(new Site().release(services).wait('started')[0], 'ready');
   });
 
   describe('with data', () => {

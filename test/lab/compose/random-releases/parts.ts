@@ -13,7 +13,8 @@ export interface Release {
   readonly start: keyof typeof startSeconds;
   readonly failure: 'never' | 'at-once' | 'never-healthy' | 'wrong-port' | keyof typeof ends;
   readonly hasHealthCheck: boolean;
-  readonly hasRoute: boolean;
+  /** How requests reach the program. */
+  readonly entry: 'route' | 'port' | undefined;
   readonly hasData: boolean;
   readonly restarts: boolean;
   readonly replicas: number;
@@ -26,7 +27,7 @@ export const plainRelease: Release = {
   start: 'at-once',
   failure: 'never',
   hasHealthCheck: false,
-  hasRoute: false,
+  entry: undefined,
   hasData: false,
   restarts: true,
   replicas: 1,
@@ -35,15 +36,15 @@ export const plainRelease: Release = {
 };
 
 /** Returns the good release that a project runs before `release`. */
-export function baseOf({ hasRoute, hasData, replicas }: Release): Release {
-  return { ...plainRelease, hasRoute, hasData, replicas };
+export function baseOf({ entry, hasData, replicas }: Release): Release {
+  return { ...plainRelease, entry, hasData, replicas };
 }
 
-/** A project keeps its route and its data. Ten successive seeds have each combination of the two. */
+/** A project keeps its entry and its data. Ten successive seeds have nearly each combination of the two. */
 export function* releasesOf(seed: number): Generator<Release, never> {
   const random = seededRandom(seed);
   const pick = <const T>(...choices: T[]) => choices[random.integer(choices.length)]!;
-  const [hasRoute, hasData] = [seed % 3 !== 0, seed % 10 < 3];
+  const [entry, hasData] = [([undefined, 'route', 'port'] as const)[seed % 3], seed % 10 < 3];
   for (let number = 1; ;) {
     const release: Release = {
       name: `r${number}`,
@@ -52,7 +53,7 @@ export function* releasesOf(seed: number): Generator<Release, never> {
         ? pick('at-once', 'after-8s', 'after-20s', 'never-healthy', 'wrong-port')
         : pick('never', 'never', 'ends-by-design'),
       hasHealthCheck: pick(true, false),
-      hasRoute,
+      entry,
       hasData,
       restarts: pick(true, true, false),
       replicas: pick(1, 1, 2, 3),
@@ -66,11 +67,11 @@ export function* releasesOf(seed: number): Generator<Release, never> {
 }
 
 function hasClearResult(release: Release): boolean {
-  const { start, failure, hasRoute, hasHealthCheck, restarts } = release;
+  const { start, failure, entry, hasHealthCheck, restarts } = release;
   // Only a worker that is started again ends by design.
-  if (failure === 'ends-by-design') return restarts && !hasRoute;
+  if (failure === 'ends-by-design') return restarts && !entry;
   // Nothing shows that this program is still starting, so it would crash after its deployment was good.
-  return !(start === 'after-migration' && crashes(release) && !hasRoute && !hasHealthCheck);
+  return !(start === 'after-migration' && crashes(release) && !entry && !hasHealthCheck);
 }
 
 function crashes({ failure }: Release): boolean {
@@ -86,8 +87,8 @@ export interface Expected {
 }
 
 export function expectedOf(release: Release, running: Release): Expected {
-  const { start, failure, hasHealthCheck, hasRoute, hasData, restarts, image } = release;
-  const isProbed = hasHealthCheck || hasRoute;
+  const { start, failure, hasHealthCheck, entry, hasData, restarts, image } = release;
+  const isProbed = hasHealthCheck || entry !== undefined;
   const givesUp = start === 'after-database' && !restarts;
   const isNeverReady =
     (isProbed && (givesUp || failure === 'at-once' || failure === 'wrong-port')) ||
@@ -95,12 +96,16 @@ export function expectedOf(release: Release, running: Release): Expected {
     (start === 'at-once' && failure === 'at-once');
   const isBad = isNeverReady || givesUp || crashes(release);
   const outcome = !isBad ? 'good' : hasData && image !== running.image ? 'stays' : 'rolled back';
-  return { outcome, isNeverReady, losesNoRequest: hasRoute && !hasData && (isNeverReady || !isBad) };
+  return {
+    outcome,
+    isNeverReady,
+    losesNoRequest: entry !== undefined && !hasData && (isNeverReady || !isBad),
+  };
 }
 
 export function releaseText(release: Release): string {
-  const { start, failure, hasHealthCheck, hasRoute, hasData, restarts, replicas, image, flag } = release;
-  const parts = [hasHealthCheck && 'check', hasRoute && 'route', hasData && 'data', restarts && 'restart'];
+  const { start, failure, hasHealthCheck, entry, hasData, restarts, replicas, image, flag } = release;
+  const parts = [hasHealthCheck && 'check', entry, hasData && 'data', restarts && 'restart'];
   const rest = [...parts.filter(Boolean), `×${replicas}`, image, flag];
   return `starts ${start}, fails ${failure}, ${rest.join(' ')}`;
 }
@@ -125,12 +130,12 @@ function programOf(release: Release): string {
     .join('; ');
 }
 
-export function composeFileOf(release: Release, hostName: string): object {
-  const { name, start, hasHealthCheck, hasRoute, hasData, restarts, replicas, image } = release;
+export function composeFileOf(release: Release, hostName: string, port: number): object {
+  const { name, start, hasHealthCheck, entry, hasData, restarts, replicas, image } = release;
   const common = { init: true, stop_grace_period: '2s' };
   const healthcheck = {
-    // With a route, the check follows the program to a wrong port, so that only the route reveals that.
-    test: ['CMD', 'wget', '-qO-', `127.0.0.1:${hasRoute ? portOf(release) : 80}/health`],
+    // With an entry, the check follows the program to a wrong port, so that only the entry reveals that.
+    test: ['CMD', 'wget', '-qO-', `127.0.0.1:${entry ? portOf(release) : 80}/health`],
     interval: '10s',
     retries: 2,
     start_period: `${startSeconds[start] + 10}s`,
@@ -141,7 +146,8 @@ export function composeFileOf(release: Release, hostName: string): object {
     restart: restarts ? 'unless-stopped' : 'no',
     environment: { RELEASE: name },
     command: ['sh', '-c', programOf(release)],
-    deploy: { replicas, ...(hasRoute && { labels: { 'shoal.route': `${hostName}=80` } }) },
+    deploy: { replicas, ...(entry === 'route' && { labels: { 'shoal.route': `${hostName}=80` } }) },
+    ...(entry === 'port' && { ports: [`${port}:80`] }),
     ...(hasHealthCheck && { healthcheck }),
     ...(hasData && { volumes: ['data:/data'] }),
   };

@@ -25,6 +25,7 @@ import {
 const limitMs = 600_000;
 /** A command that has seen its deployment ready needs a moment to exit. */
 const exitingMs = 3_000;
+let nextPort = 8001;
 
 export async function startReleaseLab(name: string): Promise<Lab> {
   const lab = await Lab.up(3, name);
@@ -49,6 +50,7 @@ export interface Played {
 export class Project {
   readonly #lab: Lab;
   readonly #name: string;
+  readonly #port = nextPort++;
   #running: Release | undefined;
   #output = '';
 
@@ -82,11 +84,12 @@ export class Project {
   async #play(release: Release, expected: Expected): Promise<string> {
     if (!this.#running) {
       this.#running = baseOf(release);
+      if (release.entry === 'port') await this.#lab.allow(this.#port);
       assert.equal((await this.#up(this.#running)).status, 0, 'the first deploy has failed');
       await this.#awaitRunning(this.#running);
       this.#output = '';
     }
-    const load = release.hasRoute ? this.#startLoad() : undefined;
+    const load = release.entry ? this.#startLoad(release) : undefined;
     const deploy = this.#deploy(release, expected, this.#running);
     await Promise.allSettled([deploy]);
     const requests = await load?.finish();
@@ -152,9 +155,15 @@ export class Project {
     });
     assert.notEqual(Outcome?.State, 'failed', `the return to ${release.name} has failed`);
     await waitFor(`all replicas to run ${release.name}`, 120_000, () => this.#runs(release));
-    if (!release.hasRoute) return;
-    const curl = ['curl', '-sm5', '-H', `Host: ${this.#hostName}`, this.#host.address];
-    await waitFor(`the route to answer with ${release.name}`, 60_000, async () => {
+    if (!release.entry) return;
+    const curl = [
+      'curl',
+      '-sm5',
+      '-H',
+      `Host: ${this.#hostName}`,
+      `${this.#host.address}:${this.#portOf(release)}`,
+    ];
+    await waitFor(`the entry to answer with ${release.name}`, 60_000, async () => {
       return (await this.#lab.script('exec', 'sw', ...curl)).stdout.trim() === release.name;
     });
   }
@@ -165,7 +174,7 @@ export class Project {
   }
 
   #up(release: Release): Promise<CommandResult> {
-    writeFiles(this.#folder, { 'compose.yaml': composeFileOf(release, this.#hostName) });
+    writeFiles(this.#folder, { 'compose.yaml': composeFileOf(release, this.#hostName, this.#port) });
     return this.#shoal('compose', 'up', release.flag);
   }
 
@@ -182,9 +191,19 @@ export class Project {
     return result;
   }
 
-  #startLoad() {
+  #portOf({ entry }: Release): number {
+    return entry === 'port' ? this.#port : 80;
+  }
+
+  #startLoad(release: Release) {
     const environment = { ...this.#lab.environment, LOAD_HOST_NAME: this.#hostName };
-    return startLoad([this.#lab.scriptPath, 'exec', 'sw'], environment, this.#host.address, 80, 2);
+    return startLoad(
+      [this.#lab.scriptPath, 'exec', 'sw'],
+      environment,
+      this.#host.address,
+      this.#portOf(release),
+      2,
+    );
   }
 
   #history(): Promise<HistoryEntry[]> {
