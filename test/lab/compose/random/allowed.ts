@@ -10,6 +10,8 @@ export interface Allowed {
   /** The products may have different data afterwards, or containers that `up` can't repair. */
   readonly needsDown?: true;
   explains(difference: Difference, outcome: Outcome): boolean;
+  /** Whether the products now differ in what they have stored, although no container shows that yet. */
+  isHidden?(outcome: Outcome): boolean;
 }
 
 const commandOf = ({ step }: Outcome) => ('command' in step ? step.command : step.change);
@@ -61,6 +63,8 @@ function isScaledWithOldSettings({ aspect, compose, shoal }: Difference, outcome
 const withoutFile = (entries: readonly string[]) =>
   String(entries.map((one) => one.replace(/file=\d+/g, '')));
 const isOldFile = ({ compose, shoal }: Difference) => withoutFile(compose) === withoutFile(shoal);
+
+const lacksRegistry = ({ world, compose }: Outcome) => world.isRegistryDown && compose.result.status === 1;
 
 /** The manual needn't explain this. */
 export const faultOfCompose = 'a fault of Compose';
@@ -137,6 +141,22 @@ export const allowed: readonly Allowed[] = [
     },
   },
   {
+    // Compose waits for the dependencies of a service that has no container.
+    reason: 'ignores services that are not deployed',
+    needsDown: true,
+    explains: (_, outcome) => {
+      const { world, compose, shoal } = outcome;
+      const [, failed] = /Error dependency (\S+) failed to start/.exec(compose.result.stderr) ?? [];
+      const waiting = world.services.filter(({ needs }) => failed && needs?.[failed] === 'ready');
+      return (
+        commandOf(outcome) === 'start' &&
+        shoal.result.status === 0 &&
+        waiting.length > 0 &&
+        waiting.every(({ name }) => containersOf(compose, name).length === 0)
+      );
+    },
+  },
+  {
     reason: 'ignores services that are not deployed',
     note: /no such service to start/,
     needsDown: true,
@@ -167,7 +187,8 @@ export const allowed: readonly Allowed[] = [
     reason: "If the registry doesn't answer, `up` warns",
     note: /connection refused/,
     needsDown: true,
-    explains: (_, { world, compose }) => world.isRegistryDown && compose.result.status === 1,
+    explains: (_, outcome) => lacksRegistry(outcome),
+    isHidden: (outcome) => commandOf(outcome) === 'up' && lacksRegistry(outcome),
   },
   {
     // `down` removes the network of the stopped or restarting containers of other profiles, which then can't start.

@@ -347,6 +347,6 @@ function judge(outcome: Outcome): { differences: Difference[]; rules: Allowed[] 
   );
   return {
     differences: all.filter((one) => !told.some((rule) => rule.explains(one, outcome))),
-    rules: told.filter((rule) => all.some((one) => rule.explains(one, outcome))),
+    rules: told.filter((rule) => rule.isHidden?.(outcome) || all.some((one) => rule.explains(one, outcome))),
   };
 }
