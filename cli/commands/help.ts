@@ -53,7 +53,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     Safeguards: safeguardFlags,
   },
   'compose run': {
-    'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans import-mounts help',
+    'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans import-mounts yes help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
     Safeguards: 'backup-first no-backup-first',
   },

@@ -30,7 +30,7 @@ import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { type ImportConsent, type ImportFlags, importConsent, runImports } from './mounts/imports.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
-import { checkProjectInputs } from './project-inputs.ts';
+import { checkProjectInputs, type Extent } from './project-inputs.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags, ImportFlags, InputFlags {
@@ -78,9 +78,10 @@ export async function prepareStack(
   const chosen = withFlags(plugin.project(named), named, flags);
   const whole = plugin.withAllProfiles();
   const stackName = chosen.name;
-  const extent = oneOff ? 'run' : named.length > 0 || !flags.recreate ? 'part' : 'whole';
-  const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
   let before = await fetchStack(context, stackName);
+  const isPart = named.length > 0 || !flags.recreate;
+  const extent = oneOff ? extentOfRun(chosen, before, oneOff) : isPart ? 'part' : 'whole';
+  const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
   const options = { named, oneOff, allowsImports: importConsent(context, flags) };
   const translated = await compileServices(context, plugin, before, chosen, largest, options);
@@ -154,6 +155,11 @@ export async function prepareStack(
     oneOffSpec,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
+}
+
+function extentOfRun({ services }: Project, stack: StackState, oneOff: string): Extent {
+  const isMissing = (name: string) => name !== oneOff && !stack.services.some((one) => one.name === name);
+  return Object.keys(services).some(isMissing) ? 'missing' : 'nothing';
 }
 
 function unappliedOf(

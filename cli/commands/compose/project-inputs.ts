@@ -9,8 +9,8 @@ import { usedVariables } from '../../compose/project/dot-env.ts';
 import { fetchInputs, type InputFlags, recordOf, requireVariables } from '../stack/last-inputs.ts';
 import type { ComposePlugin } from './compose-plugin.ts';
 
-/** How much of the files a command deploys. `run` changes no deployed service. */
-export type Extent = 'whole' | 'part' | 'run';
+/** How much of the files a command deploys. `run` creates the dependencies that are `missing`, or else deploys `nothing`. */
+export type Extent = 'whole' | 'part' | 'missing' | 'nothing';
 
 export async function checkProjectInputs(
   context: Context,
@@ -20,10 +20,13 @@ export async function checkProjectInputs(
   flags: InputFlags,
 ): Promise<DeployRecord> {
   const { last, directory, origin, repository } = await requireOwnProject(context, plugin, name);
-  if (extent === 'run') return recordOf(last, {}, { ...origin, IsOfRun: true }, flags);
+  // The variables of a run may be meant only for its container, so later deploys aren't compared with them.
+  const ofRun = recordOf(last, {}, { ...origin, IsOfRun: true }, flags);
+  if (extent === 'nothing') return ofRun;
   const used = usedVariables(plugin.textsAsWritten());
   const set = Object.keys(plugin.variables(directory, used));
   requireVariables(last, { used, set }, flags);
+  if (extent === 'missing') return ofRun;
   // The services outside of the deploy still have the earlier values.
   const Variables = [...new Set([...(extent === 'part' ? (last?.Variables ?? []) : []), ...set])];
   return recordOf(last, { Repository: repository, Variables, UnreadVariables: [] }, origin, flags);

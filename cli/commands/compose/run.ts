@@ -27,6 +27,7 @@ type Flags = RunFlags & Omit<PreparationFlags, 'recreate'> & Pick<Safeguards, 'b
 
 export function addRun(compose: Command, context: Context): void {
   const command = backupFirstOptions(deployOptions(runCommand(compose)));
+  command.option('-y, --yes', 'create missing dependencies without variables that the last deploy had set');
   command.action(async (name: string, words: string[], given: Flags) => {
     // The files may be older than the deployed services, so a dependency that exists stays as it is.
     const flags = { ...given, recreate: false };

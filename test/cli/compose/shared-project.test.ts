@@ -78,6 +78,22 @@ describe('a project that several people deploy', function () {
     assert.match(await other.succeeds('compose up -d'), /Nothing to change/);
   });
 
+  it('run stops for a variable that is no longer set, but only if it would create a dependency', async () => {
+    const services = {
+      db: { image: 'db', environment: ['PASSWORD=${PASSWORD:-}'] },
+      tool: { image: 'job:exit-0', profiles: ['tools'], depends_on: ['db'] },
+    };
+    const { succeeds, fails } = checkout('blank', { 'compose.yaml': { services } });
+    await succeeds('compose up -d', { PASSWORD: 'real' });
+    // On a simulated engine, a run ends when it comes to its container.
+    assert.match(await fails('compose run -T tool'), /no real containers/);
+    await daemon.out('service', 'rm', 'blank_db');
+    assert.match(await fails('compose run -T tool'), /not set now: PASSWORD\. .* --yes/);
+    await assert.rejects(specOf('blank_db'));
+    assert.match(await fails('compose run -T --yes tool'), /Creating service blank_db/);
+    assert.match(await fails('compose up -d'), /not set now: PASSWORD\./);
+  });
+
   it('up finds the variables although the path of an extended file has one', async () => {
     const web = { extends: { file: '${BASE:-base}.yaml', service: 'web' }, user: '${OWNER:-1}' };
     const files = {
