@@ -6,6 +6,7 @@
  */
 import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel, optionPrefix } from '../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import {
   formatRoutes,
   isRestricted,
@@ -23,6 +24,7 @@ import { deploymentsOf } from './deployments.ts';
 
 /** These labels describe the ports and mounts, which a deploy replaces. */
 const neverKept = (['publishAddresses', 'files.writable', 'files.userOwned'] as const).map(optionLabel);
+const copiesLabel = optionLabel('volume.copies');
 const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords'] as const;
 /** Limits the settings that the files no longer have, because some projects have new host names for each branch. */
 const mostFormerSettings = 200;
@@ -67,20 +69,27 @@ function settingsOfDeployments(view: View, service: Service): string[] {
   return [...new Set(revisions.flatMap(({ id }) => settingsOf(own.get(id)!.Labels)))];
 }
 
-/** Adds the settings of `spec` to the `earlier` settings of the files. */
-export function withSettingsOf(spec: ServiceSpec, earlier: readonly string[]): string[] {
+/** Adds the settings of `spec` to the `earlier` settings of the files. For `copiesByFlag`, see CompiledStack. */
+export function withSettingsOf(
+  spec: ServiceSpec,
+  earlier: readonly string[],
+  copiesByFlag: readonly string[] = [],
+): string[] {
   const present = new Set(settingsOf(spec.Labels));
-  return [...present, ...earlier.filter((name) => !present.has(name)).slice(0, mostFormerSettings)];
+  // A label that the service kept would override the number on its volume.
+  if (volumeMountsOf(spec, spec.Name).some(({ copies }) => copies)) present.add(copiesLabel);
+  const all = [...present, ...earlier.filter((name) => !present.has(name)).slice(0, mostFormerSettings)];
+  return copiesByFlag.includes(spec.Name) ? all.filter((name) => name !== copiesLabel) : all;
 }
 
-/** Adds those of the `deployed` labels to `spec` that are not among the `fileSettings`. `specs` are all services of the deploy. */
+/** Adds those of the `deployed` labels to `spec` that it lacks, and that are not among the `fileSettings`. `specs` are all services of the deploy. */
 export function withFlagSettings(
   spec: ServiceSpec,
   deployed: Labels,
   fileSettings: ReadonlySet<string>,
   specs: readonly ServiceSpec[],
 ): ServiceSpec {
-  const kept = plainSettings(deployed).filter((label) => !fileSettings.has(label));
+  const kept = plainSettings(deployed).filter((label) => !fileSettings.has(label) && !(label in spec.Labels));
   const routes = withFlagRoutes(spec.Labels, routesOf(deployed), fileSettings, specs);
   const Labels = {
     ...spec.Labels,

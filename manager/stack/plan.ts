@@ -269,11 +269,11 @@ class Plan {
   }
 
   #withFlagSettings(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
-    const { services } = this.#compiled;
+    const { services, copiesByFlag } = this.#compiled;
     const earlier = existing ? fileSettingsOf(this.#view, existing) : [];
     const edited = this.#options.editedSpecs?.find(({ Name }) => Name === spec.Name);
     const isFromFiles = !this.#isAsDeployed(spec.Name);
-    const settings = isFromFiles ? withSettingsOf(edited ?? spec, earlier) : earlier;
+    const settings = isFromFiles ? withSettingsOf(edited ?? spec, earlier, copiesByFlag) : earlier;
     this.#fileSettings.set(spec.Name, settings);
     // An edit has kept all labels, but replaces the label of the routes as a whole.
     const hasFlagSettings = edited && spec.Labels[routeLabel] === existing?.Spec.Labels[routeLabel];

@@ -34,6 +34,8 @@ export interface CompiledStack {
   readonly keepVersions?: readonly string[];
   /** The specs of these services, like those of `keepVersions`, come from the cluster instead of the files. */
   readonly asDeployed?: readonly string[];
+  /** The services whose label `shoal.volume.copies` comes from `--volume-copies` instead of the files. */
+  readonly copiesByFlag?: readonly string[];
   /** The values of the file's keys, which flags override. */
   readonly safeguards?: Safeguards;
   /** Set for an edit of the stack's stored file. The managers then apply only the differences from these specs. */

@@ -33,6 +33,8 @@ import { knownImages, withResolvedImages } from './project-images.ts';
 import { checkProjectInputs, type Extent } from './project-inputs.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
+const copiesLabel = optionLabel('volume.copies');
+
 export interface PreparationFlags extends BuildFlags, ImportFlags, InputFlags {
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
@@ -140,8 +142,9 @@ export async function prepareStack(
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
   const restarted = new Set([...forced, ...inCluster(oneOff ? [] : startingServices(before, selected))]);
+  const copiesByFlag = flags.volumeCopies ? namesWithoutCopies(specs) : [];
   return {
-    compiled: { ...compiled, services, source, ...unappliedOf(services, isApplied, restarted) },
+    compiled: { ...compiled, services, source, copiesByFlag, ...unappliedOf(services, isApplied, restarted) },
     ofFiles: specs,
     record,
     before,
@@ -258,19 +261,22 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
 /** Applies `--volume-copies`. Services without mounts get the label too, because their images may declare volumes. */
 function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): ServiceSpec {
   if (!volumeCopies) return spec;
-  const label = optionLabel('volume.copies');
   // The next `up` without the flag would convert the volumes back.
-  const labelled = [spec.Labels[label], ...volumeMountsOf(spec, spec.Name).map(({ copies }) => copies)];
+  const labelled = [spec.Labels[copiesLabel], ...volumeMountsOf(spec, spec.Name).map(({ copies }) => copies)];
   if (labelled.some((copies) => copies !== undefined && String(copies) !== volumeCopies))
     throw new ShoalError(
       'invalid-argument',
-      `--volume-copies ${volumeCopies} contradicts the label ${label} of service ${spec.Name} or of its volume: change the label, or leave out the flag`,
+      `--volume-copies ${volumeCopies} contradicts the label ${copiesLabel} of service ${spec.Name} or of its volume: change the label, or leave out the flag`,
     );
   if (volumeCopies === '2' && spec.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none')
     printWarnings([
       `service ${spec.Name} stays stopped when its node fails. Unless it is to run only once, give it "restart: unless-stopped"`,
     ]);
-  return { ...spec, Labels: { ...spec.Labels, [label]: volumeCopies } };
+  return { ...spec, Labels: { ...spec.Labels, [copiesLabel]: volumeCopies } };
+}
+
+function namesWithoutCopies(specs: readonly ServiceSpec[]): string[] {
+  return specs.filter(({ Labels }) => !Labels[copiesLabel]).map(({ Name }) => Name);
 }
 
 /** A pull moves the tag for all services that use it. */

@@ -60,8 +60,9 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-function keepQuery({ keepVersions = [], asDeployed = [] }: CompiledStack) {
-  return { keep: keepVersions.join(',') || undefined, asDeployed: asDeployed.join(',') || undefined };
+function keepQuery({ keepVersions = [], asDeployed = [], copiesByFlag = [] }: CompiledStack) {
+  const listOf = (names: readonly string[]) => names.join(',') || undefined;
+  return { keep: listOf(keepVersions), asDeployed: listOf(asDeployed), copiesByFlag: listOf(copiesByFlag) };
 }
 
 /** The flags override the keys of the file. */

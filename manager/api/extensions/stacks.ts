@@ -188,6 +188,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         services,
         keepVersions: query(request, 'keep').split(','),
         asDeployed: query(request, 'asDeployed').split(','),
+        copiesByFlag: query(request, 'copiesByFlag').split(','),
       },
       body.Source,
       {

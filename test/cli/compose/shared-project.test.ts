@@ -165,6 +165,28 @@ describe('a project that several people deploy', function () {
     assert.match(await specOf('guarded_web'), /shop\.example\/admin=80 passwords=staff/);
   });
 
+  it('the number of --volume-copies stays until the flag or the files give another', async () => {
+    const fileWith = (ofService = {}, ofVolume = {}) => ({
+      services: { db: { image: 'db', scale: 0, volumes: ['data:/data'], deploy: { labels: ofService } } },
+      volumes: { data: { labels: ofVolume } },
+    });
+    const { folder, succeeds } = checkout('copied', {});
+    const label = 'shoal.volume.copies';
+    const copiesAfter = async (file: object, flags = '') => {
+      folder.write('compose.yaml', file);
+      await succeeds(`compose up -d${flags}`);
+      return JSON.parse(await specOf('copied_db')).Labels[label];
+    };
+    assert.equal(await copiesAfter(fileWith(), ' --volume-copies 2'), '2');
+    assert.match(await succeeds('compose up -d'), /Nothing to change/);
+    assert.equal(await copiesAfter(fileWith(), ' --volume-copies 1'), '1');
+    assert.equal(await copiesAfter(fileWith({ [label]: '1' }), ' --volume-copies 1'), '1');
+    assert.equal(await copiesAfter(fileWith()), undefined);
+    await copiesAfter(fileWith(), ' --volume-copies 2');
+    assert.equal(await copiesAfter(fileWith()), '2');
+    assert.equal(await copiesAfter(fileWith({}, { [label]: '1' })), undefined);
+  });
+
   it('the history and ls show the commit, and another repository needs -p', async () => {
     const fileWith = (image: string) => ({ 'compose.yaml': { services: { db: { image } } } });
     const shop = checkout('docker', fileWith('db:1'));
