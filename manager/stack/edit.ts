@@ -7,6 +7,7 @@ import type { NetworkId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { fieldChanges, isMap, itemKeyOf } from '../../proto/objects/spec-diff.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
+import { formatRoutes, parseEntries, type Route, routeLabel, routeName } from '../../proto/routes/route.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -89,6 +90,7 @@ function withEdit(running: ServiceSpec, before: ServiceSpec, after: ServiceSpec)
 function merged(field: string, running: unknown, before: unknown, after: unknown): unknown {
   if (sameValue(before, after)) return running;
   if (sameValue(before, running)) return after;
+  if (field === routeLabel) return mergedRoutes([running, before, after] as (string | undefined)[]);
   const versions = [running, before, after];
   if (isMap(running) && versions.every((value) => value === undefined || isMap(value))) {
     const fields = mergedEntries(versions.map((value) => new Map(Object.entries(value ?? {}))));
@@ -101,6 +103,21 @@ function merged(field: string, running: unknown, before: unknown, after: unknown
   // The compiler sorts variables, and another order would restart the service at the next deploy.
   if (field === 'Env') items.sort(([left], [right]) => (left < right ? -1 : 1));
   return items.map(([, item]) => item);
+}
+
+/** Merges the label of the routes by each route's port and options. */
+function mergedRoutes(labels: readonly (string | undefined)[]): string | undefined {
+  const lists = labels.map((label = '') => parseEntries(label));
+  // An invalid entry must reach the check of the spec.
+  if (lists[2]!.some((entry) => 'fault' in entry)) return labels[2];
+  const versions = lists.map(
+    (list) => new Map(list.filter((entry) => 'host' in entry).map((route) => [routeName(route), route])),
+  );
+  const routes = (mergedEntries(versions, { areItems: true }) as [string, Route][]).map(([name, route]) =>
+    // A redirect can't be combined with a port or with options.
+    route.redirect && route !== versions[0]!.get(name) ? versions[2]!.get(name)! : route,
+  );
+  return formatRoutes(routes) || undefined;
 }
 
 /** An item that the edit deletes goes as a whole, whereas a deleted section keeps the fields that the file never had. */

@@ -275,7 +275,7 @@ class Plan {
     const isFromFiles = !this.#isAsDeployed(spec.Name);
     const settings = isFromFiles ? withSettingsOf(edited ?? spec, earlier, copiesByFlag) : earlier;
     this.#fileSettings.set(spec.Name, settings);
-    // An edit has kept all labels, but replaces the label of the routes as a whole.
+    // An edit has kept all labels, but may drop a route that has to stay for its protection.
     const hasFlagSettings = edited && spec.Labels[routeLabel] === existing?.Spec.Labels[routeLabel];
     return existing && isFromFiles && !hasFlagSettings
       ? withFlagSettings(spec, existing.Spec.Labels, new Set(settings), services)

@@ -1,5 +1,6 @@
 /** Edits stacks in the browser that the commands have deployed. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
@@ -221,6 +222,44 @@ describe('dashboard: edits and deploys', function () {
     assert.deepEqual(changes, [
       'mail_web ContainerSpec.Env: -ONE=1 -PASSWORD=swordfish -TWO=2 +ONE=11 +PASSWORD=tuna +TWO=22',
     ]);
+  });
+
+  it('refuses an env file that lacks a variable of its service', async () => {
+    const file = 'services: {web: {image: web, env_file: [web.env], environment: [PASSWORD, MODE=live]}}';
+    await deployFile('forum', file, { 'web.env': 'ONE=1\nDEBUG=1' }, { PASSWORD: 'swordfish' });
+    await openEditor('forum', 'MODE', 'STYLE');
+    await choose('web.env', 'ONE=11');
+    await press('Show plan');
+    await says('shoal service update --env-rm DEBUG forum_web');
+    await daemon.out('service', 'update', '-d', '--env-rm', 'DEBUG', 'forum_web');
+    assert.deepEqual(await changesBy(planAndDeploy), [
+      'forum_web ContainerSpec.Env: -MODE=live -ONE=1 +ONE=11 +STYLE=live',
+    ]);
+  });
+
+  it('records an edit as a change of the deployed commit, and lets the repository deploy again', async () => {
+    const file = 'services: {web: {image: web, hostname: one, environment: [PASSWORD]}}';
+    const folder = join(daemon.folder, 'docs');
+    writeFiles(folder, { 'stack.yml': file });
+    const git = (line: string) =>
+      execFileSync('git', `-c user.name=Ann -c user.email=ann@example.com ${line}`.split(' '), {
+        cwd: folder,
+      });
+    for (const line of [
+      'init -q -b main',
+      'remote add origin git@git.example:docs',
+      'add .',
+      'commit -qm Start',
+    ])
+      git(line);
+    const fromRepository = () => deploy('docs', ['docs/stack.yml'], { PASSWORD: 'x', PATH: '/usr/bin' });
+    await fromRepository();
+    await edit('docs', 'hostname: one', 'hostname: two');
+    assert.deepEqual(await changesBy(fromRepository), ['docs_web ContainerSpec.Hostname: two → one']);
+    assert.match(
+      await daemon.out('stack', 'history', '--format', '{{.Origin}}', 'docs'),
+      /^(\w{7}) \(main\) Start\n\1 \(main, dirty\) edited in the dashboard\n\1 \(main\) Start$/,
+    );
   });
 
   it('stops for a variable that the last deploy had set, and needs the files, when it deploys a whole file', async () => {

@@ -1,9 +1,10 @@
 /** Compiles a compose file in the browser with the CLI's compiler. The managers receive only the specs. */
 import { Buffer } from 'buffer/index.js';
 import type { CompiledStack, ObjectName } from '../../../../proto/api/stacks.ts';
+import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
-import type { VariableUse } from '../../../../proto/objects/stack.ts';
-import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
+import type { DeployOrigin, VariableUse } from '../../../../proto/objects/stack.ts';
+import { shoal, shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
 import { compileCompose, omittedSecret, parseCompose } from '../../../compose/compose.ts';
 import type { KeepsData } from '../../../compose/objects.ts';
 import { usedVariables } from '../../../compose/project/dot-env.ts';
@@ -16,6 +17,7 @@ Object.assign(globalThis, { Buffer });
 /** The subset of the response of GET /stacks/NAME that is used here. A stack that the docker CLI deployed has no source. */
 export interface DeployedStack {
   readonly Source?: string;
+  readonly Origin?: DeployOrigin;
   readonly Secrets: readonly { readonly Name: string }[];
   readonly Configs: readonly { readonly Name: string }[];
 }
@@ -38,6 +40,7 @@ const inputOf = (content: string) => ({ files: [{ path: 'compose.yml', content }
 export async function compile(
   { name, content, variables, files, original }: DeployForm,
   deployed: DeployedStack | undefined,
+  running: readonly ServiceSpec[],
 ): Promise<CompiledStack & { kept: ObjectName[]; variables: VariableUse }> {
   checkVariables(variables);
   const contents = new Map<string, Uint8Array>();
@@ -98,10 +101,34 @@ export async function compile(
     .map((variable) => `The variable ${variable} has no effect, because the compose file does not use it.`);
   // An edit keeps the values of the variables that the stored file passes by name.
   const passed = usedVariables([original ?? '']);
+  for (const key of Object.keys(edited?.services ?? {})) {
+    if (envFilesOf(stored?.services?.[key]).length > 0 && !keepsEnvFiles(key))
+      requireAllVariables(`${name}_${key}`, running, [...before!.Services, ...compiled.services], passed);
+  }
   const used = usedVariables([content]).filter((one) => !passed.includes(one));
   const set = used.filter((one) => Object.hasOwn(environment, one));
   const warnings = [...unused, ...compiled.warnings];
   return { ...compiled, warnings, original: before, kept, variables: { used, set } };
+}
+
+/** A variable that new env files lack may have come from the earlier ones or from an update, so an edit can neither remove nor keep it. */
+function requireAllVariables(
+  service: string,
+  running: readonly ServiceSpec[],
+  ofFiles: readonly ServiceSpec[],
+  passed: readonly string[],
+): void {
+  const namesIn = (specs: readonly ServiceSpec[]) =>
+    specs
+      .filter(({ Name }) => Name === service)
+      .flatMap(({ TaskTemplate }) => TaskTemplate.ContainerSpec.Env?.map(variableName) ?? []);
+  const known = new Set([...namesIn(ofFiles), ...passed]);
+  const lacking = namesIn(running).filter((name) => !known.has(name));
+  if (lacking.length === 0) return;
+  const command = shoalLine(['service', 'update', ...lacking.flatMap((one) => ['--env-rm', one]), service]);
+  throw new Error(
+    `Service ${service} has variables that the selected env files lack: ${lacking.join(', ')}. The cluster doesn't know where they came from. Add them to a file, or first remove them with "${command}".`,
+  );
 }
 
 function compileOriginal(name: string, Source: string): CompiledStack['original'] {

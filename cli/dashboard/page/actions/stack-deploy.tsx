@@ -5,7 +5,12 @@ import type { Plan } from '../../../../proto/api/services.ts';
 import { type DeployAnswer, deployBody, servicesFilter } from '../../../../proto/api/stacks.ts';
 import { imageOf, resolveStackImages } from '../../../../proto/images/resolution.ts';
 import type { Service, ServiceSpec } from '../../../../proto/objects/objects.ts';
-import { lostVariables, type StackInputs, type VariableUse } from '../../../../proto/objects/stack.ts';
+import {
+  type DeployOrigin,
+  lostVariables,
+  type StackInputs,
+  type VariableUse,
+} from '../../../../proto/objects/stack.ts';
 import { ignoring, messageOf } from '../../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../../proto/syntax/host-directory.ts';
 import { shoal, shoalLine } from '../../../../proto/syntax/recommended-commands.ts';
@@ -81,7 +86,8 @@ async function planOf(form: DeployForm, prune: boolean) {
   if (isProject(deployed))
     throw new Error(`${name} is a Compose project. Deploy it with "${shoal} compose -p ${name} up -d".`);
   const { compile } = await import('./compose-compiler.ts');
-  const compiled = await compile(form, await deployedStack(name));
+  const stack = await deployedStack(name);
+  const compiled = await compile(form, stack, deployed);
   if (compiled.cluster) await requireCluster(compiled.cluster);
   if (compiled.safeguards?.backupFirst)
     throw new Error(
@@ -101,9 +107,14 @@ async function planOf(form: DeployForm, prune: boolean) {
   const Warnings = [...compiled.warnings, ...notes, ...warnings, ...(plan.Warnings ?? [])];
   return {
     name,
-    body: compiled.original ? body : { ...body, Inputs },
+    body: compiled.original ? { ...body, Origin: editedOrigin(stack?.Origin) } : { ...body, Inputs },
     plan: { ...plan, Warnings, Unchanged: [...plan.Unchanged, ...compiled.kept] },
   };
+}
+
+/** An edit deploys the same commit as before, with changes that the repository lacks. */
+function editedOrigin(origin: DeployOrigin = {}): DeployOrigin {
+  return { ...origin, IsDirty: origin.Commit !== undefined, Message: 'edited in the dashboard' };
 }
 
 /** Returns what the next deploy compares its variables with, or undefined if the manager is of the previous release. */

@@ -101,6 +101,30 @@ describe('api: edits of a stored file', () => {
     assert.deepEqual(await deploy(routed(81)), [route, undefined]);
   });
 
+  for (const [byFlags, edited, expected] of [
+    ['a.test=90,b.test=80', 'a.test=80,b.test=81', 'a.test=90,b.test=81'],
+    ['a.test=90,b.test=80', 'a.test=80 sticky,b.test=80', 'a.test=90 sticky,b.test=80'],
+    ['a.test=90,b.test=80', 'a.test=81', 'a.test=81'],
+    ['b.test=80,c.test=80', 'a.test=80,b.test=81', 'b.test=81,c.test=80'],
+    ['a.test=https://b.test,b.test=80', 'a.test=81,b.test=80', 'a.test=81,b.test=80'],
+    ['a.test=90,b.test=80', undefined, undefined],
+    ['a.test=90,b.test=80', 'a.test=80,b.test', /lacks the port/],
+  ] as const)
+    it(`applies the edit "${edited}" to the routes "${byFlags}"`, async () => {
+      const routed = (routes?: string) =>
+        compile(JSON.stringify({ services: { web: { image: 'web', labels: { 'shoal.route': routes } } } }));
+      const stored = routed('a.test=80,b.test=80');
+      await api.put('/stacks/app', deployBody(stored, false));
+      await update('web', ({ Labels }) => {
+        Labels['shoal.route'] = byFlags;
+      });
+      const original = { Source: stored.source, Services: stored.services };
+      const answer = await api.put('/stacks/app', deployBody({ ...routed(edited), original }, false));
+      if (expected instanceof RegExp) return assert.match(answer.json.message, expected);
+      assert.equal(answer.status, 200, answer.text);
+      assert.equal(service('web').Spec.Labels['shoal.route'], expected);
+    });
+
   it('is refused after another deploy', async () => {
     await api.put('/stacks/app', deployBody(compile(file.replace('web:1', 'web:7')), false));
     const { status, json } = await edit('db:1', 'db:2');
