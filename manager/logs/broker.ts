@@ -13,7 +13,7 @@ import type { SubscribeLogsRequest__Output as WireLogRequest } from '../../proto
 import type { SubscriptionMessage__Output as WireSubscription } from '../../proto/generated/docker/swarmkit/v1/SubscriptionMessage.ts';
 import { asId, type Id, type NodeId, newId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
-import { taskStateRank } from '../../proto/objects/task-state.ts';
+import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { millisecondsOf, wireTime } from '../../proto/rpc/wire-values.ts';
 import { leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
@@ -198,7 +198,9 @@ export class LogBroker {
     return { nodeId, state: 'away', progress, wasAsked: false, taskId, isNew };
   }
 
-  #addSource(subscription: Subscription, { ID, NodeID }: Task): void {
+  #addSource(subscription: Subscription, { ID, NodeID, Status }: Task): void {
+    // A task that has ended without a node, such as a job that a rollback has skipped, has no lines that could be missing.
+    if (NodeID === undefined && isTerminal(Status.State)) return;
     if (NodeID === undefined) subscription.unscheduled.add(ID);
     else if (!subscription.sources.has(NodeID)) subscription.sources.set(NodeID, this.#newSource(NodeID, ID));
   }

@@ -179,7 +179,12 @@ function startSlot(context: ServiceContext, slot: Slot): Change {
   )
     return creation;
   // With a completed task, dependencies and clients need no rule for a run that was skipped.
-  const Status = { ...creation.object.Status, State: 'complete', Message: 'skipped by a rollback' } as const;
+  const Status = {
+    ...creation.object.Status,
+    State: 'complete',
+    Message: 'skipped by a rollback',
+    IsSkipped: true,
+  } as const;
   return { ...creation, object: { ...creation.object, Status, DesiredState: 'complete' } };
 }
 

@@ -34,6 +34,8 @@ export interface TaskStatus {
   IsStartFailure?: true;
   /** Set while a project's container keeps running although it has failed its health check without ever passing it. */
   IsUnhealthy?: true;
+  /** Set if a rollback has completed a job's task without running it. */
+  IsSkipped?: true;
   /** Set if the container has a health check, of its spec or its image. The API does not return it. */
   HasHealthCheck?: true;
   /** The TCP ports on which a task listens, if it has routes, or published ports in a stack. Absent if its agent doesn't report them. The API does not return them. */

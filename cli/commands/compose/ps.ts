@@ -69,7 +69,8 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
     isCut ? shortImageName(Spec.ContainerSpec.Image) : Spec.ContainerSpec.Image;
   const commandOf = ({ task: { Spec } }: Row) =>
     [Spec.ContainerSpec.Command ?? [], Spec.ContainerSpec.Args ?? []].flat().join(' ');
-  const exitCodeOf = ({ task }: Row) => task.Status.ContainerStatus?.ExitCode ?? 0;
+  const exitCodeOf = ({ task }: Row) =>
+    task.Status.IsSkipped ? null : (task.Status.ContainerStatus?.ExitCode ?? 0);
   return [
     { heading: 'ID', field: 'ID', value: ({ task }) => task.ID, hidden: true },
     {
@@ -89,7 +90,7 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
     {
       heading: 'EXIT CODE',
       field: 'ExitCode',
-      value: (row) => String(exitCodeOf(row)),
+      value: (row) => String(exitCodeOf(row) ?? ''),
       raw: exitCodeOf,
       hidden: true,
     },
@@ -110,8 +111,9 @@ function healthOf({ task, state }: Row): string {
 }
 
 function statusOf(row: Row, nowMs: number): string {
-  const { Timestamp, ContainerStatus, Err, State } = row.task.Status;
+  const { Timestamp, ContainerStatus, Err, State, IsSkipped } = row.task.Status;
   const since = ago(Timestamp, nowMs);
+  if (IsSkipped) return `Skipped by a rollback ${since}`;
   if (row.state === 'running') {
     const health = healthOf(row);
     return `Up ${since.replace(/ ago$/, '')}${health && ` (${health})`}`;

@@ -108,6 +108,20 @@ describe('a deploy that fails', function () {
     );
   });
 
+  it('shows a job that the rollback has skipped as such, and its log without an error', async () => {
+    const api = { ...services.api, healthcheck: { test: 'true' } };
+    project = new ProjectFolder('skip', { 'compose.yaml': { services: { migrate: services.migrate, api } } });
+    assert.equal((await up('1', 'api:1', '--wait')).status, 0);
+    await up('2', 'api:2', '--wait');
+    await daemon.out('stack', 'rollback', '--to', '1', 'skip');
+    const compose = (line: string) =>
+      shoalCompose(daemon.socket, project.path, line.split(' '), { V: '1', API: 'api:1' });
+    const logs = await compose('logs migrate');
+    assert.deepEqual([logs.status, logs.stderr], [0, '']);
+    assert.match((await compose('ps -a migrate')).stdout, / Skipped by a rollback .* ago/);
+    assert.equal(JSON.parse((await compose('ps -a --format json migrate')).stdout).ExitCode, null);
+  });
+
   it('leaves a service with data on its new image, unless the file or the printed command takes it back', async () => {
     const db = { image: '${API}', volumes: ['data:/data'] };
     const file = { services: { db }, volumes: { data: {} } };
