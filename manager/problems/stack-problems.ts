@@ -1,6 +1,7 @@
 /** Reports the deployments that the managers have rolled back, so that a notification follows. Pure. */
 import type { Problem } from '../../proto/api/problems.ts';
 import type { Stack } from '../../proto/objects/objects.ts';
+import { releaseNumber } from '../../proto/objects/stack.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { problemOf, serviceObject } from '../model/problem.ts';
@@ -10,7 +11,7 @@ import { rollbackShownMs } from './service-problems.ts';
 
 export function stackProblems(
   view: View,
-  { Spec: { Name }, Deployment, History }: Stack,
+  { Spec: { Name }, Deployment, History, Backups = [] }: Stack,
   now: number,
 ): Problem[] {
   const { Outcome, Number: number } = History[0] ?? {};
@@ -26,13 +27,15 @@ export function stackProblems(
   const except = Outcome.Stays
     ? ` except for ${Outcome.Stays.Services.join(', ')}, whose new image may have converted its data`
     : '';
+  const target = Deployment!.ReturnsTo!;
+  const hasBackups = Backups.some((backup) => backup.Deployment > target);
   return [
     problemOf(serviceObject(service), 'update-rolled-back', {
       topic: `deployment-${number}`,
-      Cause: `stack ${Name} was rolled back to deployment ${Deployment!.ReturnsTo}${except}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
+      Cause: `stack ${Name} was rolled back to deployment ${releaseNumber(History, target)}${except}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
       Advice: [
         readOnly(
-          'to see the deployments, and the commands that restore their backups',
+          `to see the deployments${hasBackups ? ', and the commands that restore their backups' : ''}`,
           `${shoal} stack history ${Name}`,
         ),
         { Text: 'correct the stack and deploy it again; otherwise this problem is cleared after an hour' },

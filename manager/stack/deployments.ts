@@ -93,6 +93,7 @@ export function withDeployment(view: View, stored: Stack, source: string, deploy
     ...(rollsBack && user && { User: user }),
     ...(spared.length > 0 && { Spared: [...spared] }),
     ...(returnsTo !== undefined && { ReturnsTo: returnsTo }),
+    ...(target && spared.length === 0 && { SameAs: target.SameAs ?? returnsTo }),
   });
   const made = backups.map((backup) => ({ ...backup, Deployment: next.Deployment!.Number! }));
   return made.length > 0 ? { ...next, Backups: [...(next.Backups ?? []), ...made] } : next;

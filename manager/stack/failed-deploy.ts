@@ -45,7 +45,9 @@ export function afterFailure(
     if (undone.length === 0 && staying.length > 0) return stop(stays);
     const spared = staying.map(({ Private }) => Private.RevisionID);
     const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true, spared };
-    const { changes } = planRollback(view, failed({ IsRolledBack: true, ...stays }), target, options, undone);
+    const HasData = view.find('service', 'stack', stack.Spec.Name).some(({ Spec }) => hasData(Spec));
+    const rolledBack = failed({ IsRolledBack: true, ...(HasData && { HasData }), ...stays });
+    const { changes } = planRollback(view, rolledBack, target, options, undone);
     checkRights(view, User, changes);
     const goesBack = undone.some(({ name }) => name === failure.Service);
     return goesBack ? changes : [...changes, ...pause(view, culprit, failure)];

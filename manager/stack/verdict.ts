@@ -24,6 +24,7 @@ import { endedByItself } from '../model/services/failures.ts';
 import { withVersionsOf } from '../model/services/later-changes.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
+import { managersAsAuthor } from '../model/services/service-changes.ts';
 import { graceMsOf } from '../model/services/stop-grace.ts';
 import { updateTimes } from '../model/services/update-progress.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
@@ -121,7 +122,9 @@ function failureOf(service: Service, { reason, task, advice = [] }: Fault): Depl
 
 function undoneFailure(view: View, service: Service): DeploymentFailure {
   const task = view.get('task', service.Private.PausedBy);
-  return failureOf(service, { reason: service.UpdateStatus!.Message, task });
+  // The record has the cause alone, whereas the status goes on to say that the rollback has completed.
+  const record = service.Private.History?.findLast(({ By }) => By === managersAsAuthor.by);
+  return failureOf(service, { reason: record?.What ?? service.UpdateStatus!.Message, task });
 }
 
 /** Names a service that waits for something other than its dependencies, because the others only wait for that one. */

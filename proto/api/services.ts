@@ -22,6 +22,7 @@ export interface HistoryEntry {
   /** Whether all services of a pending deployment run. */
   readonly IsReady?: true | undefined;
   readonly ReturnsTo?: number | undefined;
+  readonly SameAs?: number | undefined;
   readonly Origin?: DeployOrigin | undefined;
   readonly Backups?: readonly DeployBackup[] | undefined;
 }

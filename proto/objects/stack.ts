@@ -28,6 +28,16 @@ export interface StackDeployment {
   User?: string;
   /** If this deployment is a rollback, the number of the deployment to which it returns. */
   ReturnsTo?: number;
+  /** If it is a rollback that has spared nothing, the deployment whose release it brings back. `ReturnsTo` may be an earlier rollback instead. */
+  SameAs?: number;
+}
+
+/** Returns the number by which users know the release of deployment `number`. */
+export function releaseNumber(
+  deployments: readonly { readonly Number?: number; readonly SameAs?: number | undefined }[],
+  number: number,
+): number {
+  return deployments.find((one) => one.Number === number)?.SameAs ?? number;
 }
 
 /** Returns the revisions that the stack's rollbacks need. */
@@ -97,6 +107,8 @@ export interface DeploymentFailure {
   readonly IsJob?: true;
   /** Set if the managers have rolled the stack back. The next deployment is that rollback. */
   readonly IsRolledBack?: true;
+  /** Set if the stack that was rolled back had a service with data. */
+  readonly HasData?: true;
   /** Why the managers have not rolled the stack back, although the deploy allowed that. */
   readonly NoRollback?: string;
   /** The services that keep their new image, because they may have converted their data, and the deployment that has their old one. */

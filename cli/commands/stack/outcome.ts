@@ -1,10 +1,15 @@
 /** Follows a deployment to its outcome, and says how to undo one that has failed. */
 import type { Command } from 'commander';
-import type { DeploymentProgress, Progress } from '../../../proto/api/progress.ts';
+import type { Progress } from '../../../proto/api/progress.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { servicesFilter } from '../../../proto/api/stacks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import type { DeployBackup, DeploymentFailure } from '../../../proto/objects/stack.ts';
+import {
+  type DeployBackup,
+  type DeploymentFailure,
+  type DeploymentOutcome,
+  releaseNumber,
+} from '../../../proto/objects/stack.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
@@ -73,7 +78,7 @@ export async function awaitOutcome(
   const target = history.find((entry) => entry.Number < number && entry.Outcome?.State === 'good');
   say(
     target
-      ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${target.Number}, also if you end this command.`
+      ? `Waiting for deployment ${number}. If it fails, the managers return to deployment ${releaseNumber(history, target.Number)}, also if you end this command.`
       : `Waiting for deployment ${number}. It can't be rolled back, because the stack has no good deployment yet.`,
   );
   const end = await waitFor(context, { stack, deployment: number, goal: 'outcome' }, { onProgress, signal });
@@ -130,11 +135,12 @@ async function rollbackError(
   const rollback = (await waitFor(context, query, { signal }))?.Deployment;
   const head = failureLines(number, failure);
   if (!rollback) return waitError([head, ...staysLines(stack, failure)].join('\n'));
-  const restores = restoreLines(await historyAfterElection(context, stack));
-  const { Outcome: second } = rollback;
+  const history = await historyAfterElection(context, stack);
+  const { Outcome: second, ReturnsTo } = rollback;
   const advice =
     second.State === 'failed' ? [readOnly('to see why', `${shoal} service why ${second.Service}`)] : [];
-  const lines = [head, rollbackText(stack, rollback, failure), ...staysLines(stack, failure), ...restores];
+  const text = rollbackText(stack, second, releaseNumber(history, ReturnsTo!), failure);
+  const lines = [head, text, ...staysLines(stack, failure), ...restoreLines(history)];
   return waitError(lines.join('\n'), advice);
 }
 
@@ -159,14 +165,16 @@ function failureText({ Service, Reason }: DeploymentFailure): string {
 
 function rollbackText(
   stack: string,
-  { Outcome, ReturnsTo }: DeploymentProgress,
-  { Stays }: DeploymentFailure,
+  outcome: DeploymentOutcome,
+  release: number,
+  { Stays, HasData }: DeploymentFailure,
 ): string {
-  if (Outcome.State === 'failed')
-    return `The rollback to deployment ${ReturnsTo} has failed too: ${failureText(Outcome)}`;
-  if (Outcome.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
-  if (Stays) return `Stack ${stack} runs deployment ${ReturnsTo} again, but not all of it.`;
-  return `Stack ${stack} runs deployment ${ReturnsTo} again. Its data is as the failed deployment left it.`;
+  if (outcome.State === 'failed')
+    return `The rollback to deployment ${release} has failed too: ${failureText(outcome)}`;
+  if (outcome.State === 'replaced') return `Stack ${stack} was changed again during its rollback.`;
+  const again = `Stack ${stack} runs deployment ${release} again`;
+  if (Stays) return `${again}, but not all of it.`;
+  return HasData ? `${again}. Its data is as the failed deployment left it.` : `${again}.`;
 }
 
 /**
@@ -207,8 +215,9 @@ async function undoLines(
   failure: DeploymentFailure | undefined,
 ): Promise<string[]> {
   const commands = await undoCommands(context, stack, history);
-  if (commands.length === 0) return [];
   const why = failure?.NoRollback ? [`It was not rolled back, because ${failure.NoRollback}.`] : [];
+  // Nobody expects a rollback of the first deploy.
+  if (commands.length === 0) return history.length > 1 ? why : [];
   return [...why, `To undo the deploy, run: ${commands.join(' && ')}`];
 }
 
@@ -221,6 +230,8 @@ async function undoCommands(
   if (!newest || newest.Outcome?.State === 'good') return [];
   const target = earlier.find(({ IsKept, Outcome }) => IsKept && Outcome?.State === 'good');
   if (target) return [`${shoal} stack rollback --to ${target.Number} ${stack}`];
+  // The previous specs may be those that have failed.
+  if (earlier.some(({ Outcome }) => Outcome?.State === 'failed')) return [];
   const services = await context.client().get<Service[]>('/services', { filters: servicesFilter(stack) });
   const wasUpdated = ({ PreviousSpec, UpdateStatus }: Service) =>
     PreviousSpec && Date.parse(UpdateStatus?.StartedAt ?? '') >= Date.parse(newest.At);

@@ -92,6 +92,7 @@ function stackHistory(host: ApiHost, store: View, name: string): HistoryEntry[] 
       Outcome: one.Outcome,
       IsReady: isReady(one) || undefined,
       ReturnsTo: one.ReturnsTo,
+      SameAs: one.SameAs,
       Origin: one.Origin,
       Backups: stack.Backups?.filter(({ Deployment }) => Deployment === one.Number),
     }),

@@ -5,7 +5,8 @@ import type { View } from '../view.ts';
 
 /**
  * Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it.
- * There is no command after a rollback of the stack, because undoing that would bring the failed release back.
+ * There is no command after a rollback of the stack, because undoing that would bring the failed release back. The same goes for a stack
+ * whose earlier deploys include a failed one and no good one.
  */
 export function undoCommand(view: View, { Spec, Private }: Service): string | undefined {
   const [stack] = view.find('stack', 'name', Spec.Labels[stackLabel] ?? '');
@@ -15,6 +16,8 @@ export function undoCommand(view: View, { Spec, Private }: Service): string | un
   const isFromDeploy = Watched.includes(Private.RevisionID);
   if (isFromDeploy && ReturnsTo !== undefined) return undefined;
   const target = stack?.History.find((one) => one.Outcome?.State === 'good');
+  if (isFromDeploy && !target && stack!.History.some((one) => one.Outcome?.State === 'failed'))
+    return undefined;
   return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
     ? `${shoal} stack rollback --to ${target.Number} ${stack!.Spec.Name}`
     : `${shoal} service rollback ${Spec.Name}`;

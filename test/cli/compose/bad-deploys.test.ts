@@ -132,7 +132,10 @@ describe('a deploy that fails', function () {
     await daemon.out(.../kept_db stays on its new image.*\n.*run: shoal (.*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('kept'), ['db:1 1/1']);
     writeFiles(project.path, { 'compose.yaml': { ...file, 'x-shoal-rollback-on-failure': true } });
-    assert.equal((await up('1', 'fail:exit-1', '-d')).status, 1);
+    assert.match(
+      (await up('1', 'fail:exit-1', '-d')).stderr,
+      /deployment 1 again\. Its data is as the failed/,
+    );
     assert.deepEqual(await images('kept'), ['db:1 1/1']);
   });
 
@@ -144,6 +147,39 @@ describe('a deploy that fails', function () {
     const { stderr } = await up('1', 'fail:exit-1', '--wait', '--no-rollback-on-failure');
     await daemon.out(.../run: shoal (service rollback .*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('older'), ['api:1 1/1']);
+  });
+
+  it('names the same deployment after each failure, and no data or backups that the stack lacks', async () => {
+    const app = { image: '${API}', healthcheck: { test: 'true' } };
+    project = new ProjectFolder('twice', { 'compose.yaml': { services: { app } } });
+    assert.equal((await up('1', 'api:1', '--wait')).status, 0);
+    for (const image of ['fail:exit-1', 'fail:exit-2', 'fail:exit-3'])
+      assert.match((await up('1', image, '--wait')).stderr, /Stack twice runs deployment 1 again\.$/m);
+    const doctor = async () => (await daemon.shoal('doctor')).stdout;
+    await waitFor('the problem', 30_000, async () =>
+      /twice was rolled back to deployment 1, because deployment 6/.test(await doctor()),
+    );
+    assert.doesNotMatch(await doctor(), /restore their backups/);
+  });
+
+  it('names no rollback to a spec that has failed too', async () => {
+    project = new ProjectFolder('never', { 'compose.yaml': { services: { app: { image: '${API}' } } } });
+    await up('1', 'fail:exit-1', '--wait');
+    const { stderr } = await up('1', 'fail:exit-2', '--wait');
+    assert.doesNotMatch(stderr + (await daemon.shoal('doctor')).stdout, /rollback never_app/);
+    assert.match(stderr, /not rolled back, because the stack has no good deployment/);
+  });
+
+  it('gives the cause if the service has rolled itself back', async () => {
+    const deploy = {
+      update_config: { failure_action: 'rollback', monitor: '2s' },
+      rollback_config: { monitor: '1s' },
+    };
+    const app = { image: '${API}', restart: 'always', healthcheck: { test: 'true' }, deploy };
+    project = new ProjectFolder('itself', { 'compose.yaml': { services: { app } } });
+    assert.equal((await up('1', 'api:1', '--wait')).status, 0);
+    const { stderr } = await up('1', 'fail:exit-1', '--wait');
+    assert.match(stderr, /has failed: service itself_app: update rolled back due to .*exit \(1\)$/m);
   });
 
   it('is estimated as the managers judge it, if the daemon reports no progress', async () => {
