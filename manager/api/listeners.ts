@@ -15,7 +15,6 @@ import { registerPeer } from './access/connections.ts';
 import { refuseRequest } from './engine/engine-proxy.ts';
 import { refuseConnection } from './engine/hijack.ts';
 import { whenClosed } from './http/response-stream.ts';
-import { bytesAfterHead, hasShortBody } from './http/upgrade-body.ts';
 import type { Api } from './server.ts';
 
 const socketMode = 0o660;
@@ -199,13 +198,7 @@ function serveHttp(api: Api): HttpConnections {
   const changes = new Set<Promise<unknown>>();
   let isEnding = false;
   const server = http.createServer(
-    {
-      maxHeaderSize,
-      requestTimeout: 0,
-      headersTimeout,
-      keepAliveTimeout: 0,
-      shouldUpgradeCallback: hasShortBody,
-    },
+    { maxHeaderSize, requestTimeout: 0, headersTimeout, keepAliveTimeout: 0 },
     (request, response) => {
       if (isEnding) {
         response.setHeader('Connection', 'close');
@@ -227,16 +220,12 @@ function serveHttp(api: Api): HttpConnections {
   const serve = (connection: Duplex, read: Buffer): void => {
     connection.unshift(read);
     server.emit('connection', connection);
+    leaveUpgradeBodiesUnparsed(connection);
     connection.resume();
   };
-  server.on('upgrade', async (request: http.IncomingMessage, stream: Duplex, rest: Buffer) => {
-    const connection = request.socket;
-    try {
-      const unhandled = api.upgrade(request, connection, await bytesAfterHead(request, stream, rest));
-      if (unhandled !== undefined) serve(connection, unhandled);
-    } catch {
-      connection.destroy();
-    }
+  server.on('upgrade', (request: http.IncomingMessage, connection: Duplex, rest: Buffer) => {
+    const unhandled = api.upgrade(request, connection, rest);
+    if (unhandled !== undefined) serve(connection, unhandled);
   });
   const track = (connection: net.Socket): void => {
     open.add(connection);
@@ -263,6 +252,26 @@ function serveHttp(api: Api): HttpConnections {
     end() {
       for (const connection of open) connection.destroy();
     },
+  };
+}
+
+/** The result of `onIncoming` with which llhttp ends a request after its head, and parses nothing more. */
+const upgradeAfterHead = 2;
+
+/**
+ * Makes the event `upgrade` deliver the client's own socket and the raw bytes after the head. Node would parse the body, and wrap the socket until the
+ * body has ended. But callers are known by their socket, and Docker takes a connection over without waiting for a body, which some clients announce as
+ * chunked and never send. Node has no option for this, so `test/manager/api/upgrades.test.ts` guards the use of its parser.
+ */
+function leaveUpgradeBodiesUnparsed(connection: Duplex): void {
+  type Request = http.IncomingMessage & { upgrade: boolean };
+  const { parser } = connection as Duplex & {
+    parser: { onIncoming(request: Request, keepsAlive: boolean): number };
+  };
+  const { onIncoming } = parser;
+  parser.onIncoming = (request, keepsAlive) => {
+    const result = onIncoming(request, keepsAlive);
+    return request.upgrade ? upgradeAfterHead : result;
   };
 }
 

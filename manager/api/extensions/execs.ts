@@ -266,7 +266,7 @@ export async function hijackExec(
   connection.on('error', () => connection.destroy());
   connection.pause();
   try {
-    const input = afterBody(request, rest);
+    const input = await readBody(request, connection, rest);
     const onEnd = (release: () => void) => whenClosed(connection, release);
     const { handle, output, contentType } = await startAttached(commands, id, onEnd);
     connection.write(
@@ -281,15 +281,22 @@ export async function hijackExec(
   }
 }
 
-/** Skips the request's JSON body, which contains nothing that matters here. Returns the bytes after it. */
-function afterBody(request: IncomingMessage, rest: Buffer): Buffer {
+/** Reads the request's JSON body, which contains nothing that matters here. Returns the bytes after it. */
+async function readBody(request: IncomingMessage, connection: Duplex, rest: Buffer): Promise<Buffer> {
   const bytes = Number(request.headers['content-length'] ?? 0);
-  if (bytes > maximumStartBytes)
+  if (request.headers['transfer-encoding'] !== undefined || !(bytes <= maximumStartBytes))
     throw new ShoalError(
       'invalid-argument',
       `the body of exec start must have a Content-Length of at most ${maximumStartBytes}`,
     );
-  return rest.subarray(bytes);
+  let read = rest;
+  if (read.length < bytes) {
+    for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
+      read = Buffer.concat([read, chunk as Buffer]);
+      if (read.length >= bytes) break;
+    }
+  }
+  return read.subarray(bytes);
 }
 
 /** Starts a command. Its output waits in `output` until the caller has sent the response's headers. */
