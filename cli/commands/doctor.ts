@@ -16,6 +16,7 @@ import type { Context } from '../client/command-context.ts';
 import { type Finding, finding, findingOf, findingText, needsAttention } from '../diagnosis/finding.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
+import { UsageError } from '../usage-error.ts';
 
 const fixWaitMs = 20_000;
 const fixPollMs = 1_000;
@@ -37,17 +38,29 @@ export function addDoctor(program: Command, context: Context): void {
     .option('--format <format>', 'output format: json')
     .action(async ({ fix, format }: { fix?: boolean; format?: string }) => {
       if (format !== undefined) parseChoice(format, '--format', ['json'] as const);
-      const client = context.client();
-      const first = await reportOf(client, [], () => client.hasSwitchedWithin(justLostMs));
-      const { findings, scope, note } = fix ? await repair(context, first) : first;
+      const { findings, scope, note } = await examine(context, fix).catch((error) => {
+        // An empty list would say that all is well.
+        if (format && !(error instanceof UsageError)) printJson([failureFinding(error)]);
+        throw error;
+      });
       if (findings.some(needsAttention)) process.exitCode = 1;
-      if (format) printExact(JSON.stringify(findings, undefined, 2));
+      if (format) printJson(findings);
       else {
         if (findings.every((one) => one.note)) print(`nothing found ${scope}`);
         for (const one of findings) print(findingText(one, context.clock.now()));
       }
       if (note) printNote(note);
     });
+}
+
+function printJson(findings: readonly Finding[]): void {
+  printExact(JSON.stringify(findings, undefined, 2));
+}
+
+async function examine(context: Context, shouldFix = false): Promise<Report> {
+  const client = context.client();
+  const report = await reportOf(client, [], () => client.hasSwitchedWithin(justLostMs));
+  return shouldFix ? repair(context, report) : report;
 }
 
 /** `ignoredIds` name the problems that the caller expects. */
@@ -113,6 +126,12 @@ async function diagnosisOf(client: ApiClient, whyNoCheck: string | undefined): P
 function uncheckedFinding(reason: string): Finding {
   const what = `ports, clocks, disks and certificates could not be checked: ${reason}`;
   const again = readOnly('when that has ended, to try again', doctorCommand);
+  return { ...finding('cluster', what, again), kind: 'unchecked' };
+}
+
+function failureFinding(error: unknown): Finding {
+  const again = readOnly('when that is solved, to try again', doctorCommand);
+  const what = `the cluster was not checked: ${messageOf(error)}`;
   return { ...finding('cluster', what, again), kind: 'unchecked' };
 }
 

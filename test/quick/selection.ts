@@ -90,7 +90,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/daemon/directory': ['truncated-files'],
   'cli/daemon/host-socket': ['host-relay'],
   'cli/dashboard': ['deploys', 'local-server', 'objects', 'page', 'routes', 'users'],
-  'cli/diagnosis': ['advice'],
+  'cli/diagnosis': ['advice', 'no-answer'],
   'cli/image': ['commands', 'push-listener'],
   'cli/output': ['quoted-values'],
   'cli/setup': ['connection', 'remote-host'],

@@ -11,8 +11,11 @@ describe('following the advice of doctor', function () {
   let daemons: TestDaemon[] = [];
   const first = () => daemons[0]!;
   const out = (line: string) => first().out(...line.split(' '));
-  const findings = async (): Promise<Finding[]> =>
-    JSON.parse((await first().shoal('doctor', '--format', 'json')).stdout);
+  const findings = async (): Promise<Finding[]> => {
+    const { stdout, stderr } = await first().shoal('doctor', '--format', 'json');
+    assert.doesNotMatch(stderr, /^Error: /m);
+    return JSON.parse(stdout);
+  };
   const found = (pattern: RegExp) => async () =>
     (await findings()).find(({ where, what }) => pattern.test(`${where}: ${what}`));
   const finding = async (pattern: RegExp) => {

@@ -42,8 +42,11 @@ describe('lab: the cluster’s list of problems', function () {
       .filter(Boolean)
       .map((line) => JSON.parse(line));
   const began = () => notifications().flatMap(({ Began }) => Began);
-  const doctor = async (): Promise<Finding[]> =>
-    JSON.parse((await h1.shoal('doctor', '--format', 'json').catch((error) => error)).stdout);
+  const doctor = async (): Promise<Finding[]> => {
+    const { stdout, stderr } = await h1.shoal('doctor', '--format', 'json').catch((error) => error);
+    assert.doesNotMatch(stderr, /^Error: /m);
+    return JSON.parse(stdout);
+  };
 
   async function dashboard(): Promise<Named[]> {
     const [first] = (await send(lab.host(2), 'GET', '/swarm/overview')).text.split('\n');

@@ -73,7 +73,7 @@ function textOf(findings: readonly Finding[]): string {
 
 async function askDoctor(operator: Operator): Promise<Finding[]> {
   const { stdout, output } = await operator.shell('shoal doctor --format json');
-  assert.ok(stdout.startsWith('['), `doctor has failed:\n${output}`);
+  assert.ok(stdout.startsWith('[') && !/^Error: /m.test(output), `doctor has failed:\n${output}`);
   return JSON.parse(stdout);
 }
 
