@@ -14,14 +14,14 @@ import { testImage } from '../../manager/images/test-image.ts';
 import { certificateFor } from '../../manager/routes/test-certificates.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, composeProgram, dockerFolder, needsCompose } from './plugin.ts';
-import { ProjectFolder, shoalCompose } from './project-folder.ts';
+import { HealthyProject, shoalCompose } from './project-folder.ts';
 
 describe('shoal compose', function () {
   this.timeout(120_000);
   needsCompose();
   let daemon: TestDaemon;
   let client: ApiClient;
-  let project: ProjectFolder;
+  let project: HealthyProject;
 
   before(async () => {
     daemon = await TestDaemon.start('node-1');
@@ -59,7 +59,7 @@ describe('shoal compose', function () {
   }
 
   it('deploys a directory with .env and an override file as planned, and keeps secrets out of the stored source', async () => {
-    project = new ProjectFolder('My.Shop', {
+    project = new HealthyProject('My.Shop', {
       '.env': 'WORD="from env"\nTOKEN="hunter2\nA=b"\n',
       'key.txt': 'hunter3',
       'compose.yaml': {
@@ -84,7 +84,7 @@ describe('shoal compose', function () {
   it('deploys a secret that is referenced only by the certificate label', async () => {
     const { chain, key } = certificateFor(['a.example.com']);
     const labels = { 'shoal.route': 'a.example.com=80', 'shoal.route.certificate': 'tls' };
-    project = new ProjectFolder('site', {
+    project = new HealthyProject('site', {
       'tls.pem': chain + key,
       'compose.yaml': {
         services: { web: { image: 'web', deploy: { labels } } },
@@ -97,7 +97,7 @@ describe('shoal compose', function () {
   });
 
   it('reads variables and finds the project directory as Compose does', () => {
-    project = new ProjectFolder('found', {
+    project = new HealthyProject('found', {
       '.env': "COMPOSE_FILE=sub/a.yml\nKEY='a$b\nC=d'\nEMPTY=",
       'sub/a.yml': {},
       'compose.yml': {},
@@ -130,7 +130,7 @@ describe('shoal compose', function () {
       web: { image: 'web', links: ['db:sql'] },
       debug: { image: 'debug', profiles: ['debug'] },
     };
-    project = new ProjectFolder('parts', {
+    project = new HealthyProject('parts', {
       'compose.yaml': { services: { ...services, old: { image: 'old' } } },
     });
     await out('up -d db');
@@ -169,7 +169,7 @@ describe('shoal compose', function () {
     const file = (version: string) => ({ services: services(version), networks: { own: {} } });
     const entries = async () => (await client.get<unknown[]>('/stacks/hist/history')).length;
     const source = async () => (await client.get<{ Source: string }>('/stacks/hist')).Source;
-    project = new ProjectFolder('hist', { 'compose.yaml': file('one') });
+    project = new HealthyProject('hist', { 'compose.yaml': file('one') });
     await out('up -d');
     const first = await source();
     // The deploy comes before the container, which fails here because a simulated one can't be attached to.
@@ -194,7 +194,7 @@ describe('shoal compose', function () {
 
   it('starts exited services again, and shows replicas in ps and exec', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
-    project = new ProjectFolder('runs', {
+    project = new HealthyProject('runs', {
       'compose.yaml': {
         services: {
           migrate: { image: 'job:exit-0' },
@@ -237,7 +237,7 @@ describe('shoal compose', function () {
       migrate: { image: 'job:exit-0' },
       app: { image: 'web', depends_on },
     };
-    project = new ProjectFolder('needs', { 'compose.yaml': { services } });
+    project = new HealthyProject('needs', { 'compose.yaml': { services } });
     for (const line of ['up -d', 'stop', 'start']) await out(line);
     assert.equal(await starts('needs_migrate'), 2);
     await out('down db');
@@ -254,17 +254,17 @@ describe('shoal compose', function () {
       api: { image: 'web', depends_on: { migrate: { condition: 'service_completed_successfully' } } },
       web: { image: 'web', depends_on: ['api'] },
     };
-    project = new ProjectFolder('behind', { 'compose.yaml': { services } });
+    project = new HealthyProject('behind', { 'compose.yaml': { services } });
     await out('up -d');
     project.write('compose.yaml', { services: { ...services, migrate: { image: 'job:exit-3' } } });
-    assert.match(await failure('up --wait migrate'), /exit \(3\)/);
+    assert.match(await failure('up --wait --no-rollback-on-failure migrate'), /exit \(3\)/);
     await out('restart web');
     assert.match(await failure('restart api'), /Error: service migrate: .*exit \(3\)/);
   });
 
   it('fails instead of waiting for a service that will never start', async () => {
     const depends_on = { migrate: { condition: 'service_completed_successfully' } };
-    project = new ProjectFolder('fails', {
+    project = new HealthyProject('fails', {
       'compose.yaml': {
         services: {
           app: { image: 'web', depends_on },
@@ -285,7 +285,7 @@ describe('shoal compose', function () {
   it('fails when an awaited dependency keeps crashing, and points to its logs', async () => {
     const db = { image: 'fail:exit-1', restart: 'unless-stopped', healthcheck: { test: 'true' } };
     const app = { image: 'web', depends_on: { db: { condition: 'service_healthy' } } };
-    project = new ProjectFolder('crashes', { 'compose.yaml': { services: { app, db } } });
+    project = new HealthyProject('crashes', { 'compose.yaml': { services: { app, db } } });
     for (const line of ['up -d', 'run app']) {
       assert.match(
         await failure(line),
@@ -296,7 +296,7 @@ describe('shoal compose', function () {
   });
 
   it('reads an env_file when it is called from another directory', async () => {
-    project = new ProjectFolder('far', {
+    project = new HealthyProject('far', {
       'p/compose.yaml': { services: { web: { image: 'web:${TAG}', env_file: 'app.env' } } },
       'p/app.env': 'A=1',
       'p/sub/tags.env': 'TAG=7',
@@ -320,7 +320,7 @@ describe('shoal compose', function () {
       labelled: { image: 'web', deploy: { labels } },
       mounting: { image: 'web', volumes: ['data:/data'] },
     };
-    project = new ProjectFolder('copies', { 'compose.yaml': { services, volumes: { data: { labels } } } });
+    project = new HealthyProject('copies', { 'compose.yaml': { services, volumes: { data: { labels } } } });
     const up = 'up --dry-run --volume-copies 2';
     for (const name of ['labelled', 'mounting'])
       assert.match(await failure(`${up} ${name}`), new RegExp(`contradicts the label .* copies_${name}`));
@@ -329,7 +329,7 @@ describe('shoal compose', function () {
 
   it('up --volume-copies 2 says what would not survive, and succeeds all the same', async () => {
     const db = { image: 'db', restart: 'always', volumes: ['data:/data'] };
-    project = new ProjectFolder('fragile', { 'compose.yaml': { services: { db }, volumes: { data: {} } } });
+    project = new HealthyProject('fragile', { 'compose.yaml': { services: { db }, volumes: { data: {} } } });
     const { status, stderr } = await compose('up -d --volume-copies 2');
     assert.equal(status, 0, stderr);
     assert.match(stderr, /Without node-1:\n.*no quorum\n {2}stay down: +fragile_db\n\n/);
@@ -340,7 +340,7 @@ describe('shoal compose', function () {
 
   it('says that the Docker socket shows one node, unless the service is global', async () => {
     const watcher = { image: 'web', volumes: ['/var/run/docker.sock:/var/run/docker.sock'] };
-    project = new ProjectFolder('watch', {
+    project = new HealthyProject('watch', {
       'compose.yaml': { services: { watcher, everywhere: { ...watcher, deploy: { mode: 'global' } } } },
     });
     const { stderr } = await compose('up --dry-run');
@@ -359,14 +359,14 @@ describe('shoal compose', function () {
       relayed: web('8085:80', { deploy: { labels: { 'shoal.ingress': 'proxy-protocol' } } }),
     };
     const networks = { default: { enable_ipv6: true }, old: {} };
-    project = new ProjectFolder('six', { 'compose.yaml': { services, networks } });
+    project = new HealthyProject('six', { 'compose.yaml': { services, networks } });
     const { status, stderr } = await compose('up --dry-run');
     assert.equal(status, 0, stderr);
     assert.match(stderr, /^both, web: published ports won't answer on IPv6/m);
   });
 
   it('down -v removes only the volumes that Compose would remove, and only after confirmation', async () => {
-    project = new ProjectFolder('data', {
+    project = new HealthyProject('data', {
       'compose.yaml': {
         services: { db: { image: 'db', volumes: ['own:/a', 'theirs:/b', '/anonymous', './files:/c'] } },
         volumes: { own: {}, theirs: { external: true, name: 'data_theirs' } },
@@ -404,7 +404,7 @@ describe('shoal compose', function () {
       db_copy: { image: 'stateful:1' },
       cache: { image: 'stateful:1', tmpfs: ['/data'] },
     };
-    project = new ProjectFolder('declared', { 'compose.yaml': { services } });
+    project = new HealthyProject('declared', { 'compose.yaml': { services } });
     for (const _ of [1, 2])
       assert.match((await compose('up --dry-run')).stderr, /no node has stateful:1 yet, so the plan lacks/);
     assert.match(
@@ -428,7 +428,7 @@ describe('shoal compose', function () {
       stop_grace_period: '70s',
       deploy: { labels: { 'shoal.route': 'slow.example.com=80' }, update_config: { order: 'stop-first' } },
     };
-    project = new ProjectFolder('slow', { 'compose.yaml': { services: { web } } });
+    project = new HealthyProject('slow', { 'compose.yaml': { services: { web } } });
     // No node of this cluster can run a task with routes.
     assert.match(await failure('up -d --wait-timeout 1'), /service slow_web: an update can fail requests/);
     await out('down');
@@ -436,7 +436,7 @@ describe('shoal compose', function () {
 
   it('up -V removes nothing when the managers refuse the deploy', async () => {
     const app = { image: 'app', volumes: ['/cache'] };
-    project = new ProjectFolder('renewed', { 'compose.yaml': { services: { app } } });
+    project = new HealthyProject('renewed', { 'compose.yaml': { services: { app } } });
     await out('up -d');
     const idOf = async () => (await client.get<Service>('/services/renewed_app')).ID;
     const first = await idOf();
@@ -453,7 +453,7 @@ describe('shoal compose', function () {
   });
 
   it('up keeps the mark of `pull` until it has found a digest', async () => {
-    project = new ProjectFolder('marked', { 'compose.yaml': { services: { app: { image: 'app' } } } });
+    project = new HealthyProject('marked', { 'compose.yaml': { services: { app: { image: 'app' } } } });
     await out('up -d');
     await client.post('/services/marked_app/next-image', undefined, { step: 'pull' });
     const markOf = async () => (await client.get<Service>('/services/marked_app')).NextImage;
@@ -470,14 +470,14 @@ describe('shoal compose', function () {
     for (const [digest, bytes] of blobs)
       await client.put(`/swarm/images/blobs/${digest}`, bytes, { size: String(bytes.length) });
     await client.post('/swarm/images', { Name: 'own-db', Config: config, IsTagged: true });
-    project = new ProjectFolder('kept', { 'compose.yaml': { services: { db: { image: 'own-db' } } } });
+    project = new HealthyProject('kept', { 'compose.yaml': { services: { db: { image: 'own-db' } } } });
     await out('up -d');
     assert.deepEqual(await names('/swarm/volumes', 'kept'), ['kept_db.data.1']);
     assert.equal(await out('up -d'), 'Nothing to change.');
   });
 
   it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {
-    project = new ProjectFolder('plugin', {
+    project = new HealthyProject('plugin', {
       'compose.yaml': { services: { web: { image: '${IMAGE:?set it}' } } },
     });
     assert.match(await failure('up', { PATH: project.path }), /needs Docker Compose.*docker-compose-plugin/);

@@ -32,7 +32,7 @@ export class ProjectFolder {
 
   constructor(name: string, files: Files) {
     this.path = join(this.#root, name);
-    writeFiles(this.path, files);
+    for (const [file, content] of Object.entries(files)) this.write(file, content);
   }
 
   write(file: string, content: string | object): void {
@@ -42,4 +42,23 @@ export class ProjectFolder {
   remove(): void {
     rmSync(this.#root, { recursive: true, force: true });
   }
+}
+
+/**
+ * A project for simulated containers, whose services get a health check that passes at once. Without one, a deploy waits 5 s for each changed service.
+ * Services with a check of their own, and images that end or fail, stay as they are.
+ */
+export class HealthyProject extends ProjectFolder {
+  override write(file: string, content: string | object): void {
+    super.write(file, typeof content === 'string' ? content : withHealthChecks(content));
+  }
+}
+
+function withHealthChecks(file: { services?: Record<string, { image?: string }> }): object {
+  if (!file.services) return file;
+  const services = Object.entries(file.services).map(([name, service]) => {
+    const keepsRunning = service.image && !/^(job|fail|missing|refused|broken):/.test(service.image);
+    return [name, keepsRunning ? { healthcheck: { test: 'true' }, ...service } : service];
+  });
+  return { ...file, services: Object.fromEntries(services) };
 }

@@ -4,13 +4,13 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { programs, TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, needsCompose } from './plugin.ts';
-import { ProjectFolder, shoalCompose } from './project-folder.ts';
+import { HealthyProject, shoalCompose } from './project-folder.ts';
 
 describe('shoal compose: some services of a project', function () {
   this.timeout(120_000);
   needsCompose();
   let daemon: TestDaemon;
-  let project: ProjectFolder;
+  let project: HealthyProject;
 
   before(async () => {
     daemon = await TestDaemon.start('node-1');
@@ -35,7 +35,7 @@ describe('shoal compose: some services of a project', function () {
 
   it('restart and start say that only up sends a changed file', async () => {
     const services = { app: { image: 'web', volumes: ['./app.conf:/app.conf:ro'] }, other: { image: 'web' } };
-    project = new ProjectFolder('edited', { 'compose.yaml': { services }, 'app.conf': 'one' });
+    project = new HealthyProject('edited', { 'compose.yaml': { services }, 'app.conf': 'one' });
     const warning = /mounted files of app have changed.*: shoal compose up -d app$/m;
     const warns = async (line: string) => warning.test((await compose(line)).stderr);
     await out('up -d');
@@ -54,7 +54,7 @@ describe('shoal compose: some services of a project', function () {
     const deploy = { replicas: 2, update_config: slowly, rollback_config: slowly };
     const images = () =>
       daemon.out('service', 'ps', '-f', 'desired-state=running', '--format', '{{.Image}}', 'back_app');
-    project = new ProjectFolder('back', {});
+    project = new HealthyProject('back', {});
     for (const image of ['web:1', 'web:2', 'web:1']) {
       project.write('compose.yaml', { services: { app: { image, deploy } } });
       await out('up -d');
@@ -70,7 +70,7 @@ describe('shoal compose: some services of a project', function () {
         long: { image: 'web', volumes: [`./a.ini:/a.ini${mode}`], deploy: { mode: 'replicated-job' } },
       },
     });
-    project = new ProjectFolder('running', { 'compose.yaml': fileWith(':ro'), 'a.ini': 'a=1' });
+    project = new HealthyProject('running', { 'compose.yaml': fileWith(':ro'), 'a.ini': 'a=1' });
     await out('up -d');
     project.write('compose.yaml', fileWith(''));
     assert.equal(await out('up -d'), 'Nothing to change.');
@@ -79,7 +79,7 @@ describe('shoal compose: some services of a project', function () {
   it('reads an env file and an override file from pipes', async () => {
     const services = { web: { image: 'web', environment: ['DB=$DB', 'TOKEN'] } };
     const more = { services: { extra: { image: 'web' } } };
-    project = new ProjectFolder('piped', {
+    project = new HealthyProject('piped', {
       'compose.yaml': { services },
       'more.yaml': more,
       '.env': 'TOKEN=unused',
@@ -106,7 +106,7 @@ describe('shoal compose: some services of a project', function () {
   it('run keeps the replicas of a dependency on one node if they share its volume', async () => {
     const web = { image: 'web', scale: 2, volumes: ['data:/data'] };
     const job = { image: 'job:exit-0', volumes: ['data:/data'], depends_on: ['web'] };
-    project = new ProjectFolder('once', {
+    project = new HealthyProject('once', {
       'compose.yaml': { services: { web, job }, volumes: { data: {} } },
     });
     assert.match(
@@ -127,7 +127,7 @@ describe('shoal compose: some services of a project', function () {
     });
     const login = (name: string) => `${name}:$2y$05$${'a'.repeat(53)}\n`;
     const files = { 'db.conf': 'new', 'staff.txt': login('ann') };
-    project = new ProjectFolder('behind', {
+    project = new HealthyProject('behind', {
       'compose.yaml': fileWith({ image: 'db:17', scale: 2 }),
       ...files,
     });
@@ -151,14 +151,14 @@ describe('shoal compose: some services of a project', function () {
 
   it('start succeeds if the files ask for no replica', async () => {
     const services = { app: { image: 'web', scale: 0 }, other: { image: 'web', deploy: { replicas: 0 } } };
-    project = new ProjectFolder('none', { 'compose.yaml': { services } });
+    project = new HealthyProject('none', { 'compose.yaml': { services } });
     await out('up -d');
     await out('start');
   });
 
   it('start warns of a service that is not deployed, and fails if none has a replica', async () => {
     const services = { app: { image: 'web' }, other: { image: 'web' } };
-    project = new ProjectFolder('partly', { 'compose.yaml': { services } });
+    project = new HealthyProject('partly', { 'compose.yaml': { services } });
     assert.match(await failure('start other'), /no such service to start/);
     await out('up -d --scale app=0 app');
     assert.match(await failure('start'), /all services of stack partly have 0 replicas/);
@@ -170,7 +170,9 @@ describe('shoal compose: some services of a project', function () {
 
   it('down names the command that removes orphans and the services of other profiles', async () => {
     const services = { app: { image: 'web' }, tool: { image: 'web', profiles: ['tools'] } };
-    project = new ProjectFolder('rest', { 'compose.yaml': { services: { ...services, old: services.app } } });
+    project = new HealthyProject('rest', {
+      'compose.yaml': { services: { ...services, old: services.app } },
+    });
     await out('--profile tools up -d');
     project.write('compose.yaml', { services });
     const { stderr } = await compose('down');
@@ -182,7 +184,7 @@ describe('shoal compose: some services of a project', function () {
   it('up sends a changed file only to the services that it deploys', async () => {
     const app = { image: 'web', volumes: ['./app.conf:/app.conf:ro'], secrets: ['key'] };
     const file = { services: { app, other: app }, secrets: { key: { file: 'key.txt' } } };
-    project = new ProjectFolder('shared', { 'compose.yaml': file, 'app.conf': 'one', 'key.txt': 'one' });
+    project = new HealthyProject('shared', { 'compose.yaml': file, 'app.conf': 'one', 'key.txt': 'one' });
     await out('up -d');
     for (const name of ['app.conf', 'key.txt']) project.write(name, 'two');
     assert.doesNotMatch(await out('up --dry-run app'), /update service shared_other/);
