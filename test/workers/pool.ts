@@ -202,7 +202,7 @@ export class Pool {
   ): Promise<Map<Job, Report>> {
     // A fixed number of workers counts all files.
     const queue = new JobQueue(
-      this.#options.workers ? jobs.map((job) => ({ ...job, isBackground: false })) : jobs,
+      this.#options.workers ? jobs.map((job) => ({ ...job, isBackground: false, mostlyWaits: false })) : jobs,
     );
     const reports = new Map<Job, Report>();
     const free = [...this.#workers];

@@ -58,6 +58,31 @@ describe('the queue of test files', () => {
     assert.deepEqual(startedAfter('back2'), []);
     assert.deepEqual(startedAfter('back3'), ['quiet']);
   });
+
+  it('runs four jobs that mostly wait beyond the limit, and a quiet job after them', () => {
+    const job = (name: string, more = {}): Job => ({ path: '', name, timeoutMs: 1, ...more });
+    const waiting = ['w1', 'w2', 'w3', 'w4', 'w5'].map((name) => job(name, { mostlyWaits: true }));
+    const others = [
+      job('a'),
+      job('b'),
+      job('back', { isBackground: true }),
+      job('quiet', { needsQuiet: true }),
+    ];
+    const jobs = [...others, ...waiting];
+    const queue = new JobQueue(jobs);
+    const startedAfter = (...ended: string[]): string[] => {
+      for (const one of jobs) if (ended.includes(one.name)) queue.end(one);
+      const started: string[] = [];
+      for (let next = queue.take(1); next; next = queue.take(1)) started.push(next.name);
+      return started;
+    };
+    assert.deepEqual(startedAfter(), ['w1', 'w2', 'w3', 'w4', 'a', 'back']);
+    assert.deepEqual(startedAfter('w1'), ['w5']);
+    assert.deepEqual(startedAfter('w2', 'w3', 'w4'), []);
+    assert.deepEqual(startedAfter('a'), ['b']);
+    assert.deepEqual(startedAfter('b', 'back'), []);
+    assert.deepEqual(startedAfter('w5'), ['quiet']);
+  });
 });
 
 describe('the number of files that run at once', () => {

@@ -22,6 +22,8 @@ export interface Job {
   readonly needsKernel?: boolean;
   /** Whether the file gets only the processor time that other files leave unused. */
   readonly isBackground?: boolean;
+  /** Whether the file runs beside the others without counting towards the limit. */
+  readonly mostlyWaits?: boolean;
   /** Whether the file must fail if it starts a process or opens a socket. */
   readonly isQuick?: boolean;
   /** Parts of the titles of the tests that don't run. */
@@ -30,15 +32,20 @@ export interface Job {
   readonly environment?: NodeJS.ProcessEnv;
 }
 
-/** Hands out jobs in order. Background jobs run beside the others. Jobs that need an idle machine come last, and run one at a time. */
+/** Together, this many waiting files use about half a core. */
+const mostWaitingFiles = 4;
+
+/** Hands out jobs in order. Background jobs and jobs that mostly wait run beside the others. Jobs that need an idle machine come last, and run one at a time. */
 export class JobQueue {
   readonly #shared: Job[];
+  readonly #waiting: Job[];
   readonly #background: Job[];
   readonly #alone: Job[];
   readonly #running = new Set<Job>();
 
   constructor(jobs: readonly Job[]) {
-    this.#shared = jobs.filter((job) => !job.needsQuiet && !job.isBackground);
+    this.#shared = jobs.filter((job) => !job.needsQuiet && !job.isBackground && !job.mostlyWaits);
+    this.#waiting = jobs.filter((job) => job.mostlyWaits);
     this.#background = jobs.filter((job) => job.isBackground);
     this.#alone = jobs.filter((job) => job.needsQuiet);
   }
@@ -51,16 +58,22 @@ export class JobQueue {
   }
 
   #next(limit: number): Job | undefined {
-    const { size } = this.#running;
+    const waiting = this.#count((job) => job.mostlyWaits);
+    const background = this.#count((job) => job.isBackground);
+    if (waiting < mostWaitingFiles && this.#waiting.length > 0) return this.#waiting.shift();
     if (this.foreground < limit && this.#shared.length > 0) return this.#shared.shift();
-    if (this.#background.length > 0 && (size === this.foreground || size < limit))
+    if (this.#background.length > 0 && (background === 0 || this.foreground + background < limit))
       return this.#background.shift();
-    return size === 0 ? this.#alone.shift() : undefined;
+    return this.#running.size === 0 ? this.#alone.shift() : undefined;
   }
 
-  /** The number of running jobs that are not in the background. */
+  /** The number of running jobs that count towards the limit. */
   get foreground(): number {
-    return [...this.#running].filter((job) => !job.isBackground).length;
+    return this.#count((job) => !job.isBackground && !job.mostlyWaits);
+  }
+
+  #count(test: (job: Job) => boolean | undefined): number {
+    return [...this.#running].filter(test).length;
   }
 
   end(job: Job): void {
@@ -69,11 +82,15 @@ export class JobQueue {
 
   /** Drops the jobs that have not started. */
   clear(): void {
-    for (const waiting of [this.#shared, this.#background, this.#alone]) waiting.length = 0;
+    for (const jobs of this.#unstarted) jobs.length = 0;
+  }
+
+  get #unstarted(): Job[][] {
+    return [this.#shared, this.#waiting, this.#background, this.#alone];
   }
 
   get isDone(): boolean {
-    return this.#shared.length + this.#background.length + this.#alone.length + this.#running.size === 0;
+    return this.#running.size === 0 && this.#unstarted.every((jobs) => jobs.length === 0);
   }
 }
 

@@ -13,6 +13,8 @@ export interface TestFile {
   readonly campaignTests?: readonly string[];
   /** No other file may run at the same time, for example because this one generates heavy load and checks every request. */
   readonly needsQuiet?: true;
+  /** The file has no lab and needs about a tenth of a core, so it runs beside the others even if no core is idle. */
+  readonly mostlyWaits?: true;
   /** The file computes in virtual time, so it can run on the processor time that other files leave unused. */
   readonly isBackground?: true;
   /**
@@ -50,17 +52,21 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/clusters/unregistered-node': { seconds: 20, isLong: true },
   'cli/clusters/what-if': { seconds: 15, isLong: true },
   'cli/completion/shells': { seconds: 13 },
-  'cli/compose/commands': { seconds: 38 },
+  'cli/compose/bad-deploys': { seconds: 108, mostlyWaits: true },
+  'cli/compose/commands': { seconds: 80, mostlyWaits: true },
   'cli/compose/compiler/compose': { seconds: 5, hasSpeedLimits: true },
-  'cli/compose/lost-node': { seconds: 15 },
+  'cli/compose/lost-node': { seconds: 15, mostlyWaits: true },
   'cli/compose/renamed': { seconds: 23, isLong: true },
-  'cli/compose/some-services': { seconds: 10 },
+  'cli/compose/shared-project': { seconds: 53, mostlyWaits: true },
+  'cli/compose/some-services': { seconds: 40, mostlyWaits: true },
   'cli/daemon/daemon': { seconds: 17 },
   'cli/daemon/directory/truncated-files': { seconds: 49, isLong: true },
+  'cli/dashboard/deploys': { seconds: 26 },
   'cli/dashboard/objects': { seconds: 28, isLong: true },
   'cli/dashboard/page': { seconds: 36 },
   'cli/dashboard/users': { seconds: 16 },
   'cli/diagnosis/advice': { seconds: 26, isLong: true },
+  'cli/diagnosis/no-answer': { seconds: 15, mostlyWaits: true },
   'cli/image/commands': { seconds: 10 },
   'cli/setup/connection': { seconds: 8 },
   'cli/setup/remote-host': { seconds: 5 },
