@@ -51,6 +51,7 @@ export interface AgentStatus {
   /** Set while the container keeps running although it has failed its health check without ever passing it. */
   readonly isUnhealthy?: true;
   readonly hasHealthCheck?: true;
+  readonly isCleanExit?: true;
   /** Only for a task with routes. */
   readonly listening?: Listening;
   /** How many values `listening` has had. Only the node stores this field. */
@@ -87,6 +88,7 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     ...(status?.is_start_failure && { isStartFailure: true }),
     ...(status?.is_unhealthy && { isUnhealthy: true }),
     ...(status?.has_health_check && { hasHealthCheck: true }),
+    ...(status?.is_clean_exit && { isCleanExit: true }),
     ...(status?.listening && {
       listening: {
         ports: status.listening.ports ?? [],
@@ -116,6 +118,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.isStartFailure) wire.is_start_failure = true;
   if (status.isUnhealthy) wire.is_unhealthy = true;
   if (status.hasHealthCheck) wire.has_health_check = true;
+  if (status.isCleanExit) wire.is_clean_exit = true;
   if (status.listening !== undefined) {
     const { ports, loopbackPorts } = status.listening;
     wire.listening = { ports: [...ports], loopback_ports: [...loopbackPorts] };

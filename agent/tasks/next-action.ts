@@ -2,7 +2,6 @@
  * Decides the next action for a task. Pure. In: the task's status, its desired state, and the container's last state. The caller asks again after each
  * action until the result is `rest`. No state is kept, so a daemon that was killed continues where it stopped.
  */
-import { exitAfterHealthy } from '../../proto/objects/task.ts';
 import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/task-state.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
 import type { ContainerState } from '../engine/engine.ts';
@@ -26,6 +25,7 @@ export type Action =
       readonly state: TaskState;
       readonly message: string;
       readonly err?: string;
+      readonly isCleanExit?: true;
     }
   /** Pull the image, and create the networks, files and container. The task is then ready. */
   | { readonly kind: 'prepare' }
@@ -124,7 +124,8 @@ function whileStarting(container: ContainerState): Action {
 function whileRunning(container: ContainerState): Action {
   // Treat this exit as a failure. A server exits with 0 when its engine or host shuts down, but the on-failure restart policy must still replace it.
   if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
-    return { kind: 'advance', state: 'failed', message: 'started', err: exitAfterHealthy };
+    const err = 'task: exit (0): its container was stopped, or its program exited';
+    return { kind: 'advance', state: 'failed', message: 'started', err, isCleanExit: true };
   }
   if (container.phase !== 'running') return ended(container);
   return container.health === 'unhealthy' ? { kind: 'stop' } : rest;

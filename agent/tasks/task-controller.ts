@@ -255,6 +255,7 @@ export class TaskController {
         return;
       case 'advance':
         if (action.state === 'running') await this.#ports.read();
+        if (action.isCleanExit) this.#status.markCleanExit();
         return this.#advance(action.state, action.message, action.err ?? '');
       case 'prepare':
         return await this.#prepare();

@@ -67,6 +67,11 @@ export class TaskStatus {
     this.#onChange(this.#current);
   }
 
+  /** Sends no report. The change to `failed` includes the mark. */
+  markCleanExit(): void {
+    this.#current = { ...this.#current, isCleanExit: true };
+  }
+
   /** Keeps the timestamp too. Before the task runs, no report is sent, because the change to `running` includes the ports. */
   setListening(listening: Listening, listeningReports: number): void {
     this.#current = { ...this.#current, listening, listeningReports };

@@ -115,6 +115,7 @@ const taskStatus = message<TaskStatus>({
   is_start_failure: anyValue,
   is_unhealthy: anyValue,
   has_health_check: anyValue,
+  is_clean_exit: anyValue,
   listening: message<ListeningPorts>({
     ports: list(maxListeningPorts, port),
     loopback_ports: list(maxListeningPorts, port),

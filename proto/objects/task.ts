@@ -38,6 +38,8 @@ export interface TaskStatus {
   IsSkipped?: true;
   /** Set if the container has a health check, of its spec or its image. The API does not return it. */
   HasHealthCheck?: true;
+  /** Set if the task has failed only because its healthy container exited with 0. The API does not return it. */
+  IsCleanExit?: true;
   /** The TCP ports on which a task listens, if it has routes, or published ports in a stack. Absent if its agent doesn't report them. The API does not return them. */
   Listening?: { Ports: number[]; LoopbackPorts: number[] };
   /** When the leader last heard of other ports of the running task, in ms since the epoch. The API does not return it. */
@@ -47,9 +49,6 @@ export interface TaskStatus {
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
-
-/** The error of a healthy container that has exited with 0. Its task counts as failed, so that the policy `on-failure` restarts a stopped server. */
-export const exitAfterHealthy = 'task: exit (0): its container was stopped, or its program exited';
 
 export interface NetworkAttachment {
   NetworkID: NetworkId;

@@ -198,6 +198,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
       ImageVolumes: _volumes,
       PullWarning: _warning,
       HasHealthCheck: _check,
+      IsCleanExit: _isCleanExit,
       Listening: _listening,
       PortsChangedAt: _portsChangedAt,
       IsolationLimitMs: _limit,

@@ -202,6 +202,7 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     ...(status.IsStartFailure && { is_start_failure: true }),
     ...(status.IsUnhealthy && { is_unhealthy: true }),
     ...(status.HasHealthCheck && { has_health_check: true }),
+    ...(status.IsCleanExit && { is_clean_exit: true }),
     ...(status.Listening && {
       listening: { ports: [...status.Listening.Ports], loopback_ports: [...status.Listening.LoopbackPorts] },
     }),
@@ -230,6 +231,7 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.is_start_failure && { IsStartFailure: true }),
     ...(status.is_unhealthy && { IsUnhealthy: true }),
     ...(status.has_health_check && { HasHealthCheck: true }),
+    ...(status.is_clean_exit && { IsCleanExit: true }),
     ...(listening && {
       Listening: { Ports: listening.ports ?? [], LoopbackPorts: listening.loopback_ports ?? [] },
     }),

@@ -3,7 +3,6 @@
 import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
-import { exitAfterHealthy } from '../../../proto/objects/task.ts';
 import type { View } from '../view.ts';
 import { steadyMs } from './readiness.ts';
 
@@ -26,10 +25,10 @@ export function runsPeriodically({ Spec }: Service): boolean {
 
 /** Whether the task has exited with 0, and is meant to. That includes a worker that ends after some work, so that it is started afresh. */
 export function isIntendedExit(service: Service, task: Task): boolean {
-  const { State, Err } = task.Status;
+  const { State, IsCleanExit } = task.Status;
   const { Spec, JobStatus } = service;
   const { Condition = 'any' } = Spec.TaskTemplate.RestartPolicy ?? {};
-  if (State !== 'complete' && (JobStatus || Err !== exitAfterHealthy)) return false;
+  if (State !== 'complete' && (JobStatus || !IsCleanExit)) return false;
   if (State === 'complete' && (JobStatus || Condition !== 'any' || runsPeriodically(service))) return true;
   return !needsIngress(Spec) && failuresWith(task).Last.RanMs >= steadyMs;
 }

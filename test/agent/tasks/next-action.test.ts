@@ -123,7 +123,13 @@ describe('the next action of a task', () => {
       'running',
       'running',
       exited(0, { health: 'ended' }),
-      advance('failed', 'started', 'task: exit (0): its container was stopped, or its program exited'),
+      {
+        kind: 'advance',
+        state: 'failed',
+        message: 'started',
+        err: 'task: exit (0): its container was stopped, or its program exited',
+        isCleanExit: true,
+      },
     ],
     [
       'unhealthy, with the last output',

@@ -12,7 +12,7 @@ const fixed: Record<string, Partial<Release>> = {
   'late-crash': { failure: 'after-8s', entry: 'route', replicas: 3 },
   'no-restart': { failure: 'at-once', hasHealthCheck: true, restarts: false, replicas: 3, flag: '-d' },
   'before-database': { start: 'after-database', flag: '-d' },
-  'ending-worker': { failure: 'ends-by-design', flag: '-d' },
+  'ending-worker': { failure: 'ends-by-design', hasHealthCheck: true, flag: '-d' },
   'slow-migration': { start: 'after-migration', entry: 'route', flag: '-d' },
   'new-image': { failure: 'never-healthy', hasHealthCheck: true, hasData: true, image: images[1] },
 };

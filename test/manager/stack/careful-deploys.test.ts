@@ -13,7 +13,6 @@ import type { ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task, TaskStatus } from '../../../proto/objects/objects.ts';
 import { type DeploymentFailure, outcomeText } from '../../../proto/objects/stack.ts';
-import { exitAfterHealthy } from '../../../proto/objects/task.ts';
 import { isActive } from '../../../proto/objects/task-state.ts';
 import { compile } from '../../cli/compose/compiler/files.ts';
 import { makeNetwork, makeNode } from '../orchestrator/world/objects.ts';
@@ -31,7 +30,7 @@ const programs: Record<string, (seconds: number, sinceDeploy: number) => Partial
     sinceDeploy - seconds > 40 ? listening(80) : seconds < 3 ? listening() : crash,
   cycles: (seconds) => (seconds < 40 ? {} : { State: 'complete' }),
   'checked-cycles': (seconds) =>
-    seconds < 20 ? { HasHealthCheck: true } : { State: 'failed', Err: exitAfterHealthy },
+    seconds < 20 ? { HasHealthCheck: true } : { State: 'failed', IsCleanExit: true },
   once: () => ({ State: 'complete' }),
   crashes: (seconds) => (seconds < 1 ? listening() : crash),
   'crashes-later': (seconds) => (seconds < 20 ? listening(80) : crash),
