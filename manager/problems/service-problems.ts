@@ -39,7 +39,7 @@ import {
   type SlotState,
   slotStates,
 } from '../model/services/slot-states.ts';
-import { undoCommand } from '../model/services/undo-command.ts';
+import { dataCaveat, undoCommand } from '../model/services/undo-command.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
@@ -203,7 +203,7 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
           },
         ]
       : []),
-    { Text: 'if its last update is the cause', Command },
+    { Text: `if its last update is the cause${dataCaveat(service)}`, Command },
   ];
 }
 
@@ -394,7 +394,7 @@ function failedUpdate(scene: Scene): Problem | undefined {
   const Command = undoCommand(view, service);
   const paused = pausedUpdate(service, [
     ...takeoverCopy(scene, pausedBy?.Status.State),
-    ...(Command ? [{ Text: 'to go back', Command }] : []),
+    ...(Command ? [{ Text: `to go back${dataCaveat(service)}`, Command }] : []),
   ]);
   return paused && !isPausedByFinishedRun(scene) && !hasRecovered(scene) ? paused : undefined;
 }

@@ -92,7 +92,7 @@ export function planRollback(
   options: RollbackOptions,
   services: readonly EarlierService[] = earlierServices(view, stack, target, options),
 ): StackChanges {
-  const what = `stack rollback to ${target.Number}`;
+  const what = `stack rollback to ${(options.isAutomatic && target.SameAs) || target.Number}`;
   const changes: Change[] = [];
   const revisions: RevisionId[] = [];
   const summary = emptySummary();

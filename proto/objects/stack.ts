@@ -130,8 +130,10 @@ export function outcomeText(outcome: DeploymentOutcome | undefined): string {
     return `good, after a failure: ${outcome.Failure.Service}: ${outcome.Failure.Reason}`;
   if (outcome?.State !== 'failed') return outcome?.State ?? '';
   const { IsRolledBack, Stays, Service, Reason } = outcome;
-  const except = Stays ? ` except ${Stays.Services.join(', ')}` : '';
-  return `${IsRolledBack ? `failed and rolled back${except}` : 'failed'}: ${Service}: ${Reason}`;
+  const staying = Stays?.Services.join(', ');
+  const rolledBack = staying ? `failed and rolled back except ${staying}` : 'failed and rolled back';
+  const kept = staying ? `failed, and ${staying} kept the new image` : 'failed';
+  return `${IsRolledBack ? rolledBack : kept}: ${Service}: ${Reason}`;
 }
 
 /** Returns a text such as `3f2a1bc (main, dirty) Fix the cart`. It is empty if the origin is unknown. */

@@ -11,7 +11,7 @@ import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
 import { unmetDependencies } from '../../model/services/dependencies.ts';
-import { undoCommand } from '../../model/services/undo-command.ts';
+import { dataCaveat, undoCommand } from '../../model/services/undo-command.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
 import { explainLimit, explainTask, problemsWith } from '../../model/task-reason.ts';
 import { nodeNameById, type View } from '../../model/view.ts';
@@ -80,7 +80,7 @@ export function waitingReasons(view: View, service: Service, now: number): strin
 function wayOut(view: View, service: Service): string {
   if (service.UpdateStatus?.State !== 'paused') return '';
   const undo = service.PreviousSpec && undoCommand(view, service);
-  const back = undo ? `, or go back with \`${undo}\`` : '';
+  const back = undo ? `, or go back with \`${undo}\`${dataCaveat(service)}` : '';
   return `. Correct the service with \`${shoal} service update\`${back}`;
 }
 

@@ -11,7 +11,6 @@ import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNe
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
-import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import {
@@ -33,10 +32,9 @@ import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import { mayStillWork } from '../../model/services/kept-tasks.ts';
-import { unservedPorts } from '../../model/services/readiness.ts';
-import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { pathsTo } from './peer-paths.ts';
+import { portHandover } from './port-handover.ts';
 
 /** Ethernet's usual MTU of 1500 bytes, minus 50 bytes for the vxlan headers. */
 const defaultMtu = 1450;
@@ -160,7 +158,9 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
   if (service === undefined) return undefined;
   const { Spec, Endpoint } = service;
   const attachments = clusterAttachments(view, Spec);
-  const published = addressedPorts(service);
+  const tasks = view.find('task', 'service', id);
+  const serving = tasks.filter((task) => isEndpoint(view, task) && !isDraining(task));
+  const { published, idle } = portHandover(view, service, serving);
   const ports = published
     // Agents support TCP and UDP only. The scheduler reports services that publish SCTP.
     .filter((port) => isIngressPort(port) && port.PublishedPort && port.Protocol !== 'sctp')
@@ -172,12 +172,12 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       ...(port.HostIP ? { address: port.HostIP } : {}),
     }));
   const bound = ports.filter(({ address }) => address !== undefined);
-  const tasks = view.find('task', 'service', id);
   const endpoints = preferringReported(
     view,
-    tasks.flatMap((task) =>
-      isHeldBack(view, service, task) ? [] : (endpointOf(view, service, published, task) ?? []),
-    ),
+    tasks.flatMap((task) => {
+      const endpoint = endpointOf(view, service, published, task);
+      return endpoint && idle.has(task.ID) ? { ...endpoint, is_draining: true } : (endpoint ?? []);
+    }),
   );
   const isIdle = service.IsStopped || Spec.Mode.Replicated?.Replicas === 0;
   const portFailure = whyNewPortFails(view, service);
@@ -213,17 +213,6 @@ export function isEndpoint(view: View, task: Task): boolean {
   const node = view.get('node', task.NodeID);
   if (node === undefined || !hasDataPlane(node)) return false;
   return node.Status.State !== 'down' || (node.Status.IsHostUp === true && mayStillWork(view, task));
-}
-
-/** A published port can't retry a refused connection, as a route does. So a new task gets none until it listens, while its slot's old task serves. */
-function isHeldBack(view: View, service: Service, task: Task): boolean {
-  if (unservedPorts(service, task).length === 0) return false;
-  const slot = view.find('task', 'slot', slotKey(task));
-  const earlier = slot.slice(
-    0,
-    slot.findIndex(({ ID }) => ID === task.ID),
-  );
-  return earlier.some((old) => isEndpoint(view, old) && !isDraining(old));
 }
 
 /** Nobody would notice the end of a task on a down node, so it gets traffic only while the service has no other task that could. */

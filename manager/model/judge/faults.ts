@@ -111,7 +111,11 @@ function unhealthy({ view, service, replicas }: Scene): Fault | undefined {
 function updatePaused({ view, service }: Scene): Fault | undefined {
   if (!isPaused(service)) return undefined;
   const { State, Message } = service.UpdateStatus!;
-  const reason = `service ${State === 'paused' ? 'update' : 'rollback'} paused: ${Message}`;
+  // The other wording is Docker's.
+  const reason =
+    failureActionOf(service) === 'judge'
+      ? Message
+      : `service ${State === 'paused' ? 'update' : 'rollback'} paused: ${Message}`;
   return { reason, task: view.get('task', service.Private.PausedBy) };
 }
 
@@ -146,8 +150,9 @@ export function hasUpdateRecovered(scene: Pick<Scene, 'view' | 'service' | 'now'
   const isDirty = dirtyTest(view, service);
   const updated = slotStates(view, service).filter(({ tasks }) => tasks.some((task) => !isDirty(task)));
   const lasts = ({ Private }: Task) => !isRecent(Private.RunningSince ?? now, loopMarginMs, now);
+  const answers = (task: Task) => runs(view, task) && !refusesConnections(scene, task);
   const works = (slot: SlotState) =>
-    runs(view, slot.task) && !isDirty(slot.task) && lasts(slot.task) && !isLooping(scene, slot);
+    answers(slot.task) && !isDirty(slot.task) && lasts(slot.task) && !isLooping(scene, slot);
   return updated.length > 0 && updated.every(works);
 }
 
@@ -270,19 +275,23 @@ export function isLooping(
   return endedByItself(task) || (!task.Status.Err && lostSince(view, task.NodeID) === undefined);
 }
 
+function refusesConnections({ view, service }: Pick<Scene, 'view' | 'service'>, task: Task): boolean {
+  return hasClosedPort(view, task) || unservedPorts(service, task).length > 0;
+}
+
 /** Returns the task that has refused connections for the longest time. */
 function closedPort({ view, service, replicas, isWatched }: Scene): Fault | undefined {
   if (!isWatched) return undefined;
   const [task] = replicas
     .flatMap(({ tasks }) => tasks.filter((task) => isActive(task) && runs(view, task)))
-    .filter((task) => hasClosedPort(view, task) || unservedPorts(service, task).length > 0)
+    .filter((task) => refusesConnections({ view, service }, task))
     .sort((left, right) => (left.Private.RunningSince ?? 0) - (right.Private.RunningSince ?? 0));
   if (!task) return undefined;
   const isRouted = hasClosedPort(view, task);
   const wanted = isRouted ? routePortsOf(service.Spec) : unservedPorts(service, task);
   const reason = isRouted
     ? `it refuses connections on the port of its route (${wanted.join(' or ')})`
-    : `it refuses connections on ${wanted.join(' and ')}, which it publishes and has served before`;
+    : `it does not listen on ${wanted.join(' and ')}, to which its published port leads`;
   return {
     reason,
     task,
@@ -296,8 +305,8 @@ function remedyForPorts({ Status }: Task, wanted: readonly number[], setting: st
     return 'it listens only on localhost, so make it listen on 0.0.0.0';
   const others = Ports.filter((port) => !wanted.includes(port));
   return others.length > 0
-    ? `it listens on ${others.join(' and ')}, so correct ${setting} or the program. If it opens the port later, add a health check with a start_period`
-    : `if it only starts slowly, add a health check with a start_period. Otherwise correct ${setting} or the program`;
+    ? `it listens on ${others.join(' and ')}, so correct ${setting} or the program. If it opens the port later, give it a health check of that port, with a start_period`
+    : `if it only starts slowly, give it a health check of that port, with a start_period. Otherwise correct ${setting} or the program`;
 }
 
 /** The tasks run on a network that does not work, or no node can publish one of the ports. */

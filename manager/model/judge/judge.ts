@@ -175,7 +175,10 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
   switch (kind) {
     case 'closed-port': {
       const startMs = beganAt(task?.Private.RunningSince ?? present.now, present);
-      const patienceMs = hasFinishedStarting(scene.service, task!) ? probationMs : progressDeadlineMs;
+      const { StartPeriod = 0 } = scene.service.Spec.TaskTemplate.ContainerSpec.Healthcheck ?? {};
+      const usualMs = hasFinishedStarting(scene.service, task!) ? probationMs : progressDeadlineMs;
+      // The health check may test another port, which opens earlier.
+      const patienceMs = Math.max(usualMs, StartPeriod / 1e6);
       // The nodes' reports are outdated until they have tested a port that the deploy has changed, or that the program has just opened.
       const changedMs = Math.max(scene.sinceMs, beganAt(task?.Status.PortsChangedAt ?? 0, present));
       return Math.max(startMs + patienceMs, changedMs + portReportMs);

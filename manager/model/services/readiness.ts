@@ -32,18 +32,20 @@ export function servedPorts(view: View, service: Service, next: ServiceSpec): nu
     ...(service.Private.Careful?.ServedPorts ?? []),
     ...tasks.flatMap(({ Status }) => (Status.State === 'running' && Status.Listening?.Ports) || []),
   ]);
-  const working = publishedTcpPorts(service.Spec).filter(({ TargetPort }) => served.has(TargetPort));
-  const continues = ({ TargetPort, PublishedPort }: PortConfig) =>
-    working.some(
-      (old) => old.TargetPort === TargetPort || (PublishedPort && old.PublishedPort === PublishedPort),
-    );
-  return [
-    ...new Set(
-      publishedTcpPorts(next)
-        .filter(continues)
-        .map(({ TargetPort }) => TargetPort),
-    ),
-  ];
+  const [before, after] = [publishedTcpPorts(service.Spec), publishedTcpPorts(next)];
+  const working = before.filter(({ TargetPort }) => served.has(TargetPort));
+  const continued = after.filter((port) => working.some((old) => sharesNumber(old, port)));
+  // If both numbers of a working port have changed, a single new port is its successor.
+  const isDropped = working.some((old) => !after.some((port) => sharesNumber(old, port)));
+  const added = after.filter((port) => !before.some((old) => sharesNumber(old, port)));
+  const successor = isDropped && added.length === 1 ? added : [];
+  return [...new Set([...continued, ...successor].map(({ TargetPort }) => TargetPort))];
+}
+
+function sharesNumber(one: PortConfig, other: PortConfig): boolean {
+  return (
+    one.TargetPort === other.TargetPort || (!!one.PublishedPort && one.PublishedPort === other.PublishedPort)
+  );
 }
 
 /** Returns the served ports on which a task of the service's present spec doesn't listen. An agent that can't see the sockets reports none. */

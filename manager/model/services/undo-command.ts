@@ -2,6 +2,7 @@
 import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { View } from '../view.ts';
+import { hasData } from './update-style.ts';
 
 /**
  * Returns the command that undoes the service's last update. If a deploy has changed other services too, those have to go back with it.
@@ -21,4 +22,10 @@ export function undoCommand(view: View, { Spec, Private }: Service): string | un
   return isFromDeploy && Watched.length > 1 && Outcome?.State !== 'good' && target
     ? `${shoal} stack rollback --to ${target.Number} ${stack!.Spec.Name}`
     : `${shoal} service rollback ${Spec.Name}`;
+}
+
+/** Returns the words that advice to go back needs if the service writes data with a new image. They are empty otherwise. */
+export function dataCaveat({ Spec, PreviousSpec }: Service): string {
+  const isNewImage = Spec.TaskTemplate.ContainerSpec.Image !== PreviousSpec?.TaskTemplate.ContainerSpec.Image;
+  return isNewImage && hasData(Spec) ? ', unless its new image has converted its data' : '';
 }

@@ -8,7 +8,7 @@ import { faultText, Project, startReleaseLab } from './random-releases/project.t
 const fixed: Record<string, Partial<Release>> = {
   'wrong-port': { failure: 'wrong-port', entry: 'route', replicas: 3 },
   'wrong-published-port': { failure: 'wrong-port', entry: 'port', replicas: 2, flag: '-d' },
-  'slow-published-port': { start: 'slowly', entry: 'port' },
+  'slow-published-port': { start: 'slowly', entry: 'port', target: 81, replicas: 2 },
   'late-crash': { failure: 'after-8s', entry: 'route', replicas: 3 },
   'no-restart': { failure: 'at-once', hasHealthCheck: true, restarts: false, replicas: 3, flag: '-d' },
   'before-database': { start: 'after-database', flag: '-d' },

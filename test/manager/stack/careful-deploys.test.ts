@@ -5,6 +5,7 @@ import { wireTaskStatus } from '../../../manager/dispatcher/messages/task-messag
 import { changeForReport } from '../../../manager/dispatcher/status-batch.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { carefulOf } from '../../../manager/model/services/update-style.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
 import { deploymentsOf } from '../../../manager/stack/deployments.ts';
 import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { reportOf } from '../../../manager/stack/progress.ts';
@@ -316,9 +317,9 @@ describe('manager/stack: a release without any flag', () => {
   describe('behind a published port', () => {
     const published = (image: string, ports = ['8081:80', '8443:443']) => ({ web: { image, ports } });
     const reached = (site: Site) =>
-      buildServiceState(site.store, site.idOf('web') as ServiceId)!.endpoints!.map(({ task_id }) =>
-        site.image(site.store.get('task', task_id as TaskId)!),
-      );
+      buildServiceState(site.store, site.idOf('web') as ServiceId)!
+        .endpoints!.filter(({ is_draining }) => !is_draining)
+        .map(({ task_id }) => site.image(site.store.get('task', task_id as TaskId)!));
 
     it('a slow start gets no connections, and a port that never worked is not awaited', () => {
       const site = proven(published('good')).release(published('migrates'));
@@ -344,8 +345,44 @@ describe('manager/stack: a release without any flag', () => {
       const site = proven(published('good'));
       for (const image of ['good:2', 'good:3']) {
         site.release(published(image, ['8081:81']), { rollsBack: false });
-        assert.match(site.conclude().failure.Reason, /refuses connections on 81/);
+        assert.match(site.conclude().failure.Reason, /does not listen on 81/);
       }
+    });
+
+    it('the old target stays until a new task listens, and the old tasks then get no connections', () => {
+      const replicated = (image: string, port: string) => ({
+        web: { image, ports: [port], deploy: { replicas: 2 } },
+      });
+      const site = proven(replicated('good', '8081:80'));
+      const seen = new Set<string>();
+      const look = () => {
+        const { ports } = buildServiceState(site.store, site.idOf('web') as ServiceId)!;
+        seen.add(`${ports![0]!.target_port} ${[...new Set(reached(site))]}`);
+        return false;
+      };
+      site.release(replicated('good', '8081:8080')).live(100, look);
+      site.release(replicated('other-port', '8081:9000')).live(100, look);
+      assert.deepEqual([...seen], ['80 good', '9000 other-port']);
+    });
+
+    it('a single port whose two numbers change is awaited', () => {
+      const site = proven(published('good', ['8081:80'])).release(published('good', ['8082:8080']));
+      assert.equal(site.conclude().outcomes, 'good failed good');
+    });
+
+    it('a database that stays with a closed port is a problem, whose advice warns of its data', () => {
+      const db = (image: string) => ({ web: { ...published(image).web, ...data } });
+      const site = proven(db('good')).release(db('localhost')).conclude().live(60);
+      assert.match(outcomeText(site.outcome), /^failed, and app_web kept the new image: /);
+      const paused = problemsOf(site.store, site.now).find(({ Kind }) => Kind === 'update-stuck');
+      assert.ok(paused!.Advice.some(({ Text }) => /unless its new image has converted its data/.test(Text)));
+    });
+
+    it('the start period of a health check extends the wait for the port', () => {
+      const { web } = published('localhost');
+      const site = proven(published('good'));
+      site.release({ web: { ...web, healthcheck: { test: 'true', start_period: '3m' } } });
+      assert.deepEqual([site.live(170).outcome.State, site.live(20).outcome.State], ['pending', 'failed']);
     });
 
     it('a port may move, or be given up', () => {

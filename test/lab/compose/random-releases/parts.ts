@@ -18,6 +18,8 @@ export interface Release {
   readonly hasData: boolean;
   readonly restarts: boolean;
   readonly replicas: number;
+  /** The port to which the entry leads, and on which a good program listens. */
+  readonly target: 80 | 81;
   readonly image: (typeof images)[number];
   readonly flag: '-d' | '--wait';
 }
@@ -31,6 +33,7 @@ export const plainRelease: Release = {
   hasData: false,
   restarts: true,
   replicas: 1,
+  target: 80,
   image: images[0],
   flag: '--wait',
 };
@@ -57,6 +60,7 @@ export function* releasesOf(seed: number): Generator<Release, never> {
       hasData,
       restarts: pick(true, true, false),
       replicas: pick(1, 1, 2, 3),
+      target: entry === 'port' ? pick(80, 81) : 80,
       image: pick(...images),
       flag: pick('-d', '--wait'),
     };
@@ -106,11 +110,11 @@ export function expectedOf(release: Release, running: Release): Expected {
 export function releaseText(release: Release): string {
   const { start, failure, hasHealthCheck, entry, hasData, restarts, replicas, image, flag } = release;
   const parts = [hasHealthCheck && 'check', entry, hasData && 'data', restarts && 'restart'];
-  const rest = [...parts.filter(Boolean), `×${replicas}`, image, flag];
+  const rest = [...parts.filter(Boolean), `×${replicas}`, `:${release.target}`, image, flag];
   return `starts ${start}, fails ${failure}, ${rest.join(' ')}`;
 }
 
-const portOf = ({ failure }: Release) => (failure === 'wrong-port' ? 9000 : 80);
+const portOf = ({ failure, target }: Release) => (failure === 'wrong-port' ? 9000 : target);
 
 function programOf(release: Release): string {
   const { name, start, failure } = release;
@@ -147,7 +151,7 @@ export function composeFileOf(release: Release, hostName: string, port: number):
     environment: { RELEASE: name },
     command: ['sh', '-c', programOf(release)],
     deploy: { replicas, ...(entry === 'route' && { labels: { 'shoal.route': `${hostName}=80` } }) },
-    ...(entry === 'port' && { ports: [`${port}:80`] }),
+    ...(entry === 'port' && { ports: [`${port}:${release.target}`] }),
     ...(hasHealthCheck && { healthcheck }),
     ...(hasData && { volumes: ['data:/data'] }),
   };
