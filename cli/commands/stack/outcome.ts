@@ -115,8 +115,9 @@ export async function explainingFailure(
     const failure = entry?.Outcome?.State === 'failed' ? entry.Outcome : undefined;
     if (failure) await lastLines.print(failure);
     if (failure?.IsRolledBack) throw await rollbackError(context, stack, entry!.Number, failure, options);
-    const lines = failure?.Stays
-      ? [`Deployment ${entry!.Number} has failed.`, ...staysLines(stack, failure)]
+    const withStays = failure && failureThatStays(history);
+    const lines = withStays
+      ? [`Deployment ${entry!.Number} has failed.`, ...staysLines(stack, withStays)]
       : await undoLines(context, stack, history, failure).catch(() => []);
     throw new ShoalError(cause.code, [messageOf(cause), ...lines].join('\n'), { cause });
   }
@@ -147,6 +148,15 @@ async function rollbackError(
 function failureLines(number: number, failure: DeploymentFailure): string {
   const advice = failure.Advice ? [{ Text: failure.Advice }] : [];
   return withAdvice(`deployment ${number} has failed: ${failureText(failure)}`, advice);
+}
+
+/** A repeated deploy has nothing to undo, but the services of its first try still stay. */
+function failureThatStays(history: readonly HistoryEntry[]): DeploymentFailure | undefined {
+  for (const { Outcome } of history) {
+    if (Outcome?.State !== 'failed' || Outcome.IsRolledBack) return undefined;
+    if (Outcome.Stays) return Outcome;
+  }
+  return undefined;
 }
 
 function staysLines(stack: string, { Stays }: DeploymentFailure): string[] {

@@ -6,10 +6,11 @@
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import type { TaskId } from '../../../proto/objects/ids.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { isRollingOut } from '../../../proto/objects/service.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { unservedPorts } from '../../model/services/readiness.ts';
-import { slotKey } from '../../model/tables.ts';
+import { updateOrderOf } from '../../model/services/update-style.ts';
 import type { View } from '../../model/view.ts';
 
 export interface Handover {
@@ -30,10 +31,14 @@ export function portHandover(view: View, service: Service, serving: readonly Tas
   const published = hasNewListener || !old[0] ? wanted : portsOf(old[0]);
   const hasOtherTarget = (task: Task) =>
     portsOf(task).some((port, at) => port.TargetPort !== published[at]!.TargetPort);
-  // A new task that is alone in its slot must be found, because members of a cluster may open their port only after they have met.
-  const oldSlots = new Set(old.map(slotKey));
+  // Members of a cluster, which stop first, may open their port only after they have found each other.
+  const isOverlapping =
+    updateOrderOf(view, service) !== 'stop-first' &&
+    (old.length > 0 || (hasNewListener && isRollingOut(service)));
   const isIdle = (task: Task) =>
-    isDirty(task) ? hasOtherTarget(task) : !listens(task) && oldSlots.has(slotKey(task));
+    isDirty(task)
+      ? hasOtherTarget(task) || (hasNewListener && !listens(task))
+      : isOverlapping && !listens(task);
   return { published, idle: new Set(serving.filter(isIdle).map(({ ID }) => ID)) };
 }
 

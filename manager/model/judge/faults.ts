@@ -13,6 +13,7 @@ import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import { stackByLabel } from '../kinds/kind.ts';
+import { dependentsOf } from '../services/dependencies.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
 import {
   endedByItself,
@@ -254,8 +255,9 @@ function keepsExiting(scene: Scene): Fault | undefined {
 
 function remedyForExits({ view, service }: Scene, { Status }: Task): string {
   if (Status.State === 'complete') return 'if it is meant to end, use the restart policy on-failure';
-  const isAlone = view.find('service', 'stack', stackByLabel(service) ?? '').length <= 1;
-  return isAlone
+  const cannotBeNeeded = [service, ...dependentsOf(view, service)].map(({ ID }) => ID);
+  const stack = view.find('service', 'stack', stackByLabel(service) ?? '');
+  return stack.every(({ ID }) => cannotBeNeeded.includes(ID))
     ? 'correct the cause that its log shows, and deploy again'
     : 'if it exits while another service starts, give that service a health check, and depend on it with the condition service_healthy';
 }

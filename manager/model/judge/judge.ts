@@ -4,7 +4,7 @@
  */
 import type { FaultKind, Goal, ProgressState, ServiceProgress } from '../../../proto/api/progress.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { isRollingOut } from '../../../proto/objects/service.ts';
+import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { stackByLabel } from '../kinds/kind.ts';
@@ -135,7 +135,8 @@ function rulesFor(scene: Scene, standard: Standard, isAwaited: boolean): Rules {
 
 function isRelease({ view, service, replicas, sinceMs, isWatched }: Scene): boolean {
   if (!isWatched || service.JobStatus || !awaitsReadiness(service)) return false;
-  if (isAddedOnProbation(view, service, sinceMs)) return true;
+  // A repeated deploy finds the update that its first try has left.
+  if (isPaused(service) || isRollingOut(service) || isAddedOnProbation(view, service, sinceMs)) return true;
   const hasBegun = Date.parse(service.UpdateStatus?.StartedAt ?? '') >= sinceMs;
   return hasBegun || replicas.some(({ slot, tasks }) => slot && tasks.length === 0);
 }

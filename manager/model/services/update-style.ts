@@ -4,7 +4,7 @@
  */
 import { hasIngressPorts, isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec, UpdateConfig } from '../../../proto/objects/objects.ts';
-import type { CarefulUpdate } from '../../../proto/objects/service.ts';
+import { type CarefulUpdate, isPaused } from '../../../proto/objects/service.ts';
 import { sameServiceSpec } from '../../../proto/objects/spec-normalization.ts';
 import { isActive } from '../../../proto/objects/task-state.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -43,6 +43,8 @@ export function carefulAfter(
 export function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
   return (
     !existing.JobStatus &&
+    // A paused update shows that the release has never worked.
+    !isPaused(existing) &&
     !view.find('task', 'service', existing.ID).some(isActive) &&
     isOnlyForced(existing.Spec, spec)
   );

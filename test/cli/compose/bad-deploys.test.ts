@@ -129,6 +129,8 @@ describe('a deploy that fails', function () {
     assert.equal((await up('1', 'db:1', '--wait')).status, 0);
     const { status, stderr } = await up('1', 'fail:exit-1', '-d');
     assert.deepEqual([status, await images('kept')], [1, ['fail:exit-1 0/1']]);
+    const again = await up('1', 'fail:exit-1', '-d');
+    assert.deepEqual([again.status, /kept_db stays on its new image/.test(again.stderr)], [1, true]);
     await daemon.out(.../kept_db stays on its new image.*\n.*run: shoal (.*)/.exec(stderr)![1]!.split(' '));
     assert.deepEqual(await images('kept'), ['db:1 1/1']);
     writeFiles(project.path, { 'compose.yaml': { ...file, 'x-shoal-rollback-on-failure': true } });

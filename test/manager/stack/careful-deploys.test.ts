@@ -365,6 +365,19 @@ describe('manager/stack: a release without any flag', () => {
       assert.deepEqual([...seen], ['80 good', '9000 other-port']);
     });
 
+    it('a replica that the release adds gets no connections either', () => {
+      const site = proven(published('good'));
+      site.release({ web: { ...published('other-port').web, deploy: { replicas: 3 } } });
+      assert.deepEqual(reached(site.live(30)), ['good']);
+    });
+
+    for (const more of [{}, data])
+      it(`a repeated \`up -d\` fails again: ${JSON.stringify(more)}`, () => {
+        const services = (image: string) => ({ web: { ...published(image).web, ...more } });
+        const site = proven(services('good')).release(services('localhost'), { rollsBack: false }).conclude();
+        assert.equal(site.release(services('localhost')).wait('started')[0], 'failed');
+      });
+
     it('a single port whose two numbers change is awaited', () => {
       const site = proven(published('good', ['8081:80'])).release(published('good', ['8082:8080']));
       assert.equal(site.conclude().outcomes, 'good failed good');
