@@ -165,7 +165,7 @@ const pureFiles = [
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
-  /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
+  /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/ingress-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|member-rules|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,
   /^agent\/self-tests\/(avoided-tasks|probe-targets|task-probes|verdict)\.ts$/,

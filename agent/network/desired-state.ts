@@ -287,3 +287,6 @@ export function bridgeName(network: Pick<DesiredNetwork, 'vxlanId'>): string {
 export function vxlanName(network: Pick<DesiredNetwork, 'vxlanId'>): string {
   return `vx${network.vxlanId}`;
 }
+
+/** Matches the names of all vxlan interfaces in nftables. */
+export const vxlanPattern = `${vxlanName({ vxlanId: 0 }).slice(0, -1)}*`;

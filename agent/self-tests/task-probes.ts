@@ -22,7 +22,8 @@ export interface TaskProbe {
 export function planProbe(source: ProbeTarget, others: readonly ProbeTarget[]): TaskProbe {
   const { network, service } = source;
   const byNode = Map.groupBy(
-    others.filter((target) => target.network.id === network.id),
+    // Tasks can't reach each other on the ingress network. The host tests those paths itself.
+    others.filter((target) => target.network.id === network.id && !network.isIngress),
     ({ nodeId }) => nodeId,
   );
   // Each node takes the nodes that follow it, so that all nodes are tested equally often.

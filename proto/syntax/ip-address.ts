@@ -138,3 +138,8 @@ export function subnetsOf(configs: readonly { Subnet?: string }[] | undefined): 
 export function macAddressOf(ipv4: string): string {
   return `0242${digitsOf(hostOf(ipv4))}`.match(/../g)!.join(':');
 }
+
+/** Formats an IPv6 address as nft prints a raw payload: 0x, then the hexadecimal digits without leading zeros. */
+export function formatHexadecimal(address: string): string {
+  return `0x${digitsOf(address).replace(/^0+(?=.)/, '')}`;
+}

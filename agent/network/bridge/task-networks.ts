@@ -33,7 +33,7 @@ import {
   wantedAttachment,
   withoutFreeAddresses,
 } from './bridge-plan.ts';
-import { udpReplyCommands } from './udp-replies.ts';
+import { ingressReplyCommands } from './ingress-replies.ts';
 
 /**
  * How long a network is kept after its last task is gone. The service's next task often follows within seconds, and creating a
@@ -117,7 +117,7 @@ export class TaskNetworks {
         if (this.#dataPlane !== undefined && isOverlay(network)) {
           const ready = await this.#dataPlane.network(network.id ?? '', task.service_id);
           if (network.spec?.ingress)
-            this.#replyCommands.set(task.id ?? '', udpReplyCommands(task, ready.gateways));
+            this.#replyCommands.set(task.id ?? '', ingressReplyCommands(task, ready.gateways));
           return overlayAttachment(attachment, ready);
         }
         const name = isClusterNetwork(network)

@@ -4,9 +4,8 @@
  * this: established connections stay with their task, and the entries of unanswered connections expire by themselves
  * (conntrack-timeouts.ts).
  */
-import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { formatHexadecimal, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { Kernel } from '../kernel/kernel.ts';
-import { formatHexadecimal } from './ruleset.ts';
 
 /**
  * To be called when no rule forwards to `addresses` any more. Each run of the conntrack tool reads all entries, and a busy host has tens of thousands.

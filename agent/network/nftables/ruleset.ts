@@ -12,7 +12,7 @@
  */
 
 import { addressProbeBytes, addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
-import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { formatHexadecimal, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
   type DesiredDataPlane,
@@ -22,10 +22,12 @@ import {
   type PublishedPort,
   peersWithChoice,
   vxlanName,
+  vxlanPattern,
 } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
+import { forgeryRules, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
 import {
   bridgeTable,
@@ -55,7 +57,7 @@ export const counters = {
   strangers: 'shoal_strangers',
   /** Packets of encrypted networks outside of a tunnel. */
   unencrypted: 'shoal_unencrypted',
-  /** Packets that cross from one network into another, or leave an internal network. */
+  /** Packets that cross from one network into another, go from task to task on the ingress network, or leave an internal network. */
   isolated: 'shoal_isolated',
   /** Packets to a virtual address or published port without a task, or to a network that the client is not attached to. */
   refused: 'shoal_refused',
@@ -287,6 +289,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const bridges = desired.networks.map((network) => `"${bridgeName(network)}"`);
   const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
   const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
+  const apart = ingress && separationRules(ingress, `${counted(counters.isolated)} drop`);
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -315,6 +318,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ),
     ...timeouts.collections,
     ...members.sets,
+    ...(apart?.sets ?? []),
   ]);
   // The counting rules come first, because a masquerade ends the chain.
   const post = [
@@ -333,6 +337,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
+  const through = [...(apart ? [apart.jump] : []), ...isolationRules(desired.networks)];
   const leaving = [dropUnencrypted('oifname', port), contactRule, ...retried];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
@@ -345,9 +350,10 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
     ['shoal_post', { hook: hook('nat', 'postrouting', 90), rules: post }],
     ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
-    ['shoal_through', { hook: hook('filter', 'forward', -10), rules: isolationRules(desired.networks) }],
+    ['shoal_through', { hook: hook('filter', 'forward', -10), rules: through }],
     ...draft.chains,
   ]);
+  if (apart) chains.set('shoal_apart', { hook: '', rules: apart.rules });
   return { collections, chains };
 }
 
@@ -415,7 +421,7 @@ function sourceRules(ingressBridge: string | undefined): string[] {
 }
 
 /**
- * Isolates the networks. All packets within a network pass. Only connections that our tables forwarded may enter a network, and nothing may leave an
+ * Isolates the networks. All packets within a network pass, except on the ingress network. Only connections that our tables forwarded may enter a network, and nothing may leave an
  * internal network. The engine also isolates its bridges, but its rules differ, and Engine 20.10 does not isolate IPv6.
  */
 function isolationRules(networks: readonly DesiredNetwork[]): string[] {
@@ -467,16 +473,13 @@ function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
   );
   if (clamps.length > 0)
     chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
+  const ingress = networks.find(({ isIngress }) => isIngress);
+  const forgery = ingress && forgeryRules(ingress);
+  if (forgery) chains.set('shoal_forged', { hook: hook('filter', 'prerouting', -300), rules: forgery.rules });
   const collections = new Map([
+    ...(forgery?.sets ?? []),
     ['shoal_vips4', setOf('type ipv4_addr', all(0))],
     ['shoal_vips6', setOf('typeof @th,64,128', all(1).map(formatHexadecimal))],
   ]);
   return { collections, chains };
-}
-
-const vxlanPattern = `${vxlanName({ vxlanId: 0 }).slice(0, -1)}*`;
-
-/** Formats an IPv6 address as nft prints a raw payload: 0x, then the hexadecimal digits without leading zeros. */
-export function formatHexadecimal(address: string): string {
-  return `0x${digitsOf(address).replace(/^0+(?=.)/, '')}`;
 }

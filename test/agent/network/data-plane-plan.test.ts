@@ -3,7 +3,7 @@ import { type DesiredDataPlane, emptyDataPlane, withUpdate } from '../../../agen
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
 import { hasPrefix } from '../../../agent/network/nftables/nft-objects.ts';
 import { parseRuleset, rulesetCommands } from '../../../agent/network/nftables/nft-syntax.ts';
-import { buildRuleset, formatHexadecimal } from '../../../agent/network/nftables/ruleset.ts';
+import { buildRuleset } from '../../../agent/network/nftables/ruleset.ts';
 import { linkCommands, parseLinks, planLinks } from '../../../agent/network/overlay/vxlan-links.ts';
 import {
   parseTunnels,
@@ -17,6 +17,7 @@ import {
   describeOperation,
   planDataPlane,
 } from '../../../agent/network/reconcile-plan.ts';
+import { formatHexadecimal } from '../../../proto/syntax/ip-address.ts';
 import { desired, here, network, sample } from './desired-objects.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 

@@ -1,7 +1,7 @@
 /**
- * Builds the commands that route a task's replies from published UDP ports over the ingress network. Pure. A UDP server replies from the address of its
- * default route, which may be on another network. Clients discard such a reply, because they sent the request to a different address. Engines before 28
- * have no option to choose the network of the default route.
+ * Builds the commands that route a task's replies from published ports over the ingress network. Pure. The task's default route may be on another network,
+ * and engines before 28 have no option to choose it. A host with a strict `rp_filter` drops replies that take that route. A UDP server even replies from
+ * that network's address, and clients discard such a reply.
  */
 import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { WireTask } from '../../message-conversion.ts';
@@ -9,12 +9,13 @@ import type { WireTask } from '../../message-conversion.ts';
 const table = 5700;
 
 /** `gateways` are this node's addresses on the ingress network. Returns no commands when the task needs no such routes. */
-export function udpReplyCommands(
+export function ingressReplyCommands(
   { networks = [], endpoint }: WireTask,
   gateways: readonly string[],
 ): string[] {
-  const ports = (endpoint?.ports ?? []).filter(
-    (port) => port.protocol === 'UDP' && port.publish_mode !== 'HOST',
+  const ports = (endpoint?.ports ?? []).filter((port) => port.publish_mode !== 'HOST');
+  const udpPorts = new Set(
+    ports.filter(({ protocol }) => protocol === 'UDP').map((port) => port.target_port),
   );
   if (networks.length < 2 || ports.length === 0) return [];
   const addresses = networks.find(({ network }) => network?.spec?.ingress)?.addresses ?? [];
@@ -26,7 +27,8 @@ export function udpReplyCommands(
       `${ip} route add default via ${hostOf(gateway)} src ${hostOf(address)} table ${table}`,
       // Replies to containers on the task's other networks keep using their normal routes.
       `${ip} rule add priority ${table} lookup main suppress_prefixlength 0`,
-      ...[...new Set(ports.map((port) => port.target_port))].map(
+      `${ip} rule add priority ${table + 1} from ${hostOf(address)} lookup ${table}`,
+      ...[...udpPorts].map(
         (port) => `${ip} rule add priority ${table + 1} ipproto 17 sport ${port} lookup ${table}`,
       ),
     ];
