@@ -180,10 +180,6 @@ export function endpointAt(
 function pathTo(found: Found, connection: Connection, context: TraceContext): TracePath {
   const { address, network, serviceName } = found;
   const { desired, actual } = context;
-  if (network.isIngress)
-    return brokenPath(
-      `network ${network.name} carries only published ports and routes: attach both services to another network`,
-    );
   const bridge = bridgeName(network);
   if (!actual.bridges.has(bridge))
     return brokenPath(`the bridge ${bridge} of network ${network.name} is missing`);

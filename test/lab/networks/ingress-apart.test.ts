@@ -80,14 +80,14 @@ describe('lab: the ingress network', () => {
     safety.deepEqual((await Promise.all(blogs.map((enter) => answering(enter, asked)))).flat(), []);
   });
 
-  it('gives `doctor` nothing to find, and is named by a trace', async () => {
+  it('gives `doctor` nothing to find, and a trace agrees', async () => {
     const first = lab.host(1);
     const found = await first.shoal('doctor', '--format', 'json').catch((error) => error);
     assert.doesNotMatch(found.stdout, /ingress/);
     const target = `${taskAddresses.find((one) => !isIpv6(one))}:${exchangePort}`;
     const [source] = await runningTasks(first, 'blog');
     const trace = await first.shoal('network', 'trace', source!.ID, target).catch((error) => error);
-    assert.match(trace.stdout + trace.stderr, /carries only published ports and routes/);
+    assert.match(trace.stdout + trace.stderr, /The connection reaches no task/);
   });
 
   it('answers on the task’s own node with a strict rp_filter', async () => {
