@@ -26,6 +26,10 @@ import { hasClusterAddresses } from '../model/networks/network-attachment.ts';
 import type { ClaimsView } from '../model/view.ts';
 
 const defaultSubnetSize = 24;
+/** Each service with a port or a route takes two addresses of the ingress network, so a /24 would be full at 125 services. */
+const ingressSubnetSize = 20;
+/** A smaller pool would lose too much to such a subnet. */
+const smallestPoolForIngress = 16;
 const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
@@ -49,7 +53,7 @@ export function allocateSubnets(
   const configs = (requested?.Configs ?? []).filter((config) => config.Subnet);
   const subnets = subnetsOf(configs);
   if (!subnets.some(({ family }) => family === 4)) {
-    const subnet = freeSubnet(cluster, taken);
+    const subnet = freeSubnet(cluster, taken, network.Spec.Ingress === true);
     if (!subnet) return undefined;
     configs.unshift({ Subnet: formatSubnet(subnet) });
   }
@@ -126,15 +130,23 @@ function lowestFree(isFree: (id: number) => boolean): number | undefined {
   return undefined;
 }
 
-function freeSubnet(cluster: Pools | undefined, taken: readonly Subnet[]): Subnet | undefined {
+function freeSubnet(
+  cluster: Pools | undefined,
+  taken: readonly Subnet[],
+  isIngress: boolean,
+): Subnet | undefined {
   const pools = cluster?.DefaultAddrPool?.length ? cluster.DefaultAddrPool : [defaultPool];
   const prefixBits = cluster?.SubnetSize || defaultSubnetSize;
   const isDefault = pools.join() === defaultPool && !cluster?.Private.IsAddrPoolGiven;
   for (const pool of subnetsOf(pools.map((Subnet) => ({ Subnet })))) {
     if (pool.family !== 4) continue;
-    const preferred = isDefault ? firstFree(pool, prefixBits, taken, defaultPoolStart) : undefined;
-    const found = preferred ?? firstFree(pool, prefixBits, taken);
-    if (found) return found;
+    const isLarge =
+      isIngress && prefixBits === defaultSubnetSize && pool.prefixBits <= smallestPoolForIngress;
+    for (const bits of isLarge ? [ingressSubnetSize, prefixBits] : [prefixBits]) {
+      const preferred = isDefault ? firstFree(pool, bits, taken, defaultPoolStart) : undefined;
+      const found = preferred ?? firstFree(pool, bits, taken);
+      if (found) return found;
+    }
   }
   return undefined;
 }

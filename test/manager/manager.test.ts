@@ -63,7 +63,7 @@ describe('a group of managers', function () {
   it('assigns different addresses and ports to services that are created on all managers at once', async () => {
     await setUp(3);
     const [ingress] = group.leader().store.list('network');
-    assert.deepEqual(ingress?.IPAMOptions.Configs, [{ Subnet: '10.57.0.0/24', Gateway: '10.57.0.1' }]);
+    assert.deepEqual(ingress?.IPAMOptions.Configs, [{ Subnet: '10.57.0.0/20', Gateway: '10.57.0.1' }]);
     const random = seededRandom(9);
     const makeId: NewId = <I extends Id<string>>() => newId<I>(random);
     const proposals = group.seats.flatMap(({ manager }) =>

@@ -55,7 +55,7 @@ describe('lab: the hosts’ own networks', function () {
   });
 
   it('a new cluster picks an ingress subnet that overlaps no host network', async () => {
-    assert.equal(await subnetOf('ingress'), '10.57.4.0/24');
+    assert.equal(await subnetOf('ingress'), '10.57.16.0/20');
   });
 
   it('doctor reports the overlap when a joining node’s LAN overlaps a cluster network', async () => {
@@ -99,10 +99,10 @@ describe('lab: the hosts’ own networks', function () {
   });
 
   it('a new subnet avoids a host’s newly added route, even when another route covers the whole address pool', async () => {
-    await on(h2, 'ip route add 10.0.0.0/8 via 10.0.0.1 && ip route add 10.57.6.0/23 via 10.0.0.1');
-    await reported(h2, '10.57.6.0/23');
+    await on(h2, 'ip route add 10.0.0.0/8 via 10.0.0.1 && ip route add 10.57.5.0/24 via 10.0.0.1');
+    await reported(h2, '10.57.5.0/24');
     await overlay('next');
-    assert.equal(await subnetOf('next'), '10.57.8.0/24');
+    assert.equal(await subnetOf('next'), '10.57.6.0/24');
   });
 
   it('a --subnet is refused when it overlaps a host network on every node', async () => {

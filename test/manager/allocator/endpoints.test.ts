@@ -244,13 +244,13 @@ describe('allocator: published ports', () => {
     const cluster = new Cluster({ ingress: { Ingress: true }, a: {} });
     const service = cluster.serve('web', ['a'], publish({ TargetPort: 80, PublishedPort: 8080 }));
     assert.deepEqual(service.Endpoint.VirtualIPs, [
-      { NetworkID: 'ingress', Addr: '10.57.0.2/24' },
-      { NetworkID: 'a', Addr: '10.57.1.2/24' },
+      { NetworkID: 'ingress', Addr: '10.57.0.2/20' },
+      { NetworkID: 'a', Addr: '10.57.16.2/24' },
     ]);
     cluster.tasks('web', ['t1']);
     assert.deepEqual(cluster.task('t1').NetworksAttachments, [
-      { NetworkID: 'ingress', Addresses: ['10.57.0.3/24'] },
-      { NetworkID: 'a', Addresses: ['10.57.1.3/24'] },
+      { NetworkID: 'ingress', Addresses: ['10.57.0.3/20'] },
+      { NetworkID: 'a', Addresses: ['10.57.16.3/24'] },
     ]);
   });
 
@@ -385,11 +385,11 @@ describe('allocator: addresses of nodes on overlay networks', () => {
     cluster.reconcile('everything');
     assert.deepEqual(
       ['d1', 'd2', 'h1'].map((id) => cluster.nodeAddresses(id)),
-      [['10.57.0.3/24'], ['10.57.0.4/24'], []],
+      [['10.57.0.3/20'], ['10.57.0.4/20'], []],
     );
     cluster.apply([{ op: 'remove', kind: 'service', id: 'web' as ServiceId }]);
     cluster.reconcile('everything', now + 2 * addressCooldownMs);
-    assert.deepEqual(cluster.nodeAddresses('d1'), ['10.57.0.3/24']);
+    assert.deepEqual(cluster.nodeAddresses('d1'), ['10.57.0.3/20']);
   });
 
   it('a node gets an address when an earlier release has already assigned tasks to the node', () => {
