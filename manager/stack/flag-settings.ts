@@ -2,8 +2,14 @@
  * Keeps the `shoal.*` settings that a service got from flags. In: the spec from the files, and the deployed service. Out: the spec to deploy, and
  * the names of the settings that belong to the files. Pure.
  *
- * Each label is one setting, except for `shoal.route`. There, each route is a setting, and so is each option of a route.
+ * Each label is one setting, with two exceptions. In `shoal.route`, each route is a setting, and so is each option of a route. In
+ * `shoal.publish-addresses`, each entry is a setting.
  */
+import {
+  keptAddresses,
+  portAddressesLabel,
+  withStoredAddresses,
+} from '../../proto/networks/port-addresses.ts';
 import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel, optionPrefix } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
@@ -17,12 +23,14 @@ import {
   routeName,
   routesOf,
 } from '../../proto/routes/route.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { deployedStack } from '../model/images/project-images.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
 import type { View } from '../model/view.ts';
 import { deploymentsOf } from './deployments.ts';
 
-/** These labels describe the ports and mounts, which a deploy replaces. */
+/** These labels describe the ports and mounts, which a deploy replaces, so they are never kept as a whole. */
 const neverKept = (['publishAddresses', 'files.writable', 'files.userOwned'] as const).map(optionLabel);
 const copiesLabel = optionLabel('volume.copies');
 const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords'] as const;
@@ -39,12 +47,16 @@ function routeSetting(route: Route, option?: string): string {
   return option ? `${routeName(route)} ${option}` : routeName(route);
 }
 
+function addressSettings(labels: Labels): string[] {
+  return labels[portAddressesLabel]?.split(',') ?? [];
+}
+
 function settingsOf(labels: Labels): string[] {
   const ofRoutes = routesOf(labels).flatMap((route) => [
     routeSetting(route),
     ...routeOptions.filter((option) => route[option]).map((option) => routeSetting(route, option)),
   ]);
-  return [...plainSettings(labels), ...ofRoutes];
+  return [...plainSettings(labels), ...ofRoutes, ...addressSettings(labels)];
 }
 
 /** Returns the settings that the files have given the service so far. */
@@ -99,6 +111,17 @@ export function withFlagSettings(
   return { ...spec, Labels };
 }
 
+/** Gives the ports of `spec` those of their `deployed` addresses that are not among the `fileSettings`. Throws 'invalid-argument'. */
+export function withFlagAddresses(
+  spec: ServiceSpec,
+  deployed: ServiceSpec | undefined,
+  fileSettings: ReadonlySet<string>,
+): ServiceSpec {
+  const ofFlags = addressSettings(deployed?.Labels ?? {}).filter((entry) => !fileSettings.has(entry));
+  const before = { ...deployed, Labels: { [portAddressesLabel]: ofFlags.join() } };
+  return withStoredAddresses(spec, ofFlags.length > 0 ? keptAddresses(spec, before) : []);
+}
+
 /** Returns undefined if the label stays as the files have it. */
 function withFlagRoutes(
   labels: Labels,
@@ -129,4 +152,22 @@ function withFlagRoutes(
   if (kept.size === 0) return undefined;
   const added = [...kept.values()].filter((route) => !named.has(routeName(route)));
   return [...inFiles.map((route) => kept.get(routeName(route)) ?? route), ...added];
+}
+
+/** The files don't show the labels that `spec` has kept, so an error names those labels. */
+export function checkMerged(
+  spec: ServiceSpec,
+  ofFiles: ServiceSpec,
+  check: ((spec: ServiceSpec) => void) | undefined,
+): void {
+  try {
+    check?.(spec);
+  } catch (error) {
+    const kept = Object.keys(spec.Labels).filter(
+      (label) => label.startsWith(optionPrefix) && !(label in ofFiles.Labels),
+    );
+    if (!isShoalError(error) || kept.length === 0) throw error;
+    const advice = `The deploy keeps ${kept.join(', ')}, which the files don't set. To remove a label, run: ${shoal} service update --label-rm LABEL ${spec.Name}`;
+    throw new ShoalError(error.code, `${error.message}\n${advice}`, { cause: error });
+  }
 }

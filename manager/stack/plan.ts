@@ -22,7 +22,6 @@ import {
 import { type CarefulUpdate, isPaused } from '../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
-import { optionPrefix } from '../../proto/options/service-options.ts';
 import { routeLabel } from '../../proto/routes/route.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
@@ -54,7 +53,13 @@ import {
   type StackChanges,
   withDeployment,
 } from './deployments.ts';
-import { fileSettingsOf, withFlagSettings, withSettingsOf } from './flag-settings.ts';
+import {
+  checkMerged,
+  fileSettingsOf,
+  withFlagAddresses,
+  withFlagSettings,
+  withSettingsOf,
+} from './flag-settings.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
 import { sameNetwork, withStoredValues } from './stored-values.ts';
 
@@ -123,24 +128,6 @@ export function planStack(
 export function networkCreation(id: NetworkId, Spec: NetworkSpec): Change {
   const IPAMOptions = { Driver: { Name: 'default' }, Configs: [] };
   return { op: 'create', kind: 'network', object: { ...newMeta(id), Spec, IPAMOptions } };
-}
-
-/** The files don't show the labels that `spec` has kept, so an error names those labels. */
-function checkMerged(
-  spec: ServiceSpec,
-  ofFiles: ServiceSpec,
-  check: SpecChecks['service'] | undefined,
-): void {
-  try {
-    check?.(spec);
-  } catch (error) {
-    const kept = Object.keys(spec.Labels).filter(
-      (label) => label.startsWith(optionPrefix) && !(label in ofFiles.Labels),
-    );
-    if (!isShoalError(error) || kept.length === 0) throw error;
-    const advice = `The deploy keeps ${kept.join(', ')}, which the files don't set. To remove a label, run: ${shoal} service update --label-rm LABEL ${spec.Name}`;
-    throw new ShoalError(error.code, `${error.message}\n${advice}`, { cause: error });
-  }
 }
 
 class Plan {
@@ -277,9 +264,13 @@ class Plan {
     this.#fileSettings.set(spec.Name, settings);
     // An edit has kept all labels, but may drop a route that has to stay for its protection.
     const hasFlagSettings = edited && spec.Labels[routeLabel] === existing?.Spec.Labels[routeLabel];
+    let addressed = spec;
+    this.#attempt('service', spec.Name, () => {
+      addressed = withFlagAddresses(spec, existing?.Spec, new Set(settings));
+    });
     return existing && isFromFiles && !hasFlagSettings
-      ? withFlagSettings(spec, existing.Spec.Labels, new Set(settings), services)
-      : spec;
+      ? withFlagSettings(addressed, existing.Spec.Labels, new Set(settings), services)
+      : addressed;
   }
 
   /** Reports dependency cycles, whose services would never start. */

@@ -39,7 +39,11 @@ function entryKey({ PublishedPort, TargetPort, Protocol = 'tcp' }: PortConfig): 
   return `${PublishedPort || ''}:${TargetPort}/${Protocol}`;
 }
 
-/** Parses the entries of the port address label. Throws 'invalid-argument'. */
+function targetKey({ TargetPort, Protocol = 'tcp' }: PortConfig): string {
+  return `${TargetPort}/${Protocol}`;
+}
+
+/** Parses the entries of the port address label. Those with 0.0.0.0 occur only in requests. Throws 'invalid-argument'. */
 function entriesOf({ Labels }: Spec): AddressedPort[] {
   const entries = new Map<string, AddressedPort>();
   let count = 0;
@@ -63,7 +67,8 @@ function parseEntry(text: string): AddressedPort[] {
   } catch (error) {
     throw refusal(messageOf(error));
   }
-  if (isWildcard(ports[0]?.HostIP)) throw refusal(`${JSON.stringify(text)} does not name a single address`);
+  if ((ports[0]?.HostIP ?? '::') === '::')
+    throw refusal(`${JSON.stringify(text)} does not name a single address, or 0.0.0.0 for all`);
   return ports;
 }
 
@@ -80,7 +85,8 @@ export function withAddresses(
   ports: readonly PortConfig[] = spec.EndpointSpec?.Ports ?? [],
 ): AddressedPort[] {
   if (!hasPortAddresses(spec)) return [...ports];
-  const entries = Map.groupBy(entriesOf(spec), entryKey);
+  const bound = entriesOf(spec).filter(({ HostIP }) => !isWildcard(HostIP));
+  const entries = Map.groupBy(bound, entryKey);
   const numbered = new Set(spec.EndpointSpec?.Ports?.map(portKey));
   return ports.flatMap((port) => {
     const asked = numbered.has(portKey(port)) ? port : { ...port, PublishedPort: 0 };
@@ -106,9 +112,8 @@ export function privateTargets(ports: readonly AddressedPort[]): Set<number> {
 
 /** The ports that an engine reports for a task of `spec`, with the addresses on which it has bound them. */
 export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): AddressedPort[] {
-  const targetOf = ({ TargetPort, Protocol = 'tcp' }: PortConfig) => `${TargetPort}/${Protocol}`;
-  const onHost = new Set(spec.EndpointSpec?.Ports?.filter((port) => !isIngressPort(port)).map(targetOf));
-  const ports = Map.groupBy(reported, (port) => onHost.has(targetOf(port)));
+  const onHost = new Set(spec.EndpointSpec?.Ports?.filter((port) => !isIngressPort(port)).map(targetKey));
+  const ports = Map.groupBy(reported, (port) => onHost.has(targetKey(port)));
   const targets = privateTargets(withAddresses(spec));
   const forProxy = (ports.get(false) ?? []).map((port) =>
     targets.has(port.TargetPort) ? { ...port, HostIP: '127.0.0.1' } : port,
@@ -124,6 +129,43 @@ export function checkPortAddresses(spec: Spec): void {
   throw invalid(
     `the label ${portAddressesLabel} names ${addressedPortText(stray)}, which is not a port of the service: change the label together with the ports, as "${shoal} service update --publish-add" and "--publish-rm" do`,
   );
+}
+
+/**
+ * Returns the addresses in `before` of those ports of `spec` that its label doesn't name. A new port that shares one of its two numbers with a removed
+ * port counts as that port.
+ */
+export function keptAddresses(spec: Spec, before: Spec): AddressedPort[] {
+  if (!hasPortAddresses(before)) return [];
+  const ports = spec.EndpointSpec?.Ports ?? [];
+  const named = new Set(entriesOf(spec).map(entryKey));
+  const present = new Set(ports.map(entryKey));
+  const earlier = withAddresses(before);
+  const removed = earlier.filter((port) => port.HostIP && !present.has(entryKey(port)));
+  const byKey = Map.groupBy(earlier, entryKey);
+  const byPublished = new Map(
+    removed.filter((port) => port.PublishedPort).map((port) => [portKey(port), port]),
+  );
+  const byTarget = new Map(removed.map((port) => [targetKey(port), port]));
+  return ports.flatMap((port) => {
+    const key = entryKey(port);
+    if (named.has(key)) return [];
+    const predecessor = byKey.has(key)
+      ? port
+      : (byPublished.get(portKey(port)) ?? byTarget.get(targetKey(port)) ?? port);
+    return (byKey.get(entryKey(predecessor)) ?? []).flatMap(({ HostIP }) =>
+      HostIP ? [{ ...port, HostIP }] : [],
+    );
+  });
+}
+
+/** Returns `spec` with the label that is stored: it has the `kept` addresses too, and no entry with 0.0.0.0. Throws 'invalid-argument'. */
+export function withStoredAddresses(spec: ServiceSpec, kept: readonly AddressedPort[] = []): ServiceSpec {
+  const entries = entriesOf(spec);
+  if (kept.length === 0 && !entries.some(({ HostIP }) => isWildcard(HostIP))) return spec;
+  checkPortAddresses(spec);
+  const { [portAddressesLabel]: _asked, ...others } = spec.Labels;
+  return { ...spec, Labels: { ...others, ...splitAddresses([...entries, ...kept]).Labels } };
 }
 
 /** Splits ports with addresses into the spec's ports and the label that holds the addresses. Throws 'invalid-argument'. */

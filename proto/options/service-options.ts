@@ -86,7 +86,7 @@ const table = {
   publishAddresses: optional(
     '<list>',
     String,
-    'published ports that answer only on certain addresses, such as 127.0.0.1:5432:5432/tcp; --publish sets this label',
+    'published ports that answer only on certain addresses, such as 127.0.0.1:5432:5432/tcp; --publish sets this label, and 0.0.0.0 makes a port public again',
     null,
   ),
   route: list(

@@ -4,6 +4,7 @@ import type { Request, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
+import { keptAddresses, withStoredAddresses } from '../../../proto/networks/port-addresses.ts';
 import type { CronRun, Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { withEditedNetworks } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
@@ -11,6 +12,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import { withNamedVolumes } from '../../../proto/volumes/kept-volumes.ts';
 import type { Change } from '../../model/change.ts';
+import { keptAddressWarnings } from '../../model/networks/port-addresses.ts';
 import {
   createServiceChanges,
   deployedByShoal,
@@ -201,7 +203,7 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   const credentials = registryAuthOf(request);
   const cluster = await managedCluster(host, request);
   const ofLimits = limitWarnings(request, cluster, named);
-  const accepted = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
+  const accepted = withCredentials(acceptServiceSpec(cluster.store, withStoredAddresses(named)), credentials);
   const spec = isFromShoal(request) ? withNamedVolumes(accepted) : accepted;
   if (cluster.store.find('service', 'name', spec.Name).length > 0) {
     throw swarmError(
@@ -232,12 +234,18 @@ async function planUpdate(host: ApiHost, request: Request) {
   if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
   const ofLimits = rollback === 'previous' ? [] : limitWarnings(request, cluster, read);
   const asked = keepsData(current) ? withNamedVolumes(read, current.Spec) : read;
+  // `docker stack deploy` ignores the addresses in a compose file, so only `shoal` means to remove those that it leaves out.
+  const kept = rollback === 'previous' || isFromShoal(request) ? [] : keptAddresses(read, current.Spec);
   const update: ServiceUpdate =
     rollback === 'previous'
       ? { rollback: 'previous' }
       : {
           spec: withCredentials(
-            acceptServiceSpec(cluster.store, withEditedNetworks(asked, current.Spec), current.ID),
+            acceptServiceSpec(
+              cluster.store,
+              withEditedNetworks(withStoredAddresses(asked, kept), current.Spec),
+              current.ID,
+            ),
             inheritedCredentials(request, current),
           ),
         };
@@ -247,6 +255,7 @@ async function planUpdate(host: ApiHost, request: Request) {
   );
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
   const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  warnings.push(...keptAddressWarnings(read, kept));
   if (registryAuthOf(request)) warnings.push(...expiringLoginWarnings(specs));
   return { cluster, changes: await withOrigin(host, cluster, request, changes), warnings };
 }

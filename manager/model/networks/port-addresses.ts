@@ -4,6 +4,7 @@ import { hasAddress } from '../../../proto/networks/node-addresses.ts';
 import {
   addressedPortText,
   hasPortAddresses,
+  portAddressesLabel,
   withAddresses,
 } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
@@ -45,21 +46,19 @@ function ingressFault(
   return subnets.some(({ Subnet = '' }) => isIpv6(Subnet)) ? undefined : 'the ingress network has no IPv6';
 }
 
-/** Warnings about `spec` before it is stored: ports that become public, and nodes on which ports stay closed. */
+/** Warnings about the nodes on which ports of `spec` stay closed. */
 export function portAddressWarnings(view: View, spec: ServiceSpec): string[] {
-  const warnings = [...lostAddresses(view, spec), ...(hasPortAddresses(spec) ? closedPorts(view, spec) : [])];
+  const warnings = hasPortAddresses(spec) ? closedPorts(view, spec) : [];
   return warnings.map((warning) => `service ${spec.Name}: ${warning}`);
 }
 
-/** `docker stack deploy` ignores the port addresses in a compose file, and so removes them from the service. */
-function lostAddresses(view: View, spec: ServiceSpec): string[] {
-  const before = view.find('service', 'name', spec.Name)[0]?.Spec;
-  if (before === undefined || !hasPortAddresses(before)) return [];
-  const open = new Set(withAddresses(spec).map(addressedPortText));
-  const lost = boundPorts(before).find(({ HostIP: _, ...port }) => open.has(addressedPortText(port)));
-  return lost
-    ? [`port ${addressedPortText(lost)} loses its address, and will answer on all addresses of the nodes`]
-    : [];
+/** Tells a client that can't show addresses why a port stays private. */
+export function keptAddressWarnings({ Name }: ServiceSpec, [port]: readonly AddressedPort[]): string[] {
+  if (!port) return [];
+  const forAll = addressedPortText({ ...port, HostIP: '0.0.0.0' });
+  return [
+    `service ${Name}: port ${addressedPortText(port)} keeps its address. To publish it on all addresses, set the label ${portAddressesLabel}=${forAll}`,
+  ];
 }
 
 function closedPorts(view: View, spec: ServiceSpec): string[] {

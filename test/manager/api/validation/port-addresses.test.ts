@@ -25,6 +25,9 @@ describe('api: host addresses of published ports', () => {
   for (const [addresses, port, error] of [
     ['', {}, /must be a comma-separated list of ADDRESS/],
     ['81:80', {}, /"81:80" does not name a single address/],
+    ['[::]:81:80', {}, /does not name a single address/],
+    ['0.0.0.0:81:90', {}, /not a port of the service/],
+    ['0.0.0.0:81:80,127.0.0.1:81:80', {}, /overlap/],
     ['localhost:81:80', {}, /not an IP address/],
     ['127.0.0.1:81:90', {}, /not a port of the service/],
     ['[::1]:81:80/udp', { Protocol: 'udp' }, /only TCP from ::1: publish it in mode=host/],
@@ -54,10 +57,32 @@ describe('api: host addresses of published ports', () => {
     ]);
   });
 
-  it('warns when an update opens a port on all addresses', async () => {
-    await create(service('127.0.0.1:81:80'));
-    assert.deepEqual((await update(service(undefined))).json.Warnings, [
-      'service db: port 127.0.0.1:81:80/tcp loses its address, and will answer on all addresses of the nodes',
-    ]);
+  const stored = async () => (await api.get('/services/db')).json.Spec.Labels[portAddressesLabel];
+  const both = '127.0.0.1:81:80/tcp,[::1]:81:80/tcp';
+
+  for (const [what, addresses, port, expected] of [
+    ['no label', undefined, {}, both],
+    ['another mode', undefined, { PublishMode: 'host' }, both],
+    ['another target', undefined, { TargetPort: 90 }, '127.0.0.1:81:90/tcp,[::1]:81:90/tcp'],
+    ['any published port', undefined, { PublishedPort: 0 }, '127.0.0.1::80/tcp,[::1]::80/tcp'],
+    ['an unrelated port', undefined, { TargetPort: 90, PublishedPort: 91 }, undefined],
+    ['one of the addresses', '127.0.0.1:81:80', {}, '127.0.0.1:81:80'],
+    ['0.0.0.0', '0.0.0.0:81:80', {}, undefined],
+  ] as const) {
+    it(`stores ${expected ?? 'no address'} after an update with ${what}`, async () => {
+      await create(service(both));
+      assert.equal((await update(service(addresses, port))).status, 200);
+      assert.equal(await stored(), expected);
+    });
+  }
+
+  it('keeps the address of each port that the label leaves out, and gives none to a public port', async () => {
+    const withPorts = (addresses: string, ...published: number[]) => ({
+      ...service(addresses),
+      EndpointSpec: { Ports: published.map((PublishedPort) => ({ PublishedPort, TargetPort: 80 })) },
+    });
+    await create(withPorts('127.0.0.1:81-83:80,0.0.0.0:84:80', 81, 82, 83, 84));
+    await update(withPorts('0.0.0.0:81:80', 81, 82, 84));
+    assert.equal(await stored(), '127.0.0.1:82:80/tcp');
   });
 });
