@@ -12,6 +12,7 @@ import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { PortTunnel } from '../../client/port-tunnel.ts';
+import { isOwnUser } from '../../client/socket-owner.ts';
 import { print, printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { servicePath } from './service-edit.ts';
@@ -89,6 +90,12 @@ class Forwarder {
   async serve(socket: Socket): Promise<void> {
     socket.on('error', () => {});
     try {
+      // The task sees the connection as local, and a program such as PostgreSQL then asks for no password.
+      if (!(await isOwnUser(socket)))
+        throw new ShoalError(
+          'permission-denied',
+          'only you and root may connect, and the client is another user’s or has already exited',
+        );
       const stream = await this.#connect();
       // Other errors are resets by the programs at either end.
       stream.on('error', (error) => isShoalError(error) && printNote(`A connection ended: ${error.message}`));

@@ -1,15 +1,16 @@
 /** Tests `shoal service forward` with the real client, API and forwarding program. This machine's loopback stands in for the task's network. */
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Duplex, PassThrough } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { forwardToPort } from '../../../agent/engine/docker/docker-forwards.ts';
 import { ApiClient } from '../../../cli/client/api-client.ts';
 import { PortTunnel } from '../../../cli/client/port-tunnel.ts';
@@ -128,12 +129,12 @@ describe('service forward', function () {
     const says = (pattern: RegExp) => waitFor(() => pattern.test(command.output), patienceMs, `${pattern}`);
     await says(/Forwarding 127.0.0.1:\d+ to port \d+ of shop_web.1/);
     const port = Number(/:(\d+)/.exec(command.output)![1]);
-    const open = () => {
-      const socket = connect({ host: '127.0.0.1', port, allowHalfOpen: true }).on('error', () => {});
+    const open = (host = '127.0.0.1') => {
+      const socket = connect({ host, port, allowHalfOpen: true }).on('error', () => {});
       cleanUps.push(() => socket.destroy());
       return socket;
     };
-    return { says, open };
+    return { says, open, port };
   }
 
   const tasks = () => cluster.host.store.find('task', 'service', cluster.service('shop_web').ID);
@@ -160,6 +161,31 @@ describe('service forward', function () {
       cluster.written.filter(({ User }) => User === 'ci').map(({ Result, Changes }) => [Result, Changes]),
       [['done', [{ Action: 'create', Kind: 'exec', Name: 'shop_web.1', Difference }]]],
     );
+  });
+
+  it('closes a connection of another local user, which never reaches the task', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
+    let connections = 0;
+    const server = await startServer((socket) => socket.end(`HTTP/1.0 200 OK\r\n\r\n${++connections}`));
+    const { says, port } = await forwardTo(server);
+    const curl = (uid: number) =>
+      promisify(execFile)('curl', ['-s', '--noproxy', '*', `http://127.0.0.1:${port}/`], { uid, cwd: '/' });
+    await assert.rejects(curl(65534));
+    await says(/only you and root/);
+    assert.equal((await curl(0)).stdout, '1');
+  });
+
+  it('serves its own user’s client that half-closes at once', async () => {
+    const { open } = await forwardTo(await startServer(echo));
+    for (let turn = 0; turn < 10; turn++) assert.equal(await text(open().end('hello')), 'hello');
+  });
+
+  it('serves its own user’s client that has an IPv6 socket, as Java’s clients do', async function () {
+    if (!existsSync('/proc/net/tcp6')) return this.skip();
+    const { open } = await forwardTo(await startServer(echo));
+    const socket = open('::ffff:127.0.0.1');
+    socket.write('hello');
+    assert.equal(String(await once(socket, 'data')), 'hello');
   });
 
   it('passes on a half-close of the server, and resets of either side', async () => {
