@@ -260,7 +260,10 @@ Its workers keep their containers. Run this on each worker that does not find th
     shoal swarm join --token ${cluster.JoinTokens.Worker} ${address}
 
 They have ${durationText(wait)} before their tasks are rescheduled. Add managers with '${shoal} swarm join-token manager',
-and remove the lost ones with '${shoal} node rm'.`);
+and remove the lost ones with '${shoal} node rm'.
+
+The join tokens are new, and all users' certificates have expired, because some may have been revoked since the backup.
+Check the users' rights with '${shoal} user ls', and run '${shoal} user renew NAME' for those who still need access.`);
     });
 }
 

@@ -1,6 +1,6 @@
 /**
- * Plans the restore of a cluster on a new host. The cluster keeps its state, certificate authority and tokens, and gets a new manager as the only Raft
- * member.
+ * Plans the restore of a cluster on a new host. The cluster keeps its state and certificate authority, and gets a new manager as the only Raft member.
+ * Join tokens and users' certificates may have been revoked since the backup, so the tokens are replaced and the certificates expire.
  *
  * In: an opened backup. Out: the first entry of the new group and the new manager's certificate; nothing is stored. The old managers are marked as down
  * and become workers if they return. The new manager waits for the workers before it replaces their tasks.
@@ -13,7 +13,9 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 import { newNode } from '../ca/bootstrap.ts';
 import { issueLocally, type LocalIssue } from '../ca/root.ts';
+import { newJoinTokens } from '../ca/tokens.ts';
 import { withDismissed } from '../model/access/dismissed-managers.ts';
+import { changeOfUser, listUsers } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';
 import { recoveryChanges } from '../model/volumes/recovery.ts';
 import { Store } from '../store/store.ts';
@@ -78,6 +80,12 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
     AwaitNodesUntilMs: now + awaitNodesMs,
     AwaitNodesMs: awaitNodesMs,
   };
+  const JoinTokens = newJoinTokens(cluster.TLSInfo.TrustRoot, random);
+  // The earlier of two clocks, so that correcting one of them doesn't make the certificates valid again.
+  const ExpiresAt = new Date(Math.min(now, Date.parse(head.createdAt))).toISOString();
+  const expiries = listUsers(store).map((user) =>
+    changeOfUser(store, user.Name, { ...user, Certificate: { ...user.Certificate, ExpiresAt } }),
+  );
   return {
     nodeId,
     identity,
@@ -89,9 +97,10 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
       formerMembers: facts.members,
     },
     changes: [
-      { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Private } },
+      { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Private, JoinTokens } },
       { op: 'create', kind: 'node', object: node },
       ...store.list('node').map((former) => changeOfNode(former, head.createdAt)),
+      ...expiries,
       ...recoveryChanges(store, now),
     ],
     unlockKey: cluster.Private.UnlockKey,

@@ -246,7 +246,8 @@ describe('lab: permanently lost managers', () => {
       const at = ['--advertise-addr', first.address, '--availability', 'drain'];
       const { stdout } = await first.shoal('backup', 'restore', file, '--key-file', keyFile, ...at);
       const restored = await clientOf(first).get<{ ID: string; JoinTokens: unknown }>('/swarm');
-      assert.deepEqual([restored.ID, restored.JoinTokens], [cluster.ID, cluster.JoinTokens]);
+      assert.equal(restored.ID, cluster.ID);
+      assert.notDeepEqual(restored.JoinTokens, cluster.JoinTokens);
       history.check(await configsOf(first), versions, index);
       for (const { name } of managers) {
         const lost = await nodeNamed(first, name);
@@ -268,7 +269,7 @@ describe('lab: permanently lost managers', () => {
       await assert.rejects(workers[0]!.shoal(...told), /already part of a swarm/, 'it has found them');
     });
 
-    it('after a restore, new managers join with the old token, and losing the restored manager stops no container', async () => {
+    it('after a restore, new managers join, and losing the restored manager stops no container', async () => {
       const [first, second, third] = fresh as [LabHost, LabHost, LabHost];
       const before = await containers();
       await joinAsManagers([second, third], first);

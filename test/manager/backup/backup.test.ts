@@ -205,7 +205,8 @@ describe('backup: restore', function () {
     // restored cluster.
     assert.ok(plan.restored.index >= backup.facts.index + 1_000_000);
     assert.ok(plan.restored.term > backup.facts.term);
-    assert.deepEqual(store.cluster()!.JoinTokens, before.JoinTokens);
+    for (const role of ['Worker', 'Manager'] as const)
+      assert.notEqual(store.cluster()!.JoinTokens[role], before.JoinTokens[role]);
     assert.equal(store.cluster()!.TLSInfo.TrustRoot, before.TLSInfo.TrustRoot);
     const standing = store.list('node').map((node) => [node.ID, node.Spec.Role, node.Status.State]);
     assert.deepEqual(standing, [
