@@ -1,9 +1,17 @@
 /** HAProxy's configuration. Pure. In: backends, certificates and the host's settings. Out: the text of its files. */
 
 import type { Route } from '../../proto/routes/route.ts';
+import { needsCertificate } from '../../proto/routes/settings.ts';
 import { digestOf } from './digest.ts';
 import { files, type HostSettings, type LiveMaps, liveMaps } from './haproxy-files.ts';
-import { challengePath, frontendSection, needsHttps, plainText, waitScript } from './haproxy-frontend.ts';
+import {
+  challengePath,
+  frontendSection,
+  lacksCertificate,
+  needsHttps,
+  plainText,
+  waitScript,
+} from './haproxy-frontend.ts';
 import { grpcErrorRules, guardEntries, routeSection, routeTables, userLists } from './haproxy-routes.ts';
 import { refusedFor } from './load-cost.ts';
 import { ringSection } from './request-log.ts';
@@ -38,7 +46,7 @@ export function planProxy(
     .filter(({ name }) => !refused.has(name));
   const setOf = (keys: readonly string[]) => new Map(keys.map((key) => [key, '1']));
   const maps = {
-    'secure.map': setOf(certificates.flatMap(({ hosts }) => hosts)),
+    'secure.map': secureHosts(backends, served, certificates),
     'challenges.map': new Map(served.challenges.map(([token, answer]) => [challengePath + token, answer])),
     'trusted.map': setOf(served.trustedProxies),
     'impaired.map': setOf(isImpaired ? ['impaired'] : []),
@@ -50,6 +58,25 @@ export function planProxy(
     ),
   };
   return { backends, certificates, maps, passwords };
+}
+
+/** Returns the host names that are not served over plain HTTP, and whether HAProxy has a certificate for each. */
+function secureHosts(
+  backends: readonly Backend[],
+  { certifiedNames = '', certificates }: ServedState,
+  loaded: readonly CertificateEntry[],
+): Map<string, 'ready' | 'missing'> {
+  const wanted = [
+    ...backends
+      .map(({ definition }) => definition.host)
+      .filter((host) => needsCertificate(certifiedNames, host)),
+    ...certificates.flatMap(({ entries, problems }) => [
+      ...entries.flatMap(({ hosts }) => hosts),
+      ...problems.flatMap(({ host }) => host ?? []),
+    ]),
+  ];
+  const ready = new Set(loaded.flatMap(({ hosts }) => hosts));
+  return new Map(wanted.map((host) => [host, ready.has(host) ? 'ready' : 'missing']));
 }
 
 /** Tasks usually have self-signed certificates, and the cluster knows whose address it is. */
@@ -213,7 +240,7 @@ ${common}
   # Each request is the first on its connection, and would otherwise never reuse a connection to a task.
   http-reuse always
   http-error status 503 ${plainText('503 Service Unavailable: no task of the service is running, healthy and listening on the port of this route.')}
-  http-request redirect location ${origin}%[pathq] code 308 if ${needsHttps}
+  http-request redirect location ${origin}%[pathq] code 308 if ${needsHttps} !${lacksCertificate}
   # Counts each server's endless streams. An event stream that answers a POST usually ends.
   http-response set-var-fmt(txn.stream) %b/%s if { status 101 } || { res.hdr(content-type) -m beg -i text/event-stream } { method GET }
   # There are only three counters. Where passwords have taken sc2, a stream is left out of the response times.

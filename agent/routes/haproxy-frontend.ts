@@ -9,8 +9,10 @@ import { routeLookUp } from './route-look-up.ts';
 import type { Backend } from './route-table.ts';
 
 export const challengePath = '/.well-known/acme-challenge/';
-/** The condition for the redirect to HTTPS. */
+/** The condition that a request has come over plain HTTP for a host name that is served only over HTTPS. */
 export const needsHttps = '{ var(txn.needs_https) -m found }';
+/** The condition that such a request can't be redirected to HTTPS. */
+export const lacksCertificate = '{ var(txn.needs_https) -m str missing }';
 export const plainText = (text: string) => `content-type text/plain string "${text}\\n"`;
 
 /** How many requests may wait for the tasks of one route on one node. */

@@ -1,7 +1,7 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
 import { isRestricted } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
-import { plainText } from './haproxy-frontend.ts';
+import { lacksCertificate, plainText } from './haproxy-frontend.ts';
 import type { Backend } from './route-table.ts';
 
 /** A client that has sent this many wrong passwords in a minute gets no further hashes computed. */
@@ -51,6 +51,10 @@ function routeRules({ name, route, definition, passwordsId }: Backend, passwords
   const { path, redirect, protocol, stripsPrefix, allow, isSticky } = definition;
   return [
     ...(allow ? addressRules(allow) : []),
+    // A redirect without a password has nothing to keep secret.
+    ...(redirect && passwordsId === undefined
+      ? []
+      : unavailable('certificate', 'this host name has no certificate yet', `if ${lacksCertificate}`)),
     ...(passwordsId === undefined
       ? []
       : passwordsId in passwords
@@ -69,8 +73,8 @@ function routeRules({ name, route, definition, passwordsId }: Backend, passwords
   ];
 }
 
-function unavailable(reason: string, text: string): string[] {
-  return refusal(reason, '', `status 503 ${plainText(`503 Service Unavailable: ${text}.`)}`);
+function unavailable(reason: string, text: string, condition = ''): string[] {
+  return refusal(reason, condition, `status 503 ${plainText(`503 Service Unavailable: ${text}.`)}`);
 }
 
 /** `reason` is for the log of requests. */

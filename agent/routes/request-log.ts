@@ -110,6 +110,7 @@ const ruleReasons = new Map([
   ['address', "the route does not allow the client's address"],
   ['password', 'the password is missing or wrong'],
   ['attempts', 'the client sent too many wrong passwords'],
+  ['certificate', 'the host name has no certificate yet, and is not served over plain HTTP'],
   ['route', "this node can't load the route"],
   ['path', 'this spelling of the path is refused, because the host has restricted paths'],
 ]);

@@ -6,6 +6,7 @@ import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCerti
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import { parsePasswords } from '../../proto/routes/passwords.ts';
 import { parseRouteHost } from '../../proto/routes/route.ts';
+import type { CertifiedNames } from '../../proto/routes/settings.ts';
 import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { digestOf } from './digest.ts';
@@ -35,6 +36,7 @@ export interface ServedState {
   /** The ACME challenges, as pairs of token and key authorization. */
   readonly challenges: readonly (readonly [string, string])[];
   readonly trustedProxies: readonly string[];
+  readonly certifiedNames?: CertifiedNames;
   /** Lists of USER:HASH by their id. */
   readonly passwords: Readonly<Record<string, readonly string[]>>;
 }
@@ -55,6 +57,7 @@ export function withRoutesUpdate(before: ServedState | undefined, update: Routes
       const subnet = parseSubnet(text);
       return subnet ? formatSubnet(subnet) : [];
     }),
+    ...(update.certified_names && { certifiedNames: update.certified_names === 'public' ? 'public' : 'all' }),
     passwords: Object.fromEntries(
       (update.passwords ?? []).flatMap(({ id = '', users = [] }) => {
         const entries = parsePasswords(users.join('\n'));
@@ -66,7 +69,7 @@ export function withRoutesUpdate(before: ServedState | undefined, update: Routes
 
 export function certificateProblem(host: string, reason: string): RouteProblem {
   return {
-    message: `the certificate of ${host} can't be used (${reason}), so the host is served without HTTPS`,
+    message: `the certificate of ${host} can't be used (${reason}), so the host is not served`,
     remedy: `replace the certificate: ${shoal} service update --route-certificate SECRET SERVICE`,
     cause: 'certificate',
     host,

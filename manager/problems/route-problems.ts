@@ -232,7 +232,10 @@ function certificateFaults(view: View, now: number): HostFault[] {
   return view
     .list('certificate')
     .map((record) => withWildcard(view, record))
-    .filter((record) => record.Failure || record.OwnFailure || warnsFromMs(record) <= now)
+    .filter(
+      (record) =>
+        record.Failure || record.OwnFailure || !(record.Own ?? record.Issued) || warnsFromMs(record) <= now,
+    )
     .flatMap((record) => {
       // Put services that specify certificate secrets first, so that faults in the secrets are reported for those services.
       const services = view.find('service', 'routeHost', record.ID);
@@ -252,7 +255,7 @@ function warnsFromMs({ Own, Issued }: HostCertificate): number {
 }
 
 function faultsOf(view: View, service: Service, record: HostCertificate, now: number): HostFault[] {
-  const { State, Served, Reason, Remedy, RetryAt, HookOutput, Wildcard } = certificateOf(
+  const { State, Served, IsAwaited, Reason, Remedy, RetryAt, HookOutput, Wildcard } = certificateOf(
     view,
     service,
     record.ID,
@@ -260,7 +263,8 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
   const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
   const isExpiring = warnsFromMs(record) <= now;
   const shared = { service, host: record.ID, rank: endMs, Advice: Remedy ? [{ Text: Remedy }] : [] };
-  const left = Served ? `; the certificate in use ${expiryOf(endMs - now)}` : '';
+  const outage = IsAwaited ? ', so requests get 503' : '';
+  const left = Served ? `; the certificate in use ${expiryOf(endMs - now)}` : outage;
   const ownFailure = ownFailureOf(service, record);
   if (ownFailure) {
     const cause = (hosts: string) => `its own certificate for ${hosts} can’t be used${left}: ${Reason}`;
@@ -286,6 +290,10 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
         isPlanned: (Kind === 'hook' ? Count : Refusals) <= 1 && now - sinceMs < firstFailureMs && !isExpiring,
       },
     ];
+  }
+  if (State === 'none' && IsAwaited) {
+    const cause = (hosts: string) => `the certificate for ${hosts} can’t be ordered${left}: ${Reason}`;
+    return [{ ...shared, topic: 'order', cause, sinceMs: Date.parse(record.CreatedAt) }];
   }
   if (!isExpiring) return [];
   const isOwn = Served?.Source === 'own';

@@ -1,7 +1,7 @@
 /** Computes the state to send to the nodes that serve routes, and the updates that bring a node to that state. */
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import { trustedProxiesOf } from '../../proto/routes/settings.ts';
+import { type CertifiedNames, certifiedNamesOf, trustedProxiesOf } from '../../proto/routes/settings.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
 import { changesRouteServers, changesRoutes } from '../model/routes/route-events.ts';
 import { wildcardRecordOf } from '../model/routes/wildcard-certificates.ts';
@@ -21,6 +21,7 @@ export interface ServedState {
   readonly certificates: ReadonlyMap<string, ServedCertificate>;
   readonly challenges: { readonly token: string; readonly key_authorization: string }[];
   readonly trusted_proxies: string[];
+  readonly certified_names: CertifiedNames;
   readonly passwords: { readonly id: string; readonly users: string[] }[];
 }
 
@@ -29,6 +30,7 @@ export const servesNothing: ServedState = {
   certificates: new Map(),
   challenges: [],
   trusted_proxies: [],
+  certified_names: '',
   passwords: [],
 };
 
@@ -45,6 +47,7 @@ export function buildServedState(view: View, previous: ServedState): ServedState
     if (!certificates.has(found.id)) certificates.set(found.id, { ...found, hosts: [] });
     certificates.get(found.id)!.hosts.push(record.ID);
   }
+  const settings = view.cluster()?.Spec.Labels ?? {};
   return {
     serves: true,
     certificates,
@@ -53,12 +56,13 @@ export function buildServedState(view: View, previous: ServedState): ServedState
         ? [{ token: Order.Challenge.Token, key_authorization: Order.Challenge.KeyAuthorization }]
         : [],
     ),
-    trusted_proxies: trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}),
+    trusted_proxies: trustedProxiesOf(settings),
+    certified_names: certifiedNamesOf(settings),
     passwords: passwordLists(view, view.find('service', 'routes', 'true')),
   };
 }
 
-/** Expired certificates are served too, because a host name without a certificate would fall back to plain HTTP. */
+/** Expired certificates are served too, because a host name without a certificate may fall back to plain HTTP. */
 function certificateOf(view: View, record: HostCertificate, previous: ServedState) {
   const { Own } = record;
   if (Own) {

@@ -11,13 +11,15 @@ export interface RouteCertificate {
    * - `none`: no certificate exists, and none is ordered.
    */
   readonly State: 'ready' | 'ordering' | 'failing' | 'none';
-  /** The certificate that nodes serve. If it is absent, nodes serve plain HTTP. */
+  /** The certificate that nodes serve. If it is absent, nodes serve plain HTTP, unless `IsAwaited` is set. */
   readonly Served?: {
     readonly Source: 'own' | 'acme';
     readonly Issuer: string;
     readonly NotBefore: string;
     readonly NotAfter: string;
   };
+  /** Whether the nodes answer 503 until the host name has a certificate. */
+  readonly IsAwaited?: true;
   /** The routed wildcard whose certificate this host uses, or will use. */
   readonly Wildcard?: string;
   /** Why the order fails, why no certificate is ordered, or what an own certificate lacks. It may contain text from the certificate authority. */
@@ -34,7 +36,7 @@ export interface ListedRoute {
   readonly Port: Route['port'];
   /** The port with the route's options, or the URL of a redirect, as in the label. Absent if the route has only a port. */
   readonly Target?: string;
-  /** The URL begins with https:// once the host name has a certificate. */
+  /** The URL begins with https:// if the host name has or awaits a certificate. */
   readonly URL: string;
   readonly ServiceID: ServiceId;
   readonly ServiceName: string;
@@ -106,13 +108,15 @@ export interface NodeRouteLog {
 
 /** Returns a short description of a certificate for a table. `span` formats a duration in ms. */
 export function certificateText(
-  { State, Served, Wildcard }: RouteCertificate,
+  { State, Served, IsAwaited, Wildcard }: RouteCertificate,
   nowMs: number,
   span: (durationMs: number) => string,
 ): string {
   const shared = Wildcard ? ` (${Wildcard})` : '';
-  if (!Served)
-    return (State === 'ordering' ? 'being ordered' : State === 'failing' ? 'failed' : 'none') + shared;
+  if (!Served) {
+    const state = State === 'ordering' ? 'being ordered' : State === 'failing' ? 'failed' : 'none';
+    return `${state}${shared}${IsAwaited ? ', answers 503' : ''}`;
+  }
   const leftMs = Date.parse(Served.NotAfter) - nowMs;
   const expiry = leftMs > 0 ? `expires in ${span(leftMs)}` : `expired ${span(-leftMs)} ago`;
   const failure = Served.Source === 'own' ? ', replacement failed' : ', renewal failed';

@@ -73,8 +73,26 @@ const privateName =
   /^[^.]+$|\.(corp|example|home|home\.arpa|internal|invalid|lan|local|localdomain|localhost|test)$/;
 
 /** Whether the name is private, so that the authority can't certify it. A user's own authority may certify any name. */
-export function isPrivateName({ directory }: AcmeSettings, host: string): boolean {
-  return privateName.test(host) && /^https:\/\/[^/]*\.letsencrypt\.org\//.test(directory);
+export function isPrivateName(settings: AcmeSettings, host: string): boolean {
+  return privateName.test(host) && isLetsEncrypt(settings);
+}
+
+function isLetsEncrypt({ directory }: AcmeSettings): boolean {
+  return /^https:\/\/[^/]*\.letsencrypt\.org\//.test(directory);
+}
+
+/** The host names for which a cluster wants certificates. Empty stands for none. */
+export type CertifiedNames = 'all' | 'public' | '';
+
+export function certifiedNamesOf(labels: Labels): CertifiedNames {
+  const settings = agreedAcmeSettings(labels);
+  if (!settings) return '';
+  return isLetsEncrypt(settings) ? 'public' : 'all';
+}
+
+/** Whether the host name is never served over plain HTTP, not even before its first certificate. */
+export function needsCertificate(names: CertifiedNames, host: string): boolean {
+  return names === 'all' || (names === 'public' && !privateName.test(host));
 }
 
 /** Returns the trusted proxies in CIDR form. */

@@ -13,7 +13,12 @@ import {
   routeTarget,
   wildcardOf,
 } from '../../../proto/routes/route.ts';
-import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
+import {
+  agreedAcmeSettings,
+  certifiedNamesOf,
+  isPrivateName,
+  needsCertificate,
+} from '../../../proto/routes/settings.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
 import { ingressNetwork } from '../networks/network-attachment.ts';
@@ -35,7 +40,7 @@ export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
       Path: route.path,
       Port: route.port,
       ...(hasOptions(route) && { Target: routeTarget(route) }),
-      URL: `${Certificate.Served ? 'https' : 'http'}://${routeName(route)}`,
+      URL: `${Certificate.Served || Certificate.IsAwaited ? 'https' : 'http'}://${routeName(route)}`,
       ServiceID: service.ID,
       ServiceName: service.Spec.Name,
       Tasks,
@@ -83,10 +88,10 @@ type CertificateState = RouteCertificate & { readonly HookOutput?: string };
 export function certificateOf(view: View, service: Service, host: string): CertificateState {
   const record = view.get('certificate', asId<CertificateId>(host));
   const Wildcard = (record?.IsCovered || record?.UsesWildcard) && wildcardOf(host);
-  return {
-    ...stateOf(view, service, host, record && withWildcard(view, record)),
-    ...(Wildcard && { Wildcard }),
-  };
+  const state = stateOf(view, service, host, record && withWildcard(view, record));
+  const IsAwaited =
+    !state.Served && needsCertificate(certifiedNamesOf(view.cluster()?.Spec.Labels ?? {}), host);
+  return { ...state, ...(IsAwaited && { IsAwaited }), ...(Wildcard && { Wildcard }) };
 }
 
 function stateOf(

@@ -83,6 +83,13 @@ export function pemFor(commonName: string, key = ['ec', '-pkeyopt', 'ec_paramgen
   }).toString();
 }
 
+/** Both are hashes of "secret". */
+export const users = [
+  'ann:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a',
+  'bob:$6$saltsalt$TVLlQcbpFVof5W3Yz4DTP6gRstiNuHwwTt6GLc1E5n0U0aDehy0S5knV8wiOQSpT0Y77vwPZN.Pq.H91p5hVO1',
+];
+export const login = (credentials: string) => ({ authorization: `Basic ${btoa(credentials)}` });
+
 /** Returns a free port below the kernel's ephemeral range, so that no client takes it in the meantime. */
 async function freePort(): Promise<number> {
   for (;;) {

@@ -10,15 +10,16 @@ import { chromium } from 'playwright-core';
 import { mostAttempts } from '../../../agent/routes/haproxy-routes.ts';
 import { browserMissing } from '../../cli/dashboard/browser.ts';
 import { plain } from '../../plain.ts';
-import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
+import {
+  describeWithEachHaproxy,
+  login,
+  pemFor,
+  type RoutingNode,
+  type Task,
+  until,
+  users,
+} from './fixture.ts';
 import { endpoint, service } from './states.ts';
-
-/** Both are hashes of "secret". */
-const users = [
-  'ann:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a',
-  'bob:$6$saltsalt$TVLlQcbpFVof5W3Yz4DTP6gRstiNuHwwTt6GLc1E5n0U0aDehy0S5knV8wiOQSpT0Y77vwPZN.Pq.H91p5hVO1',
-];
-const login = (credentials: string) => ({ authorization: `Basic ${btoa(credentials)}` });
 
 const same = (data: Buffer) => data;
 const method = (name: string, isStream: boolean) => ({

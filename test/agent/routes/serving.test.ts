@@ -281,7 +281,7 @@ describeWithEachHaproxy('HAProxy serving routes', (started) => {
     ]);
     assert.equal(node.report.is_serving, true);
     assert.equal((await node.request('pair.test', { isSecure: true })).certificate, 'good');
-    assert.equal((await node.request('shop.test')).task, 'web');
+    assert.equal((await node.request('shop.test')).status, 503);
   });
 
   it('runs unprivileged in an empty directory, and leaves no private key on disk', async () => {

@@ -42,7 +42,7 @@ describe('dashboard: routes', function () {
       await page.getByRole('link', { name: 'Routes' }).click();
       await rowWith(page, 'http://shop.example.com', 'none', '--acme-agree');
       cluster.agree();
-      await rowWith(page, 'http://shop.example.com', 'ordering');
+      await rowWith(page, 'https://shop.example.com', 'ordering', 'answers 503');
       cluster.certificate('shop.example.com', cluster.issued(60.5));
       cluster.certificate('new.example.com', cluster.failure());
       await rowWith(page, 'new.example.com/api', 'failing', 'no DNS record', 'next attempt');

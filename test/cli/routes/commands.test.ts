@@ -37,8 +37,8 @@ describe('cli: routes', function () {
     assert.deepEqual(stdout.replace(/ {2,}/g, '|').trim().split('\n'), [
       'ADDRESS|SERVICE|PORT|TASKS|CERTIFICATE',
       'https://a.test|web|80|1|Test CA, expires in 60 days',
-      'http://b.test/api|web|81|1|failed',
-      'http://c.test|web|80|1|being ordered',
+      'https://b.test/api|web|81|1|failed, answers 503',
+      'https://c.test|web|80|1|being ordered, answers 503',
       'https://d.test|web|80|1|own, expired 3 days ago',
     ]);
     assert.match(stderr, /b.test: no DNS record\n +→ add an A record\n +→ the order is retried in (59m|1h)/);

@@ -110,8 +110,11 @@ describe('the list of route problems', () => {
       [cluster.issued(20), undefined],
       [{ ...cluster.own(20), ...cluster.failure() }, undefined],
       [cluster.failure(2, 'nodes'), undefined],
-      [cluster.failure(1), `(planned) service web: ${both} can’t be ordered: no DNS record`],
-      [cluster.failure(2), `service web: ${both} can’t be ordered: no DNS record`],
+      [
+        cluster.failure(1),
+        `(planned) service web: ${both} can’t be ordered, so requests get 503: no DNS record`,
+      ],
+      [cluster.failure(2), `service web: ${both} can’t be ordered, so requests get 503: no DNS record`],
       [
         { ...cluster.issued(5), ...cluster.failure(1) },
         `service web: ${both} can’t be renewed; the certificate in use expires in 5 days: no DNS record`,
@@ -122,6 +125,17 @@ describe('the list of route problems', () => {
       for (const host of ['a.test', 'b.test']) cluster.certificate(host, fields);
       assert.deepEqual(listed(), expected ? [expected] : []);
     }
+  });
+
+  it('lists a wildcard that waits for a certificate although the cluster has no DNS hook', async () => {
+    cluster.agree();
+    cluster.node('h1', { RouteServer: serving });
+    await cluster.service('web', '*.a.test=80');
+    cluster.certificate('*.a.test', {});
+    assert.match(
+      listed().join('\n'),
+      /^service web: .* \*\.a\.test can’t be ordered, so requests get 503: .* no DNS hook$/,
+    );
   });
 
   it('when the ACME terms are no longer accepted, lists certificates that won’t be renewed and omits earlier order failures', async () => {

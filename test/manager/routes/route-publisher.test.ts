@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { type Change, newMeta } from '../../../manager/model/change.ts';
 import type { HostCertificate } from '../../../manager/model/kinds/certificates.ts';
-import { certificateOf } from '../../../manager/model/routes/route-listing.ts';
+import { certificateOf, listedRoutesOf } from '../../../manager/model/routes/route-listing.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { certificateRecords } from '../../../manager/routes/certificate-records.ts';
 import { RoutePublisher } from '../../../manager/routes/route-publisher.ts';
@@ -13,6 +13,7 @@ import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdat
 import { asId, type CertificateId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
+import { defaultAcmeDirectory } from '../../../proto/routes/settings.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { TestHost, testNode } from '../api/host.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
@@ -142,6 +143,22 @@ describe('the leader’s route publisher', () => {
     assert.deepEqual(node.last().passwords, [{ id: '/users', users: [ann] }]);
     await bed.apply(bed.removal('secret', 'users'), bed.secret('users', bob));
     assert.deepEqual(node.last().passwords, [{ id: '/users', users: [bob] }]);
+  });
+
+  it('tells the nodes which names need a certificate, and lists those that still lack it', async () => {
+    await bed.apply(...bed.service('web', `${host}=80,nas.lan=80,*.example.org=80`));
+    const node = bed.watch('n1');
+    const state = () => [
+      node.last().certified_names,
+      ...listedRoutesOf(bed.store, bed.store.list('service')[0]!).flatMap(({ Certificate, URL }) =>
+        Certificate.IsAwaited ? URL : [],
+      ),
+    ];
+    assert.deepEqual(state(), ['']);
+    await bed.apply(bed.settings({ 'shoal.acme.agreed': defaultAcmeDirectory }));
+    assert.deepEqual(state(), ['public', `https://${host}`, 'https://*.example.org']);
+    await bed.apply(agree(), issue('CHAIN'));
+    assert.deepEqual(state(), ['all', 'https://nas.lan', 'https://*.example.org']);
   });
 
   it('creates certificate records only after the ACME terms are accepted, and keeps an unused certificate until it expires', async () => {

@@ -11,15 +11,16 @@ import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../par
 
 const nameOf = ({ Host, Path }: ListedRoute) => Host + Path;
 
-function certificateHealth({ Certificate: { State, Served } }: ListedRoute): Health {
+function certificateHealth({ Certificate: { State, Served, IsAwaited } }: ListedRoute): Health {
   if (Served && Date.parse(Served.NotAfter) <= now.value) return { tone: 'bad', word: 'expired' };
   if (State === 'ordering') return { tone: 'busy', word: Served ? 'renewing' : 'ordering' };
   if (State === 'failing') return { tone: 'bad', word: State };
-  return Served ? { tone: 'good', word: 'valid' } : { tone: 'idle', word: State };
+  return Served ? { tone: 'good', word: 'valid' } : { tone: IsAwaited ? 'bad' : 'idle', word: State };
 }
 
-function reasonOf({ Certificate: { Reason, Remedy, RetryAt } }: ListedRoute): string {
-  return [Reason, Remedy, RetryAt && `next attempt at ${RetryAt}`].filter(Boolean).join(' → ');
+function reasonOf({ Certificate: { IsAwaited, Reason, Remedy, RetryAt } }: ListedRoute): string {
+  const cause = [IsAwaited && 'answers 503 until it has a certificate', Reason].filter(Boolean).join(': ');
+  return [cause, Remedy, RetryAt && `next attempt at ${RetryAt}`].filter(Boolean).join(' → ');
 }
 
 const columns: Column<ListedRoute>[] = [
