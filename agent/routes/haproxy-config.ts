@@ -12,7 +12,14 @@ import {
   plainText,
   waitScript,
 } from './haproxy-frontend.ts';
-import { grpcErrorRules, guardEntries, routeSection, routeTables, userLists } from './haproxy-routes.ts';
+import {
+  allowFile,
+  grpcErrorRules,
+  guardEntries,
+  routeSection,
+  routeTables,
+  userLists,
+} from './haproxy-routes.ts';
 import { refusedFor } from './load-cost.ts';
 import { ringSection } from './request-log.ts';
 import type { Backend } from './route-table.ts';
@@ -98,7 +105,7 @@ export function serverSettings(server: string, weight: number, { protocol = 'htt
 }
 
 export function keyFile(folder: string, name: string): string {
-  return `${folder}/${files.keys}/${name}.pem`;
+  return `${folder}/${files.transient}/${name}.pem`;
 }
 
 export function certificateLine(folder: string, { name, hosts }: CertificateEntry): string {
@@ -107,7 +114,7 @@ export function certificateLine(folder: string, { name, hosts }: CertificateEntr
 
 /** Returns a fingerprint of all settings that need a reload. A running HAProxy reports the fingerprint as its description. */
 export function fingerprintOf(plan: ProxyPlan, host: HostSettings): string {
-  const routes = plan.backends.flatMap((backend) => routeSection(backend, plan.passwords));
+  const routes = plan.backends.flatMap((backend) => routeSection(backend, plan.passwords, host.folder));
   return digestOf([host.programStamp, waitScript, ...fixedSections(plan, host, ''), ...routes].join());
 }
 
@@ -118,7 +125,7 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
   const file = (name: string, lines: readonly string[]) =>
     [`${folder}/${name}`, lines.map((line) => `${line}\n`).join('')] as const;
   const backendSections = backends.flatMap((backend) => [
-    ...routeSection(backend, passwords),
+    ...routeSection(backend, passwords, folder),
     ...[...backend.servers].map(
       ([server, weight]) => `  server ${serverSettings(server, weight, backend.definition)}`,
     ),
@@ -144,6 +151,9 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
         name,
         [...maps[name]].map((entry) => entry.join(' ')),
       ),
+    ),
+    ...backends.flatMap(({ allowId, definition: { allow } }) =>
+      allowId && allow ? [[allowFile(folder, allowId), `${allow.join('\n')}\n`] as const] : [],
     ),
     ...certificates.map(({ name, pem }) => [keyFile(folder, name), pem] as const),
   ]);

@@ -7,7 +7,8 @@ export const files = {
   masterSocket: 'master.sock',
   workerSocket: 'worker.sock',
   certificates: 'certificates.list',
-  keys: 'keys',
+  /** The directory of the private keys and the allowed subnets, which HAProxy needs only while it loads its configuration. */
+  transient: 'keys',
   chroot: 'empty',
   routes: 'routes.map',
   /** The routes of the hosts that have both a restricted route and another route, in lower case. */

@@ -1,12 +1,11 @@
 /** The rules for all requests. Pure. In: the host's settings. Out: HAProxy's frontend, which chooses a request's route and waits for its tasks. */
 
-import { isRestricted } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { plainShoal } from '../../proto/syntax/recommended-commands.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
 import { logSettings, serviceRule } from './request-log.ts';
 import { routeLookUp } from './route-look-up.ts';
-import type { Backend } from './route-table.ts';
+import { type Backend, isProtected } from './route-table.ts';
 
 export const challengePath = '/.well-known/acme-challenge/';
 /** The condition that a request has come over plain HTTP for a host name that is served only over HTTPS. */
@@ -66,7 +65,7 @@ ${relay('!{ fc_rcvd_proxy }')}
 ${clientRules(host)}
 ${routingRules(host)}
 ${serviceRule(folder)}
-${backends.some(({ definition }) => isRestricted(definition)) ? guardRules(host) : ''}
+${backends.some(isProtected) ? guardRules(host) : ''}
 ${host.hasLua ? waitingRules(host) : ''}
 ${relay('{ stopping }')}
 ${forwardingRules(host)}

@@ -110,7 +110,7 @@ export class HaproxyProcess {
   /** Writes the files and has HAProxy validate them. Resolves with the errors, or with undefined when the files are valid. */
   async check(program: string, contents: ReadonlyMap<string, string>): Promise<string | undefined> {
     await keepInMemory(this.#folder);
-    for (const name of [files.keys, files.chroot]) await mkdir(this.#path(name), { recursive: true });
+    for (const name of [files.transient, files.chroot]) await mkdir(this.#path(name), { recursive: true });
     // Set the mode explicitly, because old workers must be able to reach their successor's socket regardless of the umask.
     await chmod(this.#path(files.chroot), 0o711);
     for (const [path, text] of contents) await replaceFile(path, text, { flush: false });
@@ -123,9 +123,8 @@ export class HaproxyProcess {
     return stderr.replace(/^\[(NOTICE|WARNING)\].*\n?/gm, '') || `it exited with code ${status}`;
   }
 
-  /** HAProxy needs the key files only while it loads its configuration. */
-  removeKeyFiles(): Promise<void> {
-    return rm(this.#path(files.keys), { recursive: true, force: true });
+  removeTransientFiles(): Promise<void> {
+    return rm(this.#path(files.transient), { recursive: true, force: true });
   }
 
   async start(program: string): Promise<void> {

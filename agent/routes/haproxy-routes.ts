@@ -1,14 +1,11 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
-import { isRestricted } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
+import { files } from './haproxy-files.ts';
 import { lacksCertificate, plainText } from './haproxy-frontend.ts';
-import type { Backend } from './route-table.ts';
+import { type Backend, isProtected } from './route-table.ts';
 
 /** A client that has sent this many wrong passwords in a minute gets no further hashes computed. */
 export const mostAttempts = 20;
-
-/** HAProxy reads at most 64 words of a line. */
-const subnetsPerLine = 50;
 
 export const routeTables = `backend waiting from internal
   stick-table type string len 32 size 100k store conn_cur
@@ -40,17 +37,18 @@ export function userLists(passwords: Passwords): string[] {
   ]);
 }
 
-export function routeSection(backend: Backend, passwords: Passwords): string[] {
+export function routeSection(backend: Backend, passwords: Passwords, folder: string): string[] {
   const rules = backend.refusal
     ? unavailable('route', "this node can't load the route")
-    : routeRules(backend, passwords);
+    : routeRules(backend, passwords, folder);
   return [`backend ${backend.name} from tasks # ${backend.route}`, ...rules.map((rule) => `  ${rule}`)];
 }
 
-function routeRules({ name, route, definition, passwordsId }: Backend, passwords: Passwords): string[] {
-  const { path, redirect, protocol, stripsPrefix, allow, isSticky } = definition;
+function routeRules(backend: Backend, passwords: Passwords, folder: string): string[] {
+  const { name, definition, passwordsId, realm, allowId } = backend;
+  const { path, redirect, protocol, stripsPrefix, isSticky } = definition;
   return [
-    ...(allow ? addressRules(allow) : []),
+    ...(allowId ? addressRules(allowFile(folder, allowId)) : []),
     // A redirect without a password has nothing to keep secret.
     ...(redirect && passwordsId === undefined
       ? []
@@ -58,7 +56,7 @@ function routeRules({ name, route, definition, passwordsId }: Backend, passwords
     ...(passwordsId === undefined
       ? []
       : passwordsId in passwords
-        ? passwordRules(digestOf(passwordsId), route)
+        ? passwordRules(digestOf(passwordsId), realm)
         : unavailable('password', 'this node lacks the passwords of the route')),
     ...(stripsPrefix ? [slashRule(path), ...prefixRules(path)] : []),
     ...(protocol ? [grpcErrorRules.mark] : []),
@@ -85,21 +83,20 @@ function refusal(reason: string, condition: string, response: string): string[] 
   ];
 }
 
-function addressRules(subnets: readonly string[]): string[] {
+/** HAProxy loads a file once, however many routes inherit its subnets. */
+export function allowFile(folder: string, allowId: string): string {
+  return `${folder}/${files.transient}/${allowId}.subnets`;
+}
+
+function addressRules(file: string): string[] {
   const response = `status 403 ${plainText('403 Forbidden: this route is limited to other addresses.')}`;
-  return [
-    ...Array.from({ length: Math.ceil(subnets.length / subnetsPerLine) }, (_, line) => {
-      const some = subnets.slice(line * subnetsPerLine, (line + 1) * subnetsPerLine);
-      return `acl is_allowed var(txn.client) -m ip ${some.join(' ')}`;
-    }),
-    ...refusal('address', 'unless is_allowed', response),
-  ];
+  return refusal('address', `unless { var(txn.client) -m ip -f ${file} }`, response);
 }
 
 /** A hash takes milliseconds, so right passwords are remembered until the next reload, and wrong ones are limited. */
-function passwordRules(list: string, route: string): string[] {
+function passwordRules(list: string, realm: string): string[] {
   const tooMany = `status 429 ${plainText('429 Too Many Requests: too many wrong passwords; try again in a minute.')} hdr Retry-After 60`;
-  const ask = `status 401 ${plainText('401 Unauthorized: this route needs a password.')} hdr WWW-Authenticate 'Basic realm="${route}", charset="UTF-8"'`;
+  const ask = `status 401 ${plainText('401 Unauthorized: this route needs a password.')} hdr WWW-Authenticate 'Basic realm="${realm}", charset="UTF-8"'`;
   return [
     'acl has_login var(txn.login) -m found',
     'acl is_known var(txn.known) -m found',
@@ -153,11 +150,12 @@ function prefixRules(prefix: string): string[] {
 /** Returns the lines of the map for guardRules: the backend of each restricted route, and `open` for the host's other paths. The first match wins. */
 export function guardEntries(backends: readonly Backend[]): string[] {
   return [...Map.groupBy(backends, ({ definition }) => definition.host)].flatMap(([host, all]) => {
-    if (all.length === 1 || !all.some(({ definition }) => isRestricted(definition))) return [];
+    if (all.length === 1 || !all.some(isProtected)) return [];
     const entries = new Map([[`${host}/`, 'open']]);
-    for (const { name, route, definition } of all) {
-      const key = `${route.toLowerCase()}/`;
-      if ((entries.get(key) ?? 'open') === 'open') entries.set(key, isRestricted(definition) ? name : 'open');
+    for (const backend of all) {
+      const key = `${backend.route.toLowerCase()}/`;
+      if ((entries.get(key) ?? 'open') === 'open')
+        entries.set(key, isProtected(backend) ? backend.name : 'open');
     }
     return [...entries].sort(([a], [b]) => b.length - a.length).map((entry) => entry.join(' '));
   });

@@ -141,7 +141,7 @@ export class HaproxySync {
       if (worker === undefined) await this.#start(host.program);
       else await this.#reload(worker);
     } finally {
-      await this.#process.removeKeyFiles();
+      await this.#process.removeTransientFiles();
     }
     const { backends: loaded } = this.#plan(backends, served);
     const isPartial = !worker && this.isServing && loaded.some(({ refusal }) => refusal);

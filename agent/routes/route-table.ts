@@ -2,6 +2,7 @@
 import type { RouteCause } from '../../proto/objects/node.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { passwordsId } from '../../proto/routes/passwords.ts';
+import { inheritsOption, protectorsOf } from '../../proto/routes/protection.ts';
 import { formatRoutes, type Route, routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
@@ -33,7 +34,7 @@ export function conflictRemedy(update_flags: string) {
 
 export interface Backend {
   /**
-   * The backend's name in HAProxy. A route keeps it when it passes to another service. It changes with the options, so that a task never gets requests
+   * The backend's name in HAProxy. A route keeps it when it passes to another service. It changes with the options, also inherited ones, so that a task never gets requests
    * under the rules of an earlier route.
    */
   readonly name: string;
@@ -42,8 +43,12 @@ export interface Backend {
   readonly service: string;
   readonly serviceId: string;
   readonly definition: Route;
-  /** Identifies the route's list of passwords, if it has one. */
+  /** Identifies the route's own or inherited list of passwords. */
   readonly passwordsId: string | undefined;
+  /** The route that has those passwords. Browsers remember a login for each realm. */
+  readonly realm: string;
+  /** Identifies the route's own or inherited list of allowed subnets. */
+  readonly allowId: string | undefined;
   /** How long requests wait while no task accepts connections. */
   readonly waitMs: number;
   /** ADDRESS:PORT → weight, for each task that gets requests. The key is also the server's name in HAProxy. */
@@ -88,29 +93,26 @@ function routedServices({ services }: DesiredDataPlane): DesiredService[] {
   return services.filter(({ options }) => options[routeLabel] !== undefined);
 }
 
+/** A route with its service, and the ids of the lists that the route itself names. */
+interface OwnedRoute extends Pick<Backend, 'definition' | 'passwordsId' | 'allowId'> {
+  readonly service: DesiredService;
+}
+
 export function routeTableOf(desired: DesiredDataPlane): RouteTable {
   const ingressId = desired.networks.find(({ isIngress }) => isIngress)?.id ?? '';
-  const byRoute = new Map<string, Backend>();
+  const byRoute = new Map<string, OwnedRoute>();
   const problems: RouteProblem[] = [];
   for (const service of routedServices(desired).sort((a, b) => (a.id < b.id ? -1 : 1))) {
-    const waitMs = serviceOption(service.options, 'route.wait');
     for (const definition of routesOf(service.options)) {
-      const { host, port, redirect, passwords } = definition;
+      const { host, allow, passwords } = definition;
       const route = routeName(definition);
-      const owner = byRoute.get(route)?.service;
+      const owner = byRoute.get(route)?.service.name;
       if (owner === undefined) {
-        const endpoints = redirect ? [] : service.endpoints;
-        const servers = serversOf(endpoints, ingressId, (one) => one.routePorts?.[route] ?? port);
-        const list = passwords && passwordsId(service.stack, passwords);
         byRoute.set(route, {
-          name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${list}`),
-          route,
-          service: service.name,
-          serviceId: service.id,
           definition,
-          passwordsId: list,
-          waitMs: redirect ? 0 : waitMs,
-          servers,
+          service,
+          passwordsId: passwords && passwordsId(service.stack, passwords),
+          allowId: allow && digestOf(allow.join()),
         });
       } else if (owner !== service.name) {
         problems.push({
@@ -121,7 +123,41 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       }
     }
   }
-  return { backends: [...byRoute.values()].sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
+  const backends = [...byRoute.values()].map((owned) => backendOf(owned, byRoute, ingressId));
+  return { backends: backends.sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
+}
+
+function backendOf(
+  { definition, service }: OwnedRoute,
+  byRoute: ReadonlyMap<string, OwnedRoute>,
+  ingressId: string,
+): Backend {
+  const { port, redirect } = definition;
+  const route = routeName(definition);
+  const protectors = protectorsOf(definition, (name) =>
+    inheritsOption in service.options ? byRoute.get(name)?.definition : undefined,
+  );
+  const realm = routeName(protectors.passwords ?? definition);
+  const { passwordsId } = byRoute.get(realm)!;
+  const { allowId } = byRoute.get(routeName(protectors.allow ?? definition))!;
+  const inheritedAllow = definition.allow ? '' : (allowId ?? '');
+  const endpoints = redirect ? [] : service.endpoints;
+  return {
+    name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${passwordsId}${inheritedAllow}`),
+    route,
+    service: service.name,
+    serviceId: service.id,
+    definition,
+    passwordsId,
+    realm,
+    allowId,
+    waitMs: redirect ? 0 : serviceOption(service.options, 'route.wait'),
+    servers: serversOf(endpoints, ingressId, (endpoint) => endpoint.routePorts?.[route] ?? port),
+  };
+}
+
+export function isProtected({ allowId, passwordsId }: Backend): boolean {
+  return allowId !== undefined || passwordsId !== undefined;
 }
 
 /** Each service's refused routes are reported once. */

@@ -1,16 +1,18 @@
 /**
  * Checks what a user's changes would do to routes. In: the changes of one entry, from any request. Out: an error if the changes
- * would remove a route's secrets or take its ports, or if they name unusable certificates or passwords.
+ * would remove a route's secrets or inherited protection or take its ports, or if they name unusable certificates or passwords.
  */
 
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel, routeSecretsOf, serviceOption } from '../../proto/options/service-options.ts';
-import { hasRoutes } from '../../proto/routes/route.ts';
+import { hasRoutes, isRestricted, routeName, routesOf } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../model/change.ts';
+import { areManagersUpgraded } from '../model/feature-version.ts';
+import { inheritedBy, storedRoute } from '../model/routes/route-protection.ts';
 import { routeSecrets } from '../model/routes/route-secrets.ts';
 import { publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
@@ -42,7 +44,12 @@ export function checkRouteChanges(
     ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
     ...secretUsers,
   ].map(({ ID }) => ID);
-  if (ids.length === 0) return;
+  const protectedHosts = changes.flatMap((change) => {
+    if (change.kind !== 'service') return [];
+    const present = before.get('service', 'object' in change ? change.object.ID : change.id);
+    return routesOf(present?.Spec.Labels ?? {}).flatMap((route) => (isRestricted(route) ? route.host : []));
+  });
+  if (ids.length + protectedHosts.length === 0) return;
   const after = new SpeculativeView(before);
   // The store will refuse these changes too, with its own message.
   if (!after.apply({ now: 0, changes }).ok) return;
@@ -50,10 +57,39 @@ export function checkRouteChanges(
   checkRouteLimits(before, after, services, raisedLimits);
   for (const service of services) {
     const present = before.get('service', service.ID);
+    checkPublicRoutes(after, service);
     checkPorts(after, present, service);
     if (present) checkSecretsRemain({ before, after }, present, service);
     checkCertificates({ before, after }, present, service);
     checkPasswords({ before, after }, present, service);
+  }
+  checkProtectionRemains({ before, after }, new Set(protectedHosts));
+}
+
+/** A manager of the previous release would drop the route. */
+function checkPublicRoutes(view: View, { Spec }: Service): void {
+  if (areManagersUpgraded(view) || !routesOf(Spec.Labels).some(({ isPublic }) => isPublic)) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `service ${Spec.Name} can't have a route with the option public while a manager still runs the previous release. Until then, routes inherit no protection (docs/upgrade.md)`,
+  );
+}
+
+/** Removing a route must not open the routes below it. Removing its option does, because that says what the user wants. */
+function checkProtectionRemains({ before, after }: Views, hosts: ReadonlySet<string>): void {
+  const services = new Set([...hosts].flatMap((host) => after.find('service', 'routeHost', host)));
+  for (const route of [...services].flatMap(({ Spec }) => routesOf(Spec.Labels))) {
+    const earlier = storedRoute(before, routeName(route));
+    if (!earlier || route.isPublic) continue;
+    const remaining = new Set(inheritedBy(after, route).map(({ Option }) => Option));
+    const lost = inheritedBy(before, earlier).find(
+      ({ Option, From }) => !route[Option] && !remaining.has(Option) && !storedRoute(after, From),
+    );
+    if (lost)
+      throw new ShoalError(
+        'in-use',
+        `the route ${routeName(route)} would lose the option ${lost.Option}, which it inherits from ${lost.From}: first remove ${routeName(route)}, or give it ${lost.Option}= or public`,
+      );
   }
 }
 

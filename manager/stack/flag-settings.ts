@@ -13,6 +13,7 @@ import {
 import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel, optionPrefix } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
+import { isBelow } from '../../proto/routes/protection.ts';
 import {
   formatRoutes,
   isRestricted,
@@ -33,7 +34,7 @@ import { deploymentsOf } from './deployments.ts';
 /** These labels describe the ports and mounts, which a deploy replaces, so they are never kept as a whole. */
 const neverKept = (['publishAddresses', 'files.writable', 'files.userOwned'] as const).map(optionLabel);
 const copiesLabel = optionLabel('volume.copies');
-const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords'] as const;
+const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords', 'isPublic'] as const;
 /** Limits the settings that the files no longer have, because some projects have new host names for each branch. */
 const mostFormerSettings = 200;
 
@@ -133,6 +134,7 @@ function withFlagRoutes(
   if (parseEntries(labels[routeLabel] ?? '').some((entry) => 'fault' in entry)) return undefined;
   const inFiles = routesOf(labels);
   const named = new Map(inFiles.map((route) => [routeName(route), route]));
+  const allInFiles = specs.flatMap(({ Labels }) => routesOf(Labels));
   let successorOf: ReturnType<typeof routeFinder> | undefined;
   const kept = new Map<string, Route>();
   for (const route of deployed) {
@@ -141,12 +143,13 @@ function withFlagRoutes(
     const ofFlags = Object.fromEntries(options.map((option) => [option, route[option]]));
     const inFile = named.get(name);
     if (inFile) {
-      if (options.length > 0 && !inFile.redirect) kept.set(name, { ...inFile, ...ofFlags });
+      if (options.length > 0 && (!inFile.redirect || route.redirect))
+        kept.set(name, { ...inFile, ...ofFlags });
     } else if (!fileSettings.has(name)) kept.set(name, route);
     else if (isRestricted(ofFlags)) {
-      // The files have dropped the route. If another route got its requests, they would lose their protection.
-      successorOf ??= routeFinder(specs.flatMap(({ Labels }) => routesOf(Labels)));
-      if (successorOf(name)) kept.set(name, route);
+      // The files have dropped the route. If another route got its requests or inherits from it, requests would lose their protection.
+      successorOf ??= routeFinder(allInFiles);
+      if (successorOf(name) || allInFiles.some((other) => isBelow(other, route))) kept.set(name, route);
     }
   }
   if (kept.size === 0) return undefined;

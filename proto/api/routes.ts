@@ -1,5 +1,6 @@
 /** The responses of /swarm/routes and its log, and the texts that describe certificates. Pure. */
 import type { NodeId, ServiceId } from '../objects/ids.ts';
+import type { Protection } from '../routes/protection.ts';
 import type { Route } from '../routes/route.ts';
 
 /** Times are in RFC 3339. */
@@ -36,6 +37,8 @@ export interface ListedRoute {
   readonly Port: Route['port'];
   /** The port with the route's options, or the URL of a redirect, as in the label. Absent if the route has only a port. */
   readonly Target?: string;
+  /** The options that the route inherits, each with the HOST[/PATH] that has it. Routes that the caller may not see are left out. */
+  readonly Inherited?: readonly { readonly Option: Protection; readonly From: string }[];
   /** The URL begins with https:// if the host name has or awaits a certificate. */
   readonly URL: string;
   readonly ServiceID: ServiceId;
@@ -124,10 +127,18 @@ export function certificateText(
   return `${Served.Source === 'own' ? 'own' : Served.Issuer || 'ACME'}, ${expiry}${note}${shared}`;
 }
 
-/** Returns a route's port and options for a table, without the middle of a long list of addresses. */
-export function targetText({ Port, Target }: Pick<ListedRoute, 'Port' | 'Target'>): string {
-  return (Target ?? String(Port)).replace(
+/** Returns a route's port with its own and inherited options for a table, without the middle of a long list of addresses. */
+export function targetText({
+  Port,
+  Target,
+  Inherited = [],
+}: Pick<ListedRoute, 'Port' | 'Target' | 'Inherited'>): string {
+  const own = (Target ?? String(Port)).replace(
     /((?: allow=\S+){2})((?: allow=\S+){3,})/,
     (_, first: string, rest: string) => `${first} (and ${rest.split(' ').length - 1} more)`,
   );
+  const inherited = [...Map.groupBy(Inherited, ({ From }) => From)].map(
+    ([from, options]) => `(${options.map(({ Option }) => Option).join(' and ')} of ${from})`,
+  );
+  return [own, ...inherited].join(' ');
 }

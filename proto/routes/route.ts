@@ -23,10 +23,12 @@ export interface Route {
   /** What the tasks speak. Absent means `http`. */
   readonly protocol?: RouteProtocol;
   readonly stripsPrefix?: boolean;
-  /** The subnets from which clients may come. Absent means all. */
+  /** The subnets from which clients may come. If absent, they are inherited (protection.ts). */
   readonly allow?: readonly string[];
   /** The name of a secret in the format of htpasswd. */
   readonly passwords?: string;
+  /** Whether the route inherits neither `allow` nor `passwords` from shorter paths. */
+  readonly isPublic?: boolean;
   /** Whether a cookie keeps each client on one task. */
   readonly isSticky?: boolean;
 }
@@ -60,12 +62,14 @@ export function routeTarget({
   allow = [],
   passwords,
   isSticky,
+  isPublic,
 }: Route): string {
   return [
     redirect ?? port,
     ...(protocol === 'http' ? [] : [`protocol=${protocol}`]),
     ...(stripsPrefix ? ['strip-prefix'] : []),
     ...(isSticky ? ['sticky'] : []),
+    ...(isPublic ? ['public'] : []),
     ...allow.map((subnet) => `allow=${subnet}`),
     ...(passwords ? [`passwords=${passwords}`] : []),
   ].join(' ');
@@ -139,6 +143,7 @@ export const routeOptions = {
   sticky: '',
   allow: '=ADDRESS',
   passwords: '=SECRET',
+  public: '',
 } as const;
 
 export const routeOptionForms = Object.entries(routeOptions)
@@ -152,7 +157,7 @@ const slips: readonly (readonly [RegExp, string])[] = [
     'is not a route: commas separate routes, so write allow=ADDRESS once for each address',
   ],
   [
-    /^((strip-prefix|sticky)( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/,
+    /^((strip-prefix|sticky|public)( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/,
     'is not a route: commas separate routes, and options follow their route after a space',
   ],
   [/(^|\s)#/, 'has a comment, which is not possible inside a label: move it above the label'],
@@ -175,9 +180,9 @@ export function parseRoute(text: string): Route | RouteFault {
         'has a second route after a space: separate routes by commas or line breaks, and in YAML write "|" in place of ">"',
     };
   if (/^https?:\/\//i.test(target))
-    return options.length > 0
-      ? { fault: 'is a redirect, which takes no options' }
-      : redirectOf(parsed, target);
+    return options.some((option) => option !== 'public')
+      ? { fault: 'is a redirect, which takes no options other than public' }
+      : redirectOf({ ...parsed, ...(options.length > 0 && { isPublic: true }) }, target);
   const port = /^\d{1,5}$/.test(target) ? Number(target) : 0;
   if (port < 1 || port > 65_535)
     return { fault: 'must have a port from 1 to 65535 after "=", or a URL with https:// for a redirect' };
@@ -189,7 +194,7 @@ export function parseRoute(text: string): Route | RouteFault {
   return route;
 }
 
-function redirectOf(from: Pick<Route, 'host' | 'path'>, url: string): Route | RouteFault {
+function redirectOf(from: Pick<Route, 'host' | 'path' | 'isPublic'>, url: string): Route | RouteFault {
   const [, scheme = '', host = '', port = '', path = ''] = /^(\w+):\/\/([^/]*?)(:\d{1,5})?(\/.*)?$/.exec(
     url,
   )!;
@@ -209,6 +214,8 @@ function addOption(route: Draft, option: string): string | undefined {
     route.stripsPrefix = true;
   } else if (option === 'sticky') {
     route.isSticky = true;
+  } else if (option === 'public') {
+    route.isPublic = true;
   } else if (key === 'protocol') {
     const protocol = routeProtocols.find((one) => one === value);
     if (!protocol) return 'has an unknown protocol: use http, https or grpc';

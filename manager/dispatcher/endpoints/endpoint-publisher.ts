@@ -225,6 +225,8 @@ export class EndpointPublisher {
         services.add(event.object.ID);
         return;
       case 'cluster':
+        if (event.object.FeatureVersion !== event.previous?.FeatureVersion)
+          for (const { ID } of store.find('service', 'routes', 'true')) services.add(ID);
         if (encryptsTraffic(event.object) === encryptsTraffic(event.previous)) return;
         for (const { ID } of store.list('network')) networks.add(ID);
         for (const { ID } of store.find('service', 'ingress', 'true')) services.add(ID);

@@ -23,10 +23,12 @@ import {
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
-import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { inheritsOption } from '../../../proto/routes/protection.ts';
+import { formatRoutes, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
+import { areManagersUpgraded } from '../../model/feature-version.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
@@ -200,10 +202,22 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
     ),
     options: {
       ...Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => dataPlaneLabels.has(key))),
+      ...(hasRoutes(Spec) && areManagersUpgraded(view) && inheritingRoutes(Spec.Labels)),
       // Requests don't wait for a service that is to have no task.
       ...(hasRoutes(Spec) && isIdle && { [optionLabel('route.wait')]: '0' }),
     },
   };
+}
+
+/**
+ * A node uses the first entry of each route that it can parse. The previous release can't parse `public`, and inherits nothing, so such routes are
+ * repeated without that option. Delete this with the callers of `isAgentUpgraded`.
+ */
+function inheritingRoutes(labels: Labels): Labels {
+  const repeated = routesOf(labels).flatMap((route) =>
+    route.isPublic ? formatRoutes([{ ...route, isPublic: false }]) : [],
+  );
+  return { [routeLabel]: [labels[routeLabel], ...repeated].join(), [inheritsOption]: 'true' };
 }
 
 /** Whether other nodes can reach a task, which must be running with an address on a node that has a data plane. */

@@ -26,7 +26,13 @@ import type { View } from '../view.ts';
 import { mountedClusterSecret } from './cluster-secrets.ts';
 import { hostAccessOfService } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
-import { refusalOfSharedHost, routeNeeds, servicesSwitchingTo } from './route-grants.ts';
+import {
+  refusalOfProtection,
+  refusalOfSharedHost,
+  routeNeeds,
+  routesWithPasswords,
+  servicesSwitchingTo,
+} from './route-grants.ts';
 import { refusalOfNames } from './service-names.ts';
 import { volumeNeeds } from './volume-rights.ts';
 
@@ -134,7 +140,9 @@ function refusalOfChange(
     return missingGrant(caller, `network ${name}`, hostAccessOfNetwork((after as Network).Spec));
   // A secret that replaces a route's passwords or certificate changes that service.
   for (const object of kind === 'secret' ? servicesSwitchingTo(view, name) : []) {
-    const refusal = refusalOfChange(view, caller, { op: 'update', kind: 'service', object }, all);
+    const refusal =
+      refusalOfChange(view, caller, { op: 'update', kind: 'service', object }, all) ??
+      refusalOfProtection(view, caller, routesWithPasswords(object, name));
     if (refusal) return `a route would use secret ${name} in place of its present secret, and ${refusal}`;
   }
   return undefined;

@@ -3,7 +3,9 @@ import type { Caller } from '../../../proto/objects/access.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Need } from '../../../proto/options/host-access.ts';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
-import { isWildcard, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { passwordsId } from '../../../proto/routes/passwords.ts';
+import { isBelow } from '../../../proto/routes/protection.ts';
+import { isRestricted, isWildcard, type Route, routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
 import { routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
@@ -48,16 +50,57 @@ export function refusalOfSharedHost(
   present: ServiceSpec | undefined,
   spec: ServiceSpec,
 ): string | undefined {
-  const kept = new Set(routesOf(present?.Labels ?? {}).map(routeName));
-  const shared = routesOf(spec.Labels).find(
-    (route) =>
-      !kept.has(routeName(route)) &&
-      view
-        .find('service', 'routeHost', route.host)
-        .some((one) => !hasStack(caller, stackOf(view, 'service', one))),
+  const kept = new Map(
+    routesOf(present?.Labels ?? {}).map((route) => [routeName(route), protectionText(route, present!)]),
   );
-  if (shared === undefined) return undefined;
-  return `user ${caller.Name} may not give service ${spec.Name} the route ${routeName(shared)}, because a service outside of the user’s stacks has a route for ${shared.host}. Choose another host name, or ask an admin to set it`;
+  const routes = routesOf(spec.Labels);
+  const shared = routes.find(
+    (route) => !kept.has(routeName(route)) && foreignServices(view, caller, route.host).length > 0,
+  );
+  if (shared)
+    return `user ${caller.Name} may not give service ${spec.Name} the route ${routeName(shared)}, because a service outside of the user’s stacks has a route for ${shared.host}. Choose another host name, or ask an admin to set it`;
+  const changed = routes.filter((route) => kept.get(routeName(route)) !== protectionText(route, spec));
+  return refusalOfProtection(view, caller, changed);
+}
+
+/** Refuses to change the protection of `routes` where that would override the protection of another stack's route, or reach such a route. */
+export function refusalOfProtection(
+  view: View,
+  caller: Caller,
+  routes: readonly Route[],
+): string | undefined {
+  const entangled = routes.find((route) =>
+    foreignServices(view, caller, route.host)
+      .flatMap(({ Spec }) => routesOf(Spec.Labels))
+      .some((other) =>
+        isBelow(route, other) ? isRestricted(other) : isBelow(other, route) && !other.isPublic,
+      ),
+  );
+  return (
+    entangled &&
+    `user ${caller.Name} may not change allow, passwords or public of the route ${routeName(entangled)}, because it shares its protection with a route outside of the user’s stacks. Ask an admin to change it`
+  );
+}
+
+function foreignServices(view: View, caller: Caller, host: string): Service[] {
+  return view
+    .find('service', 'routeHost', host)
+    .filter((service) => !hasStack(caller, stackOf(view, 'service', service)));
+}
+
+function protectionText({ allow, passwords, isPublic }: Route, { Labels }: ServiceSpec): string {
+  return JSON.stringify([
+    allow?.toSorted(),
+    passwords && passwordsId(Labels[stackLabel], passwords),
+    isPublic,
+  ]);
+}
+
+/** Returns the routes of `service` that use the secret `name` of its stack for their passwords. */
+export function routesWithPasswords({ Spec: { Labels } }: Service, name: string): Route[] {
+  return routesOf(Labels).filter(
+    ({ passwords }) => passwords && `${Labels[stackLabel]}_${passwords}` === name,
+  );
 }
 
 /** Returns the services whose routes would use a new secret `name` in place of the secret without their stack's prefix. */

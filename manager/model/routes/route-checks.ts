@@ -31,7 +31,11 @@ export function checkRouteOptions(spec: ServiceSpec): void {
 
 /** Returns the exclusive claims that a spec's routes need; see store/exclusive-claims.ts. */
 export function routeClaims({ Labels }: Pick<ServiceSpec, 'Labels'>): string[] {
-  return routesOf(Labels).map((route) => `route ${routeName(route)}`);
+  return routesOf(Labels).map((route) => routeClaim(routeName(route)));
+}
+
+export function routeClaim(name: string): string {
+  return `route ${name}`;
 }
 
 export function describeTakenRoute(claim: string, holder: string): string {

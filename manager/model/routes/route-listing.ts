@@ -23,6 +23,7 @@ import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
 import { ingressNetwork } from '../networks/network-attachment.ts';
 import type { View } from '../view.ts';
+import { inheritedBy } from './route-protection.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
 import { withWildcard } from './wildcard-certificates.ts';
 
@@ -35,11 +36,13 @@ export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
     const Certificate = HookOutput
       ? { ...shown, Reason: `${shown.Reason}; ${hookOutputText(HookOutput)}` }
       : shown;
+    const Inherited = inheritedBy(view, route);
     return {
       Host: route.host,
       Path: route.path,
       Port: route.port,
       ...(hasOptions(route) && { Target: routeTarget(route) }),
+      ...(Inherited.length > 0 && { Inherited }),
       URL: `${Certificate.Served || Certificate.IsAwaited ? 'https' : 'http'}://${routeName(route)}`,
       ServiceID: service.ID,
       ServiceName: service.Spec.Name,

@@ -1,13 +1,17 @@
 /** Finds valid routes that probably don't do what their author meant. Pure. In: a spec. Out: warnings without the service's name. */
 import { isLoopback, withAddresses } from '../../../proto/networks/port-addresses.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { isRestricted, type Route, routeFinder, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { protectorsOf } from '../../../proto/routes/protection.ts';
+import { type Route, routeFinder, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 
 /** Each kind of mistake is reported for its first route only. */
 export function routeMistakes(spec: ServiceSpec): string[] {
   const routes = routesOf(spec.Labels);
-  const restricted = routes.filter(isRestricted);
+  const byName = new Map(routes.map((route) => [routeName(route), route]));
+  const restricted = routes.filter(
+    (route) => !route.redirect && Object.keys(protectorsOf(route, (name) => byName.get(name))).length > 0,
+  );
   return [
     openPort(spec, restricted),
     openRoutes(routes, restricted),
@@ -29,7 +33,7 @@ function openPort(spec: ServiceSpec, restricted: readonly Route[]): string | und
 function openRoutes(routes: readonly Route[], restricted: readonly Route[]): string | undefined {
   const find = routeFinder(routes);
   const pathInTask = ({ path, stripsPrefix }: Route) => (stripsPrefix ? '' : path);
-  const open = routes.filter((route) => !isRestricted(route));
+  const open = [...new Set(routes).difference(new Set(restricted))];
   // A restricted route below a stripped prefix closes that way in, and has no pages of its own.
   const closesWay = (route: Route) => {
     const parent = find(routeName(route).replace(/\/[^/]*$/, ''));

@@ -46,6 +46,8 @@ describe('dashboard: routes', function () {
       cluster.certificate('shop.example.com', cluster.issued(60.5));
       cluster.certificate('new.example.com', cluster.failure());
       await rowWith(page, 'new.example.com/api', 'failing', 'no DNS record', 'next attempt');
+      await cluster.service('gate', 'new.example.com=3000 allow=::1');
+      await rowWith(page, 'new.example.com/api', '3000 (allow of new.example.com)');
       await checkView(page, 'routes');
       await show(page, 'services/web');
       await page.getByRole('heading', { name: 'web' }).waitFor();

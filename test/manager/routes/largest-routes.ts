@@ -21,6 +21,7 @@ const options: Record<keyof typeof routeOptions, (at: number, addresses: number)
   sticky: () => 'sticky',
   allow: (at, addresses) => allowed(addresses, at * addresses),
   passwords: () => 'passwords=staff',
+  public: () => 'public',
 };
 
 /** Returns a label with `count` routes that have every option, and `addresses` entries of allow= each. Pairs of routes share a host. */

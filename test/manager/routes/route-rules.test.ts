@@ -3,8 +3,10 @@
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import { buildServiceState } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { previousFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { whyCannotServeRoutes } from '../../../manager/model/routes/route-servers.ts';
 import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
+import { type RouteList, targetText } from '../../../proto/api/routes.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
@@ -288,6 +290,80 @@ describe('api: routes of services', () => {
       api.post('/secrets/users/versions', { Data: base64('ann:hunter2') }),
       /^(?!.*hunter2).*in secret users, line 1 is not USER:HASH/,
     );
+  });
+
+  describe('inherited protection', () => {
+    const hashes = `ann:$2y$05$${'a'.repeat(53)}`;
+    const upper = (route: string) => routed('bank_site', route, { stack: 'bank' });
+    const lower = (options = '') =>
+      routed('shop_api', `a.example.com/admin/api=80 ${options}`.trim(), { stack: 'shop' });
+    const limitedUser = (stack: string) =>
+      cluster.user({ Name: stack, Stacks: [stack], Grants: ['domain:example.com', 'secret:users'] });
+    const listed = async (client = api) =>
+      ((await client.get('/swarm/routes')).json as RouteList).Routes.map(targetText);
+    beforeEach(async () => {
+      await secret('users', hashes);
+      await succeeds(create(upper('a.example.com=80 allow=::1,a.example.com/admin=80 passwords=users')));
+      await succeeds(create(lower()));
+    });
+
+    it('is listed with the routes that it comes from, unless the user may not see those', async () => {
+      assert.deepEqual(await listed(), [
+        '80 allow=::1/128',
+        '80 passwords=users (allow of a.example.com)',
+        '80 (allow of a.example.com) (passwords of a.example.com/admin)',
+      ]);
+      assert.deepEqual(await listed(await limitedUser('shop')), ['80']);
+      await succeeds(update(lower('public')));
+      assert.equal((await listed()).at(-1), '80 public');
+    });
+
+    it('can’t be overridden by a user of another stack, who may keep what an admin has set', async () => {
+      const user = await limitedUser('shop');
+      const refusal = /may not change allow, passwords or public of the route a\.example\.com\/admin\/api/;
+      await secret('shop_mine', hashes, 'shop');
+      for (const options of ['public', 'allow=0.0.0.0/0', 'passwords=mine'])
+        await refused(update(lower(options), user), refusal);
+      await succeeds(update(lower('sticky'), user));
+      await succeeds(update(lower('public passwords=users')));
+      await succeeds(update(lower('public passwords=users strip-prefix'), user));
+      await refused(update(lower('public'), user), refusal);
+      const shadow = { Name: 'shop_users', Labels: labelsOf('shop'), Data: base64(hashes) };
+      await refused(user.post('/secrets/create', shadow), refusal);
+    });
+
+    it('can’t be changed by a limited user while another stack inherits it', async () => {
+      const user = await limitedUser('bank');
+      const open = upper('a.example.com=80,a.example.com/admin=80');
+      await refused(update(open, user), /may not change allow, passwords or public/);
+      await succeeds(update(lower('public')));
+      await succeeds(update(open, user));
+    });
+
+    it('ends when its option is removed, but not when its route is', async () => {
+      await refused(
+        update(upper('a.example.com=80 allow=::1')),
+        /a\.example\.com\/admin\/api would lose the option passwords, which it inherits from a\.example\.com\/admin:/,
+      );
+      await refused(api.delete('/services/bank_site'), /would lose the option allow/);
+      await succeeds(update(upper('a.example.com=80 allow=::1 passwords=users')));
+      await succeeds(update(upper('a.example.com=80')));
+      await succeeds(api.delete('/services/bank_site'));
+    });
+
+    it('doesn’t keep a whole stack from being removed, or a service from being renamed', async () => {
+      const inBlog = (name: string, route: string) => routed(`blog_${name}`, route, { stack: 'blog' });
+      for (const name of ['old', 'new'])
+        await succeeds(deploy('blog', [inBlog(name, 'b.test=80 allow=::1'), inBlog('api', 'b.test/api=80')]));
+      await succeeds(api.delete('/stacks/blog'));
+    });
+
+    it('begins, like the option public, when all managers are upgraded', async () => {
+      const fields = { FeatureVersion: previousFeatureVersion };
+      cluster.host.apply([{ op: 'merge', kind: 'cluster', id: cluster.host.store.cluster()!.ID, fields }]);
+      assert.equal((await listed()).at(-1), '80');
+      assert.match((await update(lower('public'))).json.message, /a manager still runs the previous release/);
+    });
   });
 
   it('a user who is limited to stacks needs a grant for a route’s domain', async () => {

@@ -125,6 +125,23 @@ describe('stack: settings made with flags', () => {
     assert.deepEqual(cluster.settings, {});
   });
 
+  it('protect a path that the file drops, as long as a longer path inherits from it', () => {
+    const api = 'a.example/admin/api=80';
+    cluster.deploy(routes('a.example/admin=80', api));
+    cluster.setWithFlags(routes(admin, api));
+    cluster.deploy(routes(api));
+    assert.deepEqual(cluster.settings, routes(api, admin));
+  });
+
+  it('include the option public, also of a redirect', () => {
+    const open = ['a.example/admin/hook=80', 'a.example/admin/help=https://b.example'];
+    const flags = routes(admin, ...open.map((route) => `${route} public`));
+    cluster.deploy(routes(admin, ...open));
+    cluster.setWithFlags(flags);
+    cluster.deploy(routes(admin, ...open));
+    assert.deepEqual(cluster.settings, flags);
+  });
+
   for (const list of ['keepVersions', 'asDeployed'] as const)
     it(`outlast a deploy of other services (${list})`, () => {
       cluster.deploy(routes(site));

@@ -23,6 +23,8 @@ describe('the syntax of routes', () => {
     ['*.Bücher.example./a=80 sticky', '*.xn--bcher-kva.example/a=80 sticky'],
     ['a.test/x=https://b.test/y/', 'a.test/x=https://b.test/y/'],
     ['a.test=80 protocol=http', 'a.test=80'],
+    ['a.test/x=80 allow=::1 public', 'a.test/x=80 public allow=::1/128'],
+    ['a.test/x=https://b.test public', 'a.test/x=https://b.test public'],
     [
       'a.test/x=80  passwords=p allow=10.1.2.3/8 strip-prefix allow=::1 protocol=grpc',
       'a.test/x=80 protocol=grpc strip-prefix allow=10.0.0.0/8 allow=::1/128 passwords=p',

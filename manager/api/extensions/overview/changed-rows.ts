@@ -3,6 +3,7 @@
 import type { OverviewMessage, RowKind, Rows } from '../../../../proto/api/overview.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
+import { changesRoutes } from '../../../model/routes/route-events.ts';
 import type { Commit } from '../../../model/store-event.ts';
 import type { View } from '../../../model/view.ts';
 import { buildRow, rowKinds } from './rows.ts';
@@ -32,6 +33,8 @@ export class ChangedRows {
   }
 
   note({ events }: Extract<Commit, { kind: 'changed' }>): void {
+    // A route's row shows what it inherits from the routes of other services.
+    if (events.some(changesRoutes)) this.#noteServices('routes', 'true');
     for (const { kind, op, object } of events) {
       if (rowKinds.includes(kind as RowKind)) this.#outdated.set(object.ID, kind as RowKind);
       // When a service moves into the stack of a user who is limited to stacks, that user sees the service and its tasks as new.
