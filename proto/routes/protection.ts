@@ -11,7 +11,7 @@ export type Protectors = Partial<Record<Protection, Route>>;
  * Nodes get this option with each service's routes once `public` can be stored, because until then no route could opt out of inheriting. Delete it with
  * the callers of `areManagersUpgraded`.
  */
-export const inheritsOption = 'shoal.route.inherits';
+export const inheritsOption = 'routes-inherit';
 
 /** Each option is inherited separately, so that a route which adds one doesn't lose the other. `routeAt` returns the route of exactly that HOST[/PATH]. */
 export function protectorsOf(route: Route, routeAt: (name: string) => Route | undefined): Protectors {
