@@ -88,6 +88,8 @@ describe('lab: routes', function () {
   describe('without routes', withoutRoutesTests);
   describe('the only route', onlyRouteTests);
   describe('long requests', () => {
+    // These routes use plain HTTP, and would otherwise wait for certificates.
+    before(() => h1.shoal('swarm', 'update', '--acme-agree=false'));
     it('survive a redeploy, and an event stream makes no new request fail', () => testLongRequests(lab));
   });
   describe('another proxy', traefikTests);
