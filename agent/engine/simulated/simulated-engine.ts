@@ -23,6 +23,7 @@ import {
   assignPorts,
   behaviourOf,
   builtInNetworks,
+  commandOf,
   hasHealthCheck,
   healthCheckIn,
   namedVolumesOf,
@@ -208,7 +209,9 @@ export class SimulatedEngine implements Engine {
     this.container(containerId);
     if (container.isStartPrevented) throw new ShoalError('not-found', 'the task of the container has ended');
     if (container.request.image.startsWith('broken:')) {
-      const error = `the simulated engine cannot start ${container.request.image}`;
+      // Docker's error quotes the program too.
+      const what = [container.request.image, ...commandOf(container.request).slice(0, 1)].join(': ');
+      const error = `the simulated engine cannot start ${what}`;
       container.state = { ...container.state, error, exitCode: 127 };
       throw new ShoalError('invalid-argument', error);
     }
@@ -377,10 +380,17 @@ export class SimulatedEngine implements Engine {
         if (container.run === run && container.state.phase === 'running') action();
       });
     };
-    const { exitAfterMs, exitCode, health, healthAfterMs } = behaviourOf(container.request);
+    const { exitAfterMs, exitCode, health, healthAfterMs, logLine, checkOutput } = behaviourOf(
+      container.request,
+    );
+    if (logLine !== undefined) {
+      const timestamp = new Date(this.clock.now()).toISOString();
+      container.lines.push({ stream: 'stdout', timestamp, data: Buffer.from(`${logLine}\n`) });
+      this.readers.notify();
+    }
     if (exitAfterMs !== undefined) later(exitAfterMs, () => this.end(container, exitCode));
     if (health === 'healthy' || health === 'unhealthy') {
-      const output = health === 'unhealthy' ? 'the simulated health check failed' : '';
+      const output = health === 'unhealthy' ? checkOutput : '';
       later(healthAfterMs, () => this.setHealth(container.state.id, health, output));
     }
   }

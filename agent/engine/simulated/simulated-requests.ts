@@ -7,6 +7,7 @@
  *     image `stateful:…`             declares the volume /data, and is present only after a pull
  *     image `fail:exit-<n>`          runs, then exits with <n>
  *     image `job:exit-<n>`           the same, for containers that are meant to end
+ *     command `echo WORDS`           writes the words to the log; a health check of that form prints them when it fails
  *     label `shoal.simulated.exit-after-ms`, `.exit-code`   ends by itself
  *     label `shoal.simulated.health` healthy (as is every container with a health check), unhealthy or starting
  *     label `shoal.simulated.health-after-ms`               when it gets that health
@@ -52,6 +53,16 @@ function numberOf(text: string | undefined): number | undefined {
   return Number.isFinite(number) ? number : undefined;
 }
 
+/** Returns the program and its arguments. */
+export function commandOf({ config }: ContainerRequest): string[] {
+  const { Entrypoint, Cmd } = config as { Entrypoint?: string[]; Cmd?: string[] };
+  return [...(Entrypoint ?? []), ...(Cmd ?? [])];
+}
+
+function echoed([program, ...words]: readonly string[] = []): string | undefined {
+  return program === 'echo' ? words.join(' ') : undefined;
+}
+
 /** Returns how the simulated container behaves once it has started. */
 export function behaviourOf(request: ContainerRequest) {
   const label = (name: string) => request.labels[`${labelPrefix}${name}`];
@@ -62,6 +73,9 @@ export function behaviourOf(request: ContainerRequest) {
     health: label('health') ?? (hasHealthCheck(request) ? 'healthy' : undefined),
     healthAfterMs: numberOf(label('health-after-ms')) ?? 10,
     stopMs: numberOf(label('stop-ms')),
+    logLine: echoed(commandOf(request)),
+    checkOutput:
+      echoed(healthCheckOf(request.config as HealthConfig)?.command) ?? 'the simulated health check failed',
   };
 }
 
