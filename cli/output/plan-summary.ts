@@ -2,7 +2,7 @@
 
 import type { PlannedService } from '../../proto/api/services.ts';
 import { boundText } from '../../proto/api/volumes.ts';
-import { lineWithoutSecrets } from '../../proto/objects/spec-diff.ts';
+import { changeWithoutSecrets, lineWithoutSecrets } from '../../proto/objects/spec-diff.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import { print } from './output.ts';
 
@@ -11,12 +11,18 @@ export const showValuesOption = [
   'show the values of variables, commands and labels in the changes',
 ] as const;
 
+export function shownServices(services: readonly PlannedService[], showValues = false): PlannedService[] {
+  return services.map((service) => {
+    const Changes = service.Changes.map(changeWithoutSecrets);
+    return showValues ? service : { ...service, Changes, Differences: Changes.map(lineWithoutSecrets) };
+  });
+}
+
 /** Prints the changes of each service. */
 export function printServices(services: readonly PlannedService[], showValues = false): void {
-  for (const service of services) {
+  for (const service of shownServices(services, showValues)) {
     print(`${service.Action} service ${service.Name}`);
-    const hidden = service.Changes.map(lineWithoutSecrets);
-    for (const difference of showValues ? service.Differences : hidden) print(`    ${difference}`);
+    for (const difference of service.Differences) print(`    ${difference}`);
     for (const { Task, From, Node, Reason, Volumes } of service.Replaced) {
       const where = Reason === '' ? `${From} → ${Node}` : `from ${From}, then waits: ${Reason}`;
       print(`    restarts ${Task}: ${where}${volumesNote(Volumes)}`);

@@ -9,6 +9,7 @@
 import type { TaskStatus__Output as WireTaskStatus } from '../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
 import type { TaskStatus } from '../../proto/objects/objects.ts';
+import { withoutValuesOf } from '../../proto/objects/secret-values.ts';
 import { compareTaskStates, taskStateOfWire, taskStateRank } from '../../proto/objects/task-state.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change, ChangeOf, Propose } from '../model/change.ts';
@@ -109,7 +110,12 @@ export function changeForReport(
   const state = taskStateOfWire(report.status.state);
   if (taskStateRank[state] >= taskStateRank.remove) return undefined;
   if (compareTaskStates(state, task.Status.State) < 0) return undefined;
-  const status = dockerTaskStatus(report.status, now);
+  const { err } = report.status;
+  const spec = err && view.get('revision', task.RevisionID)?.Spec;
+  const status = dockerTaskStatus(
+    spec ? { ...report.status, err: withoutValuesOf(spec, err) } : report.status,
+    now,
+  );
   if (isSameReport(task.Status, status)) return undefined;
   const keepsRunning = state === 'running' && task.Status.State === 'running';
   const Status = keepsRunning ? whileRunning(task.Status, status, now) : status;

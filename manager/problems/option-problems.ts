@@ -1,5 +1,7 @@
 /** Lists the volumes that nodes have without the options that a deployed service names. Pure. */
 import type { Problem } from '../../proto/api/problems.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { problemOf } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { presentConflicts } from '../model/volumes/option-conflicts.ts';
@@ -12,7 +14,9 @@ export function optionProblems(view: View, sinceMs: number): Problem[] {
     problemOf(volumeObject(name), 'configuration', {
       topic: 'options',
       Cause: `it ${describeConflict(conflict!)}, so the options that service ${conflict!.service.Spec.Name} names have no effect there`,
-      Advice: conflictRemedies(view, conflict!),
+      // The commands have the values of the options.
+      Advice: [readOnly('to see the commands that change this, run as an admin', `${shoal} doctor`)],
+      adminAdvice: conflictRemedies(view, conflict!),
       sinceMs,
     }),
   );

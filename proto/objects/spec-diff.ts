@@ -2,6 +2,7 @@
 
 import type { ServiceSpec } from './objects.ts';
 import { routeLabel, routeTexts } from './route-label.ts';
+import { hidden, serviceWithoutSecrets, variableWithoutValue } from './secret-values.ts';
 import type { DescribedUpdate, FieldChange } from './service.ts';
 import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
 
@@ -13,7 +14,15 @@ const mostKeptWords = 20;
 
 /** Returns the fields that differ, ignoring registry credentials. Empty when the specs are equivalent. */
 export function fieldChanges(before: ServiceSpec, after: ServiceSpec): FieldChange[] {
-  return compare('', comparable(before), comparable(after));
+  const changesOf = (from: ServiceSpec, to: ServiceSpec) => compare('', comparable(from), comparable(to));
+  const changes = changesOf(before, after);
+  if (changes.length === 0) return changes;
+  // A change has secret values if hiding them alters it.
+  const shown = changesOf(serviceWithoutSecrets(before), serviceWithoutSecrets(after));
+  const plain = new Set(shown.map((change) => JSON.stringify(change)));
+  return changes.map((change) =>
+    plain.has(JSON.stringify(change)) ? change : { ...change, MayBeSecret: true },
+  );
 }
 
 /** A line for each field that differs between any two values. */
@@ -26,13 +35,27 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
   if (IsReordered) return `${Field}: another order`;
   if (Removed)
     return `${Field}: ${[...Removed.map((one) => short(`-${one}`)), ...Added.map((one) => short(`+${one}`))].join(' ')}`;
-  return `${Field}: ${From === undefined && To === undefined ? '(hidden)' : shortTexts(From, To).join(' → ')}`;
+  return `${Field}: ${From === undefined && To === undefined ? hidden : shortTexts(From, To).join(' → ')}`;
 }
 
-/** Like changeLine, but hides the values that may contain a password, because output often ends up in the logs of a CI system. */
+/** Removes the values that may contain a password, because output often ends up in the logs of a CI system. The names of variables stay. */
+export function changeWithoutSecrets(change: FieldChange): FieldChange {
+  const { Field, MayBeSecret, ...values } = change;
+  if (!MayBeSecret) return change;
+  const variables = Object.entries(Field === 'ContainerSpec.Env' ? values : {}).flatMap(([key, pairs]) =>
+    isWordList(pairs) ? [[key, pairs.map((pair) => variableWithoutValue(pair))]] : [],
+  );
+  return { Field, MayBeSecret, ...Object.fromEntries(variables) };
+}
+
+export function updateWithoutSecrets({ Summary, Changes }: DescribedUpdate): DescribedUpdate {
+  return { Summary, Changes: Changes.map(changeWithoutSecrets) };
+}
+
+/** Like changeLine, but without those values. */
 export function lineWithoutSecrets(change: FieldChange): string {
-  const { Field, From, To, Removed, Added, IsReordered, MayBeSecret } = change;
-  if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(MayBeSecret ? { Field } : change);
+  const { Field, From, To, Removed, Added, IsReordered } = change;
+  if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(changeWithoutSecrets(change));
   const [before, after] = [Removed ?? From, Added ?? To].map(
     (pairs) => new Set(isWordList(pairs) ? pairs.map((pair) => pair.split('=', 1)[0]!) : []),
   );
@@ -87,22 +110,15 @@ function compare(path: string, before: unknown, after: unknown): FieldChange[] {
   const key = keys[Field.slice(Field.lastIndexOf('.') + 1)];
   const items = key && isObjectList(before) && isObjectList(after) && compareLists(path, key, before, after);
   if (items) return items.length > 0 ? items : reordered;
-  const mayBeSecret = secretFields.test(Field) || secretKeys.test(JSON.stringify([before, after]));
-  const field = { Field, ...(mayBeSecret && { MayBeSecret: true as const }) };
   if (!isWordList(before) || !isWordList(after) || !wordSets.test(Field))
     return [
-      { ...field, ...(before !== undefined && { From: before }), ...(after !== undefined && { To: after }) },
+      { Field, ...(before !== undefined && { From: before }), ...(after !== undefined && { To: after }) },
     ];
   const [had, has] = [new Set(before), new Set(after)];
   const Removed = before.filter((one) => !has.has(one));
   const Added = after.filter((one) => !had.has(one));
-  return Removed.length + Added.length > 0 ? [{ ...field, Removed, Added }] : reordered;
+  return Removed.length + Added.length > 0 ? [{ Field, Removed, Added }] : reordered;
 }
-
-/** `secretFields` matches the paths of fields whose values are hidden, as in the audit log. `secretKeys` matches keys inside a value. */
-const secretFields =
-  /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver|\.backup\.(dump|load)$/;
-const secretKeys = /"(Test|Options|DriverOpts)":/;
 
 /** Lists of strings whose items are independent of each other. */
 const wordSets = /(Env|Constraints|CapabilityAdd|CapabilityDrop|Hosts|Groups|shoal\.route)$/;

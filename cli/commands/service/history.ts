@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { lineWithoutSecrets, updateLine } from '../../../proto/objects/spec-diff.ts';
+import { lineWithoutSecrets, updateLine, updateWithoutSecrets } from '../../../proto/objects/spec-diff.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
@@ -23,8 +23,9 @@ function numberOf({ Number: number, IsKept }: HistoryEntry): string {
 }
 
 function withoutSecrets(entry: HistoryEntry): HistoryEntry {
-  const { Updates = [] } = entry;
-  return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutSecrets)).join('; ') };
+  const Updates = (entry.Updates ?? []).map(updateWithoutSecrets);
+  const What = Updates.map((update) => updateLine(update, lineWithoutSecrets)).join('; ');
+  return { ...entry, Updates, What };
 }
 
 /** What the history of a stack has in addition. */
@@ -49,10 +50,8 @@ export function addHistory(
       const entries = await context
         .client()
         .get<HistoryEntry[]>(`/${path}/${encodeURIComponent(name)}/history`);
-      // Output for programs stays complete.
-      const isComplete = flags.showValues || (flags.format !== undefined && flags.format !== 'table');
       printList(
-        isComplete ? entries : entries.map(withoutSecrets),
+        flags.showValues ? entries : entries.map(withoutSecrets),
         [...columns, ...(additions.columns ?? [])],
         (row) => String(row.Number),
         flags,

@@ -18,7 +18,7 @@ import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { oneLine, print, printExact, printNote } from '../../output/output.ts';
-import { printServices } from '../../output/plan-summary.ts';
+import { printServices, shownServices } from '../../output/plan-summary.ts';
 import { failedWait } from '../progress/wait.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { showProgress } from '../service/convergence.ts';
@@ -144,7 +144,8 @@ export async function printPlan(
     `run ${shoal} stack deploy ${flag} with the same arguments`,
 ): Promise<void> {
   const plan = await fetchPlan(context, name, compiled, flags);
-  if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
+  const Services = shownServices(plan.Services, flags.showValues);
+  if (flags.format === 'json') return printExact(JSON.stringify({ ...plan, Services }, undefined, 2));
   printWarnings(plan.Warnings);
   const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');
   for (const { Kind, Name } of others(plan.Created)) print(`create ${Kind} ${Name}`);

@@ -2,9 +2,9 @@
 
 import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { clusterWithoutSecrets, markingDifferences } from '../../../proto/objects/secret-values.ts';
 import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
-import { dnsHookLabels, servesRoutesLabel } from '../../../proto/routes/settings.ts';
-import { redactedDriver } from '../services/redaction.ts';
+import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
 
 export const cluster: StoredKind<Cluster> = {
@@ -15,38 +15,20 @@ export const cluster: StoredKind<Cluster> = {
     seenBy: 'view',
     stackOf: false,
     redacted: (shown) => ({
-      ...withoutLogOptions(shown),
+      ...shown,
+      Spec: clusterWithoutSecrets(shown.Spec, { keepsLabels: true }),
       JoinTokens: { Worker: hiddenToken, Manager: hiddenToken },
       Private: { CaKeyPem: '', NetworkKeys: [] },
     }),
   },
   events: false,
-  audit: (before, after) => [
-    ...specDifferences(before && audited(before), audited(after, before)),
-    ...changedKeys(before ?? after, after),
-  ],
+  audit: (before, after) =>
+    before ? [...changedSettings(before, after), ...changedKeys(before, after)] : [],
 };
 
-/** Also hides the DNS hook's command, which may contain a token. */
-function audited(cluster: Cluster, before = cluster): Cluster {
-  const { Spec } = withoutLogOptions(cluster, before);
-  const label = dnsHookLabels.command;
-  const shown = Spec.Labels[label] === before.Spec.Labels[label] ? '(hidden)' : '(new value)';
-  return {
-    ...cluster,
-    Spec: { ...Spec, Labels: { ...Spec.Labels, ...(Spec.Labels[label] && { [label]: shown }) } },
-  };
-}
-
-/** Hides the default log driver's options, which may contain a token. Marks the options that differ from `before`. */
-function withoutLogOptions(cluster: Cluster, before = cluster): Cluster {
-  const { LogDriver } = cluster.Spec.TaskDefaults;
-  if (!LogDriver) return cluster;
-  const known = new Set(
-    Object.entries(before.Spec.TaskDefaults.LogDriver?.Options ?? {}).map((pair) => pair.join('=')),
-  );
-  const shown = redactedDriver(LogDriver, (pair) => (known.has(pair) ? '(hidden)' : '(new value)'));
-  return { ...cluster, Spec: { ...cluster.Spec, TaskDefaults: { LogDriver: shown } } };
+function changedSettings({ Spec: before }: Cluster, { Spec: after }: Cluster): string[] {
+  const hide = markingDifferences((hiding) => clusterWithoutSecrets(before, hiding), '(new value)');
+  return valueDifferences(clusterWithoutSecrets(before), clusterWithoutSecrets(after, { hide }));
 }
 
 function changedKeys(before: Cluster, after: Cluster): string[] {

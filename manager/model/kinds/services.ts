@@ -7,12 +7,7 @@ import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto
 import { dependencyNames, isOneOff, routeSecretNames } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
-import {
-  auditedDifferences,
-  markingDifferences,
-  redactedService,
-  redactedSpec,
-} from '../services/redaction.ts';
+import { auditedDifferences, redactedRevision, redactedService } from '../services/redaction.ts';
 import {
   type Attributes,
   by,
@@ -110,12 +105,8 @@ export const revision: StoredKind<ServiceRevision> = {
     stackOf: (object, services) => stackByLabel(services.get('service', object.ServiceID) ?? object),
     redacted(object, role, services) {
       if (role !== 'view') return object;
-      // Update progress is computed by comparing revisions, so redaction must not make different values look equal.
       const present = services.get('service', object.ServiceID) ?? object;
-      return {
-        ...object,
-        Spec: redactedSpec(object.Spec, markingDifferences(present.Spec, '(earlier value)')),
-      };
+      return { ...object, Spec: redactedRevision(object.Spec, present.Spec) };
     },
   },
   events: false,

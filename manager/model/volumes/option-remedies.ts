@@ -2,6 +2,7 @@
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
+import { looksSecret } from '../../../proto/objects/secret-values.ts';
 import { hostPathOf, isLocalDriver, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
@@ -18,8 +19,6 @@ const offeredNodes = 3;
 const copyTarget = '/shoal-target';
 /** Files in the new place may be the better data, and two sets of files must never be mixed. */
 const copyScript = `if ls -A ${copyTarget} | grep -vx lost+found; then echo the new place is not empty; exit 1; fi; cp -a "$0/." ${copyTarget} && sync`;
-/** Every user can read problems, so a command takes such an option from the shell. */
-const secretPattern = /pass|secret|token|key|:[^/]*@/i;
 
 export function describeConflict({ holders }: OptionConflict): string {
   const names = holders.map(({ node }) => nodeName(node));
@@ -190,8 +189,9 @@ function jobName(volume: string): string {
   return `copy-${hashOf(volume)}`;
 }
 
+/** A refused deploy prints the commands, perhaps into the log of a CI system, so they take such an option from the shell. */
 function isSecret(key: string, value: string): boolean {
-  return secretPattern.test(`${key}=${value}`);
+  return looksSecret(`${key}=${value}`);
 }
 
 function variableOf(key: string): string {

@@ -212,7 +212,7 @@ describe('dashboard: edits and deploys', function () {
       await page.getByLabel('Variables').fill('PASSWORD=tuna');
       await checkBothSizes(page, 'edit-files');
       await press('Show plan');
-      await plan().getByText('ONE PASSWORD TWO (hidden)').waitFor();
+      await plan().getByText('~ONE ~PASSWORD ~TWO (values hidden)').waitFor();
       assert.doesNotMatch((await page.getByRole('dialog').textContent())!, /swordfish|tuna/);
       await checkView(page, 'plan-hidden');
       await page.getByLabel('Show values').check();

@@ -48,13 +48,13 @@ describe('dashboard: texts of the page', () => {
       [
         service({ Env: ['KEY=a; Mode.Replicas: b'] }),
         service({ Env: ['KEY=c +SECRET=d', 'B=1'] }, { Mode: { Replicated: { Replicas: 2 } } }),
-        'Mode.Replicas: 1 → 2\nContainerSpec.Env: KEY B (hidden)',
+        'Mode.Replicas: 1 → 2\nContainerSpec.Env: ~KEY +B (values hidden)',
         'Mode.Replicas: 1 → 2\nContainerSpec.Env: -KEY=a; Mode.Replicas: b +KEY=c +SECRET=d +B=1',
       ],
       [
         plain,
         service({ Env: ['KEY=a', 'B=1'] }),
-        'ContainerSpec.Env: KEY B (hidden)',
+        'ContainerSpec.Env: +KEY +B (values hidden)',
         'ContainerSpec.Env: (not set) → KEY=a, B=1',
       ],
       [

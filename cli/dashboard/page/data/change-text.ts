@@ -1,6 +1,7 @@
 /** Formats the differences between specs for people, with units and without JSON. Pure. */
 import type { HistoryEntry } from '../../../../proto/api/services.ts';
 import type { FieldChange } from '../../../../proto/objects/service.ts';
+import { lineWithoutSecrets } from '../../../../proto/objects/spec-diff.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { formatBytes, formatCpus } from './text.ts';
 
@@ -30,15 +31,10 @@ function changeText({ Field, From, To, Removed, Added = [], IsReordered }: Field
   return `${Field}: ${valueText(Field, From)} → ${valueText(Field, To)}`;
 }
 
-/** Describes a change with its values hidden. The names of environment variables stay visible. */
-function hiddenText({ Field, From, To, Removed, Added }: FieldChange): string {
-  const variables =
-    Field === 'ContainerSpec.Env' ? [From, To, Removed, Added].filter(Array.isArray).flat() : [];
-  return [`${Field}:`, ...new Set(variables.map((pair: string) => pair.split('=')[0])), '(hidden)'].join(' ');
-}
-
 export function differenceLines(changes: readonly FieldChange[], showsValues: boolean): string[] {
-  return changes.map((change) => (change.MayBeSecret && !showsValues ? hiddenText : changeText)(change));
+  return changes.map((change) =>
+    (change.MayBeSecret && !showsValues ? lineWithoutSecrets : changeText)(change),
+  );
 }
 
 /** Formats a history entry, with a line for each difference. */

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { optionProblems } from '../../../../manager/problems/option-problems.ts';
+import { problemFor } from '../../../../proto/api/problems.ts';
 import { type Labels, stackLabel, type VolumeCopy } from '../../../../proto/objects/objects.ts';
 import { hashOfOptions } from '../../../../proto/volumes/volume-options.ts';
 import { succeeds } from '../access/two-stacks.ts';
@@ -75,7 +76,8 @@ describe('API: the options of existing volumes', () => {
     cluster.record('shop_files', 'h1');
     const [problem] = optionProblems(cluster.host.store, 0);
     assert.match(problem!.Cause, /has its data on the disk of node h1/);
-    assert.match(problem!.Advice[0]!.Command!, /volume-opt=o='"\$\{VOLUME_O:\?\}"/);
+    assert.match(problem!.AdminAdvice!.Advice[0]!.Command!, /volume-opt=o='"\$\{VOLUME_O:\?\}"/);
     assert.doesNotMatch(JSON.stringify(problem), /hush/);
+    assert.doesNotMatch(JSON.stringify(problemFor('others', problem!)), /192\.0\.2\.9/);
   });
 });
