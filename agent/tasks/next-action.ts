@@ -4,6 +4,7 @@
  */
 import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/task-state.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
+import { quotedOutput } from '../../proto/syntax/program-output.ts';
 import type { ContainerState } from '../engine/engine.ts';
 import type { AgentStatus, Desired } from '../message-conversion.ts';
 
@@ -158,5 +159,5 @@ function reasonOf(container: ContainerState): string {
 }
 
 export function unhealthyReason({ healthOutput }: ContainerState): string {
-  return healthOutput === '' ? 'unhealthy container' : `unhealthy container: ${healthOutput}`;
+  return `unhealthy container${quotedOutput(healthOutput)}`;
 }

@@ -10,6 +10,7 @@ import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
+import { quotedOutput } from '../../proto/syntax/program-output.ts';
 import { containerOf, namedVolumes, stopGraceMs } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
@@ -314,8 +315,8 @@ export class TaskController {
     if (this.status.state !== 'starting' || typeof view !== 'object') return;
     if (view.health === 'unhealthy') this.#status.setUnhealthy(unhealthyReason(view));
     else if (view.health !== 'starting') return;
-    const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
-    if (view.health === 'starting') this.#reportProgress(`waiting for the health check to pass${output}`);
+    if (view.health === 'starting')
+      this.#reportProgress(`waiting for the health check to pass${quotedOutput(view.healthOutput)}`);
     const isAwaited = this.#isOfProject() || this.#hasReplicatedVolume();
     this.#health.watch(view, containerOf(this.#task).healthcheck, isAwaited);
   }

@@ -11,8 +11,10 @@ import type {
 import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
+import type { VolumeOutcome } from '../../proto/objects/volume.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { advised } from '../../proto/problems/remedies.ts';
+import { withOutput } from '../../proto/syntax/program-output.ts';
 import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from './access/ownership.ts';
 import type { View } from './view.ts';
@@ -41,6 +43,10 @@ export function volumesWithProblems(view: View) {
   );
 }
 
+function listedOutcome({ Output, ...outcome }: VolumeOutcome): VolumeOutcome {
+  return outcome.Error ? { ...outcome, Error: withOutput(outcome.Error, Output) } : outcome;
+}
+
 export function listedVolume(view: View, volume: Volume): ListedVolume {
   const { ID, Spec, NodeID, Generation, CreatedAt, Operation, Outcome, Backup } = volume;
   return {
@@ -55,7 +61,7 @@ export function listedVolume(view: View, volume: Volume): ListedVolume {
     ...stateOf(view, volume),
     Users: listedUsers(view, Spec.Name),
     ...(Operation ? { Operation } : {}),
-    ...(Outcome ? { Outcome } : {}),
+    ...(Outcome ? { Outcome: listedOutcome(Outcome) } : {}),
     ...(Backup ? { Backup } : {}),
     ...(volume.Copies && { Mirrors: listedMirrors(view, volume) }),
   };

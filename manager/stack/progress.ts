@@ -14,11 +14,19 @@ import type { Service } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { withOutput } from '../../proto/syntax/program-output.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { deployedStack } from '../model/images/project-images.ts';
 import { hasRolledItselfBack } from '../model/judge/faults.ts';
 import { awaitedBy, type Judgement, judge, standards } from '../model/judge/judge.ts';
-import { hasExited, type Replica, type Scene, sceneOf, whyMissing } from '../model/judge/replicas.ts';
+import {
+  explainingTask,
+  hasExited,
+  type Replica,
+  type Scene,
+  sceneOf,
+  whyMissing,
+} from '../model/judge/replicas.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { timestamp } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -74,7 +82,9 @@ export function reportOf(view: View, wait: Wait, now: number): Report {
     IsReady: verdict === 'ready' || verdict === 'good' || undefined,
     ReturnsTo: deployment.ReturnsTo,
   };
-  const Services = judged.map((judgement) => withOutcome(serviceProgress(judgement, wait), wait, Deployment));
+  const Services = judged.map((judgement) =>
+    withCheckOutput(view, withOutcome(serviceProgress(judgement, wait), wait, Deployment), Deployment),
+  );
   // After a rollback, the services that run are no longer those that the client waits for.
   const isUndone =
     isWaitForDeploy(wait) && Deployment?.Outcome.State === 'failed' && Deployment.Outcome.IsRolledBack;
@@ -173,12 +183,13 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
   // Undoing one service of a stack would leave mixed versions.
   const canUndo = fault?.kind === 'update-paused' && UpdateStatus?.State === 'paused' && PreviousSpec;
   const undo = canUndo ? [{ Text: 'to undo', Command: `${shoal} service rollback ${Spec.Name}` }] : [];
+  const outputOf = (replica: Replica | undefined) => replica && explainingTask(replica)?.Status.Output;
   const replicaProgress = (replica: Replica, isDone: boolean) => ({
     Name: typeof replica.place === 'number' ? `${replica.place}/${replicas.length}` : nodeName(replica.place),
     TaskID: replica.task?.ID,
     State: replica.task?.Status.State,
     IsDone: isDone,
-    Reason: isDone ? undefined : whyMissing(scene, replica),
+    Reason: isDone ? undefined : withOutput(whyMissing(scene, replica) ?? '', outputOf(replica)) || undefined,
   });
   const listed = replicas.length <= wait.mostReplicas ? replicas : [];
   const unfinished = new Set(missing);
@@ -192,6 +203,7 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
     Reason: fault?.reason ?? (explained && whyMissing(scene, explained)) ?? ofUpdate,
     Advice: [...(fault?.advice ?? []), ...undo],
     TaskID: fault?.task?.ID,
+    Output: fault?.task ? fault.task.Status.Output : outputOf(explained),
     Done: replicas.length - missing.length,
     Exited: replicas.filter(hasExited).length,
     Total: replicas.length,
@@ -199,6 +211,18 @@ function serviceProgress({ scene, state, idle, missing, fault }: Judgement, wait
     IsRollingBack: UpdateStatus?.State === 'rollback_started',
     Replicas: listed.map((replica) => replicaProgress(replica, !unfinished.has(replica))),
   };
+}
+
+/** A rollback may have stopped the failed task already, and then only the task's history has the output. */
+function withCheckOutput(
+  view: View,
+  service: ServiceProgress,
+  deployment?: DeploymentProgress,
+): ServiceProgress {
+  const outcome = deployment?.Outcome;
+  if (service.Output || outcome?.State !== 'failed' || outcome.Service !== service.Name) return service;
+  const moments = view.get('task', outcome.TaskID)?.Private.History;
+  return { ...service, Output: moments?.findLast(({ Output }) => Output)?.Output };
 }
 
 /** A service that has failed the awaited deployment has failed the wait too, even if it runs at the moment. For `started`, it is enough that it has started. */

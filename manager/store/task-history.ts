@@ -45,6 +45,7 @@ function momentOf(
   const moment: TaskMoment = { At: now, State: task.Status.State, Desired: task.DesiredState };
   const text = because ?? textOf(task);
   if (text !== '') moment.Text = text;
+  if (because === undefined && task.Status.Output) moment.Output = task.Status.Output;
   if (task.NodeID !== undefined && task.NodeID !== previous?.NodeID) moment.NodeID = task.NodeID;
   return moment;
 }
@@ -53,6 +54,7 @@ function isVisibleChange(previous: Task, task: Task): boolean {
   if (task.DesiredState !== previous.DesiredState) return true;
   // The state 'accepted' is not recorded, because an agent accepts a task just before it prepares it.
   if (task.Status.State === 'accepted') return false;
+  if (task.Status.Output !== previous.Status.Output) return true;
   return task.Status.State !== previous.Status.State || textOf(task) !== textOf(previous);
 }
 

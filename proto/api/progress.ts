@@ -82,6 +82,8 @@ export interface ServiceProgress {
   readonly Advice: readonly Remedy[];
   /** The task whose log may show the cause of the fault. */
   readonly TaskID?: string | undefined;
+  /** What a failing health check has printed. `Reason` doesn't have it. */
+  readonly Output?: string | undefined;
   /** How many replicas have reached the goal, how many have ended, and how many there should be. */
   readonly Done: number;
   readonly Exited: number;

@@ -65,7 +65,7 @@ export interface Problem extends Advised {
   readonly ID: string;
   readonly Kind: ProblemKind;
   readonly Object: ProblemObject;
-  /** A sentence that describes the problem without naming the object. It may contain text from users or their programs. */
+  /** A sentence that describes the problem without naming the object. It may contain text from users, but no output of their programs. */
   readonly Cause: string;
   /** The part of the cause that only admins see. The API appends it to their `Cause`, and neither returns nor announces this field. */
   readonly AdminDetail?: string;

@@ -14,6 +14,8 @@ export interface TaskStatus {
   Message: string;
   /** A message that says why the task waits, was rejected or failed. */
   Err?: string;
+  /** What the failing health check has printed. It may have a password, so no other object gets a copy. The API appends it to Err. */
+  Output?: string;
   /**
    * Set to the status's Timestamp when the scheduler finds that only the task's predecessor blocks it. The field is valid only while it equals
    * Timestamp, because other writers copy it into later statuses. The API does not return it.
@@ -67,6 +69,8 @@ export interface TaskMoment {
   NodeID?: NodeId;
   /** The reason for the event, as a message. */
   Text?: string;
+  /** The status's Output at that time. */
+  Output?: string;
 }
 
 /** A series of consecutive tasks in one slot that exited on their own. Times are in ms since the epoch. */

@@ -166,6 +166,8 @@ export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind'> {
   EndedAt: string;
   /** Why the operation failed. Absent if it succeeded. */
   Error?: string;
+  /** What a failed dump or load has printed. The API appends it to `Error`, except for the role `view`. */
+  Output?: string;
 }
 
 /** A named volume on a node's engine, as the agent reports it. */

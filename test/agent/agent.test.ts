@@ -7,6 +7,7 @@ import {
 } from '../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
+import { quotedOutput } from '../../proto/syntax/program-output.ts';
 import { nodeId, startNode, type TestNode, wireTask } from './node.ts';
 
 const only = async (node: TestNode) => {
@@ -161,7 +162,9 @@ describe('agent: the life cycle of a task', () => {
     await node.untilState('t1', 'RUNNING');
     node.engine.setHealth((await only(node)).id, 'unhealthy', 'connection refused');
     await node.untilState('t1', 'FAILED');
-    assert.match(node.managers.last('t1')!.err!, /unhealthy container: connection refused$/);
+    assert.ok(
+      node.managers.last('t1')!.err!.endsWith(`unhealthy container${quotedOutput('connection refused')}`),
+    );
     assert.equal((await only(node)).phase, 'exited');
   });
 

@@ -5,6 +5,7 @@ import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll, withTimeout } from '../../../proto/runtime/runtime.ts';
+import { quotedOutput } from '../../../proto/syntax/program-output.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeContext } from '../handler-types.ts';
 import { dataEntry, requireSpace } from './data-directories.ts';
@@ -31,7 +32,7 @@ export async function stageDump(
   const exitCode = await waitForExitCode(context, id);
   if (exitCode === 0 && bytes > 0) return bytes;
   const what = exitCode === 0 ? 'wrote nothing to its standard output' : `exited with status ${exitCode}`;
-  throw new ShoalError('failed-precondition', `the dump command ${what}${stderr && `: ${stderr}`}`);
+  throw new ShoalError('failed-precondition', `the dump command ${what}${quotedOutput(stderr)}`);
 }
 
 export function shellCommand(command: string): ExecCommand {

@@ -13,6 +13,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
 import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
+import { quotedOutput } from '../../../proto/syntax/program-output.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeRequestOf, VolumeSize } from '../../../proto/volumes/requests.ts';
 import { containerOf, stopGraceMs } from '../../engine/container-spec.ts';
@@ -242,5 +243,5 @@ async function requireWritten(
 
 function failure(what: string, output = ''): ShoalError {
   const text = output.trim().replaceAll('\n', '; ');
-  return new ShoalError('failed-precondition', `${what}${text && `: ${text}`}`);
+  return new ShoalError('failed-precondition', `${what}${quotedOutput(text)}`);
 }

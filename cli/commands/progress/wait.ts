@@ -17,6 +17,7 @@ import {
 import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
+import { withOutput } from '../../../proto/syntax/program-output.ts';
 import type { Context } from '../../client/command-context.ts';
 import { estimatedProgress, estimates } from './estimate.ts';
 
@@ -61,7 +62,9 @@ export async function afterElection<T>({ clock }: Context, read: () => Promise<T
 /** Returns the error for a wait that has failed, with a line for each service that is the cause. */
 export function failedWait({ Services }: Progress, nameOf: 'Name' | 'NameInStack' = 'Name'): ShoalError {
   const failed = Services.filter(({ State }) => State === 'failed');
-  const lines = failed.map((service) => `service ${service[nameOf]}: ${service.Reason}`);
+  const lines = failed.map(
+    (service) => `service ${service[nameOf]}: ${withOutput(service.Reason!, service.Output)}`,
+  );
   return waitError(
     lines.join('\n'),
     failed.flatMap(({ Advice }) => Advice),

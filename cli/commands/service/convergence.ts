@@ -2,6 +2,7 @@
 import type { Progress, ProgressQuery, ServiceProgress } from '../../../proto/api/progress.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { withOutput } from '../../../proto/syntax/program-output.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
@@ -20,7 +21,8 @@ export async function waitForConvergence(context: Context, id: string, flags: Wa
     );
   const [service] = end.Services;
   if (!service) throw new ShoalError('not-found', `service ${id} not found`);
-  if (service.State === 'failed') throw waitError(service.Reason!, service.Advice);
+  if (service.State === 'failed')
+    throw waitError(withOutput(service.Reason!, service.Output), service.Advice);
 }
 
 function noteIdle(name: string, idle: NonNullable<ServiceProgress['Idle']>): void {

@@ -91,9 +91,10 @@ export async function awaitOutcome(
       `the stack was changed again before deployment ${number} had an outcome, so that is not rolled back`,
     );
   await lastLines.print(Outcome);
-  if (Outcome.IsRolledBack) throw await rollbackError(context, stack, number, Outcome, wait);
+  const failure = lastLines.explained(Outcome);
+  if (Outcome.IsRolledBack) throw await rollbackError(context, stack, number, failure, wait);
   const kept = `It was not rolled back, because ${Outcome.NoRollback}. Nothing was removed.`;
-  throw waitError([failureLines(number, Outcome), kept].join('\n'));
+  throw waitError([failureLines(number, failure), kept].join('\n'));
 }
 
 /** Runs a wait for deployment `number`. If that fails, it adds the failed task's last lines, and what the managers have done about it. */
@@ -112,7 +113,7 @@ export async function explainingFailure(
     const history = await historyAfterElection(context, stack).catch(() => []);
     // Without a number, the command has changed nothing, and has waited for the newest deployment or its services.
     const entry = history.find((one) => number === undefined || one.Number === number);
-    const failure = entry?.Outcome?.State === 'failed' ? entry.Outcome : undefined;
+    const failure = entry?.Outcome?.State === 'failed' ? lastLines.explained(entry.Outcome) : undefined;
     if (failure) await lastLines.print(failure);
     if (failure?.IsRolledBack) throw await rollbackError(context, stack, entry!.Number, failure, options);
     const withStays = failure && failureThatStays(history);

@@ -8,6 +8,7 @@ import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isLive, isStopping } from '../../../proto/objects/task-state.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { withOutput } from '../../../proto/syntax/program-output.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
 import { unmetDependencies } from '../../model/services/dependencies.ts';
@@ -112,13 +113,13 @@ function taskWhy(view: View, task: Task, now: number): TaskWhy {
     Node: node,
     State: task.Status.State,
     DesiredState: task.DesiredState,
-    Reason: explainTask(view, task, now),
+    Reason: withOutput(explainTask(view, task, now), task.Status.Output),
     Timeline: (task.Private.History ?? []).map((moment) => ({
       At: new Date(moment.At).toISOString(),
       State: moment.State,
       DesiredState: moment.Desired,
       ...(moment.NodeID === undefined ? {} : { Node: nodeNameById(view, moment.NodeID) }),
-      Text: moment.Text ?? '',
+      Text: withOutput(moment.Text ?? '', moment.Output),
     })),
   };
 }

@@ -18,6 +18,7 @@ import type {
   Version,
 } from '../../../proto/objects/objects.ts';
 import { isActive } from '../../../proto/objects/task-state.ts';
+import { withOutput } from '../../../proto/syntax/program-output.ts';
 import { lostSince } from '../../model/services/failures.ts';
 import { slotKey } from '../../model/tables.ts';
 import { reasonForList } from '../../model/task-reason.ts';
@@ -193,6 +194,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     NetworksAttachments,
     AssignedGenericResources,
     Status: {
+      Output,
       BlockedAt: _blocked,
       ImageDigests: _digests,
       ImageVolumes: _volumes,
@@ -215,7 +217,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     spec && ports && hasPortAddresses(spec)
       ? { Ports: boundByEngine(spec, ports) }
       : (Status.PortStatus ?? {});
-  const reason = reasonForList(view, task, now);
+  const reason = withOutput(reasonForList(view, task, now), Output);
   return {
     ...shown,
     // Docker omits the number of a job's first slot, which is 0.

@@ -24,6 +24,7 @@ import { taskStateOfWire, wireTaskState } from '../../../proto/objects/task-stat
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { privilegesLabel } from '../../../proto/options/privileges.ts';
 import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
+import { quotedOutput, splitOutput } from '../../../proto/syntax/program-output.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
 import { hostnameOf } from '../../model/services/host-name.ts';
 import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
@@ -187,7 +188,8 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     timestamp: wireTimestamp(status.Timestamp),
     state: wireTaskState(status.State),
     message: status.Message,
-    err: status.Err,
+    // An agent that has lost its files reports this status again.
+    err: status.Err && status.Err + quotedOutput(status.Output ?? ''),
     ...(container && {
       container: {
         container_id: container.ContainerID,
@@ -212,11 +214,14 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
 /** Converts a worker's report. `now` (ms) replaces a missing timestamp; a stock Docker worker's first report has no timestamp. */
 export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatus {
   const { container, listening, port_status: ports } = status;
+  const [message, error] = [splitOutput(status.message ?? ''), splitOutput(status.err ?? '')];
+  const Output = error.output || message.output;
   return {
     Timestamp: (status.timestamp && dockerTime(status.timestamp)) ?? new Date(now).toISOString(),
     State: taskStateOfWire(status.state),
-    Message: status.message ?? '',
-    ...(status.err && { Err: status.err }),
+    Message: message.sentence,
+    ...(error.sentence && { Err: error.sentence }),
+    ...(Output && { Output }),
     ...(container && {
       ContainerStatus: {
         ContainerID: container.container_id ?? '',

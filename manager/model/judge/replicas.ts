@@ -180,13 +180,18 @@ export function downNodeOf(view: View, { NodeID, Status }: Task): string | undef
 }
 
 /** Says why a replica doesn't run. */
-export function whyMissing({ view, now }: Scene, { task, tasks }: Replica): string | undefined {
-  const downNode = task && downNodeOf(view, task);
+export function whyMissing({ view, now }: Scene, replica: Replica): string | undefined {
+  const downNode = replica.task && downNodeOf(view, replica.task);
   if (downNode) return `node ${downNode} is down`;
-  if (task?.Status.State === 'pending' && task.Status.Err) return task.Status.Err;
+  const task = explainingTask(replica);
+  return (task && reasonForList(view, task, now)) || undefined;
+}
+
+export function explainingTask({ task, tasks }: Replica): Task | undefined {
+  if (task?.Status.State === 'pending' && task.Status.Err) return task;
   // An error from before a task that has run no longer explains anything.
   const lastRun = tasks.findLastIndex(({ Private, Status }) => Private.RunningSince && !Status.Err);
   const failed = tasks.slice(lastRun + 1).findLast(({ Status }) => isTerminal(Status.State) && Status.Err);
   // The message of a starting task only names its next step, so the previous failure says more.
-  return failed?.Status.Err || (task && reasonForList(view, task, now)) || undefined;
+  return failed ?? task;
 }

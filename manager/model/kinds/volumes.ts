@@ -13,6 +13,15 @@ export const volume: StoredKind<Volume> = {
     operation: by(['Operation'], ({ Operation }) => some(Operation?.Kind)),
     copies: by(['Copies'], ({ Copies }) => some(Copies?.toString())),
   },
+  access: {
+    ...partOfStack<Volume>().access,
+    // The output of a dump may repeat its command, and is not in the task's log.
+    redacted(object, role) {
+      if (role !== 'view' || !object.Outcome?.Output) return object;
+      const { Output: _output, ...Outcome } = object.Outcome;
+      return { ...object, Outcome };
+    },
+  },
   // No events are emitted, because the event type `volume` is reserved for the engine's own events.
   events: false,
   audit: (before, after) => valueDifferences(auditedFields(before), auditedFields(after)),

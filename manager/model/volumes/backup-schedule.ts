@@ -8,6 +8,7 @@ import type { CheckResult, Upkeep } from '../../../proto/backup/upkeep.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
 import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { nextRunAt } from '../../../proto/options/cron-schedule.ts';
+import { splitOutput } from '../../../proto/syntax/program-output.ts';
 import { beganAt, type Present } from '../stored-time.ts';
 
 /** Delays after the first, second and third failure. Together they exceed the 30 minutes after which restic's locks go stale. */
@@ -81,7 +82,7 @@ export function afterTargetChange(
 
 export function afterFailure(
   state: BackupState = {},
-  Message: string,
+  error: string,
   isScheduled: boolean,
   now: number,
   LostHost = state.LastError?.LostHost,
@@ -89,6 +90,7 @@ export function afterFailure(
   const Attempts = (state.LastError?.Attempts ?? 0) + Number(isScheduled);
   const DueSince = state.LastError?.DueSince ?? (isScheduled ? state.Schedule?.DueAt : undefined);
   const At = new Date(now).toISOString();
+  const Message = splitOutput(error).sentence;
   const LastError = { At, Message, Attempts, ...(DueSince && { DueSince }), ...(LostHost && { LostHost }) };
   const failed = { ...state, LastError };
   return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;

@@ -4,6 +4,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeOperation } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { splitOutput } from '../../../proto/syntax/program-output.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { Change } from '../change.ts';
@@ -41,7 +42,9 @@ export function withOutcome({ Operation, ...volume }: Volume, now: number, error
   if (!Operation) return volume;
   const { ID, Kind } = Operation;
   const EndedAt = new Date(now).toISOString();
-  return { ...volume, Outcome: { ID, Kind, EndedAt, ...(error !== undefined && { Error: error }) } };
+  if (error === undefined) return { ...volume, Outcome: { ID, Kind, EndedAt } };
+  const { sentence, output } = splitOutput(error);
+  return { ...volume, Outcome: { ID, Kind, EndedAt, Error: sentence, ...(output && { Output: output }) } };
 }
 
 /** Whether the record has data. Records that only pin a slot to a node have none. */

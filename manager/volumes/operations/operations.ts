@@ -4,6 +4,7 @@
  */
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { splitOutput } from '../../../proto/syntax/program-output.ts';
 import type { Commit } from '../../model/store-event.ts';
 import { volumesWithOperations } from '../../model/volumes/operations.ts';
 import { type OperationContext, OperationRun } from './operation-run.ts';
@@ -69,7 +70,8 @@ export class VolumeOperations {
     await run.end({ error }).then(
       () => {
         if (error === undefined) log.info(fields, 'an operation on volumes has ended');
-        else log.warn({ ...fields, error }, 'an operation on volumes has failed');
+        else
+          log.warn({ ...fields, error: splitOutput(error).sentence }, 'an operation on volumes has failed');
       },
       // The error is ignored, because the next leader repeats the last step.
       () => {},

@@ -9,6 +9,7 @@ import {
   nextAction,
 } from '../../../agent/tasks/next-action.ts';
 import { isTerminal, type TaskState, taskStateRank, taskStates } from '../../../proto/objects/task-state.ts';
+import { quotedOutput } from '../../../proto/syntax/program-output.ts';
 
 const container = (over: Partial<ContainerState> = {}): ContainerState => ({
   id: 'c1',
@@ -136,7 +137,7 @@ describe('the next action of a task', () => {
       'running',
       'running',
       exited(0, { health: 'unhealthy', healthOutput: 'curl: (7)' }),
-      advance('failed', 'started', 'task: exit (0): unhealthy container: curl: (7)'),
+      advance('failed', 'started', `task: exit (0): unhealthy container${quotedOutput('curl: (7)')}`),
     ],
     [
       'removed by hand',

@@ -16,6 +16,7 @@ import type {
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
+import { quotedOutput } from '../../../proto/syntax/program-output.ts';
 import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import { DirectoryEngine } from './transfer/directory-engine.ts';
 
@@ -153,7 +154,9 @@ describe('loading a dump', () => {
 
   it('reports the log of a server that exits', async () => {
     server = { phase: 'exited', exitCode: 1 };
-    await assert.rejects(load('cat'), /server exited with status 1: FATAL: no password is set$/);
+    await assert.rejects(load('cat'), {
+      message: `the server exited with status 1${quotedOutput('FATAL: no password is set')}`,
+    });
   });
 
   it('fails when a volume would lose files that are not in the dump', async () => {

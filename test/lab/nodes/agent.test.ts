@@ -8,6 +8,7 @@ import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
 import type { WireNetwork, WireTask } from '../../../agent/message-conversion.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { quotedOutput } from '../../../proto/syntax/program-output.ts';
 import { FakeManagers } from '../../agent/fake-dispatcher.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -192,7 +193,10 @@ describe('lab: the agent on a Docker Engine', function () {
     const sick = task('d', { slot: '4', networks: [], spec: { container } });
     managers.assign(sick);
     await untilState(sick.id!, 'FAILED');
-    assert.equal(managers.last(sick.id!)!.err, 'task: non-zero exit (137): unhealthy container: no good');
+    assert.equal(
+      managers.last(sick.id!)!.err,
+      `task: non-zero exit (137): unhealthy container${quotedOutput('no good')}`,
+    );
   });
 
   it('leaves nothing behind when its tasks are removed', async () => {

@@ -57,7 +57,7 @@ export function serviceExtraTests(labOf: () => Lab): void {
       const reasons: [string, RegExp][] = [
         ['ssd', /no suitable node \(.*node\.labels\.disk==ssd/],
         ['fails', /waiting for its restart delay until 20/],
-        ['sick', /waiting for the health check to pass \(last output: not yet\)/],
+        ['sick', /waiting for the health check to pass.* \(last output: not yet\)/],
         [
           'later',
           /waiting for dependency sick \(service_healthy\): none of its tasks is running and healthy/,

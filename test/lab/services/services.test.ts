@@ -347,7 +347,7 @@ describe('lab: services that fail, and their settings', () => {
       const check = ['--health-cmd', 'echo not yet; test -e /tmp/up', '--health-interval', '10m'];
       const early = ['--health-start-period', '10m', '--health-start-interval', '300ms'];
       await create(host, 'early', '--constraint', 'node.hostname==h1', ...check, ...early, ...idle);
-      await waitForReason(host, 'early', /waiting for the health check to pass \(last output: not yet\)/);
+      await waitForReason(host, 'early', /waiting for the health check to pass.* \(last output: not yet\)/);
       const label = 'label=com.docker.swarm.service.name=early';
       const { stdout: id } = await host.engine('ps', '-q', '--filter', label);
       await host.engine('exec', id.trim(), 'touch', '/tmp/up');

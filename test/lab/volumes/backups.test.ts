@@ -272,7 +272,7 @@ describe('lab: backups of volumes', () => {
     };
     await assert.rejects(
       dumpWith('echo half; echo no access >&2; exit 3'),
-      /dump command exited with status 3: no access/,
+      /dump command exited with status 3.* \(last output: no access\)/,
     );
     await dumpWith('echo note >&2; tr a-z A-Z </files/photo');
     assert.equal((await snapshots('files')).length, 2);

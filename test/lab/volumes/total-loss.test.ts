@@ -218,7 +218,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       await loadWith('psql -h db -v ON_ERROR_STOP=1 missing');
       await assert.rejects(
         runAsRoot(lab.host(3), documented('volume snapshots shop_db', {})),
-        /load command exited with status 2: .*database "missing" does not exist\. Nothing was replaced/,
+        /load command exited with status 2\. Nothing was replaced.*last output: .*database "missing" does not exist/,
       );
       safety.equal(await checkBalances(lab.host(4), await databaseContainer(lab.host(3))), transactionsSaved);
     });

@@ -14,6 +14,7 @@ import {
 import { isTerminal } from '../../../../proto/objects/task-state.ts';
 import { cronOptions } from '../../../../proto/options/service-options.ts';
 import { hasRoutes } from '../../../../proto/routes/route.ts';
+import { withOutput } from '../../../../proto/syntax/program-output.ts';
 import { listedRoutesOf } from '../../../model/routes/route-listing.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
@@ -128,10 +129,14 @@ function missingTasksReason(
   if (lost) return { text: explainTask(view, lost, now) };
   const waiting = tasks.findLast(({ Status }) => Status.State !== 'running' && !isTerminal(Status.State));
   if (waiting && (waiting.Status.Err || waiting.Private.Cause !== 'failure'))
-    return { text: explainTask(view, waiting, now) };
+    return { text: reasonOf(view, waiting, now) };
   const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
-  if (failed) return { text: `last failure: ${explainTask(view, failed, now)}`, isFailure: true };
-  return waiting ? { text: explainTask(view, waiting, now) } : {};
+  if (failed) return { text: `last failure: ${reasonOf(view, failed, now)}`, isFailure: true };
+  return waiting ? { text: reasonOf(view, waiting, now) } : {};
+}
+
+function reasonOf(view: View, task: Task, now: number): string {
+  return withOutput(explainTask(view, task, now), task.Status.Output);
 }
 
 function taskRow(task: Task, view: View, now: number) {
@@ -147,7 +152,7 @@ function taskRow(task: Task, view: View, now: number) {
     State: Status.State,
     Since: Status.Timestamp,
     Reserved: NanoCPUs || MemoryBytes ? { NanoCPUs, MemoryBytes } : undefined,
-    Reason: explainTask(view, task, now) || undefined,
+    Reason: reasonOf(view, task, now) || undefined,
   };
 }
 

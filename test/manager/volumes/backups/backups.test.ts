@@ -1,11 +1,16 @@
 /** Tests what the leader asks a node to save, and how it reports what is not saved. The node's responses are simulated. */
 import assert from 'node:assert/strict';
+import { visibleObject } from '../../../../manager/model/access/visibility.ts';
 import type { Change } from '../../../../manager/model/change.ts';
+import { backupStatuses } from '../../../../manager/model/volumes/backup-status.ts';
+import { backupProblems } from '../../../../manager/problems/backup-problems.ts';
 import { newStack } from '../../../../manager/stack/deployments.ts';
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
+import type { Caller } from '../../../../proto/objects/access.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
+import { quotedOutput } from '../../../../proto/syntax/program-output.ts';
 import type { BackupRequest } from '../../../../proto/volumes/backup-requests.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { base64, succeeds } from '../../api/access/two-stacks.ts';
@@ -25,13 +30,14 @@ describe('a backup of a service’s volumes', () => {
   let imageVolumes: string[];
   /** The volume that the node can't save. */
   let broken: string;
+  let failure: string;
 
   function answer(request: BackupRequest) {
     requests.push(request);
     const names = request.volumes.map(({ name }) => name);
     return {
       saved: names.filter((name) => name !== broken).map((name) => ({ name, snapshot: 'aa11', bytes: 1 })),
-      failed: [{ name: broken, error: 'the disk is full' }],
+      failed: [{ name: broken, error: failure }],
     };
   }
 
@@ -62,6 +68,7 @@ describe('a backup of a service’s volumes', () => {
     api = await TestApi.start();
     cluster = new TestVolumes(api);
     [requests, imageVolumes, broken] = [[], [], ''];
+    failure = 'the disk is full';
     const { host } = cluster;
     const { store, clock, random, log, nodeId } = host;
     await succeeds(api.post('/secrets/create', { Name: 'backup', Data: base64('RESTIC_PASSWORD=hunter2') }));
@@ -172,6 +179,22 @@ describe('a backup of a service’s volumes', () => {
     assert.equal(await backUp(), 'volume uploads could not be saved: on node h1: the disk is full');
     const states = ['db', 'uploads'].map((name) => Object.keys(cluster.volume(name).Backup ?? {}));
     assert.deepEqual(states, [['LastSuccess'], ['LastError']]);
+  });
+
+  it('shows the output of a failed dump to those who may run it, but not in problems', async () => {
+    broken = 'db';
+    failure = `the dump command exited with status 1${quotedOutput('bad password swordfish')}`;
+    await start([db], dump);
+    await backUp();
+    const { json } = await succeeds(api.get('/swarm/volumes/db'));
+    assert.match(json.Outcome.Error, /status 1 \(last output: bad password swordfish\)$/);
+    const { store, clock } = cluster.host;
+    const viewer: Caller = { Name: 'watcher', Role: 'view', Stacks: [], Grants: [] };
+    const problems = backupStatuses(store, clock.now()).flatMap(backupProblems);
+    for (const shown of [visibleObject(store, viewer, 'volume', cluster.volume('db')), problems]) {
+      assert.match(JSON.stringify(shown), /exited with status 1/);
+      assert.doesNotMatch(JSON.stringify(shown), /swordfish/);
+    }
   });
 
   it('keeps the snapshots that were made for a deploy', async () => {
