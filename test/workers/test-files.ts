@@ -38,6 +38,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'agent/routes/limits': { seconds: 25, isLong: true },
   'agent/routes/request-log': { seconds: 25, isLong: true },
   'agent/volumes/mirrors/drbd': { seconds: 10 },
+  'cli/access/secret-values': { seconds: 45 },
   'cli/access/users': { seconds: 14 },
   'cli/backups/cluster-backups': { seconds: 32, isLong: true },
   'cli/client/contexts': { seconds: 30, isLong: true },

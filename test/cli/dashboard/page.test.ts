@@ -216,7 +216,7 @@ configs: {site: {content: old}}`;
       assert.equal(imageOf('app_web'), image);
     }
     await rowWith(page, 'back to 1', 'current');
-    await rowWith(page, 'PASSWORD (hidden)', /Delay.*1m30s/);
+    await rowWith(page, 'PASSWORD (values hidden)', /Delay.*1m30s/);
     assert.doesNotMatch((await page.locator('table').textContent())!, /swordfish|000000|\{"/);
     await checkView(page, 'history');
     await page.getByLabel('Show values').check();
