@@ -60,9 +60,11 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/routes': [
     'changes',
     'failing-tasks',
+    'inheritance',
     'limits',
     'open-sessions',
     'options',
+    'plain-http',
     'request-log',
     'serving',
     'sticky',
