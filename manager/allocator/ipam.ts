@@ -28,8 +28,6 @@ import type { ClaimsView } from '../model/view.ts';
 const defaultSubnetSize = 24;
 /** Each service with a port or a route takes two addresses of the ingress network, so a /24 would be full at 125 services. */
 const ingressSubnetSize = 20;
-/** A smaller pool would lose too much to such a subnet. */
-const smallestPoolForIngress = 16;
 const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
@@ -138,10 +136,10 @@ function freeSubnet(
   const pools = cluster?.DefaultAddrPool?.length ? cluster.DefaultAddrPool : [defaultPool];
   const prefixBits = cluster?.SubnetSize || defaultSubnetSize;
   const isDefault = pools.join() === defaultPool && !cluster?.Private.IsAddrPoolGiven;
+  // In a pool that the user has given, as at a takeover, networks with fixed subnets may expect the addresses after the first /24.
+  const isLarge = isIngress && isDefault && prefixBits === defaultSubnetSize;
   for (const pool of subnetsOf(pools.map((Subnet) => ({ Subnet })))) {
     if (pool.family !== 4) continue;
-    const isLarge =
-      isIngress && prefixBits === defaultSubnetSize && pool.prefixBits <= smallestPoolForIngress;
     for (const bits of isLarge ? [ingressSubnetSize, prefixBits] : [prefixBits]) {
       const preferred = isDefault ? firstFree(pool, bits, taken, defaultPoolStart) : undefined;
       const found = preferred ?? firstFree(pool, bits, taken);

@@ -37,12 +37,12 @@ describe('allocator: the choice of a subnet', () => {
   for (const [title, cluster, taken, expected] of [
     ['a /20', {}, [], '10.57.0.0/20'],
     ['the size that the cluster names', { SubnetSize: 26 }, [], '10.57.0.0/26'],
-    ['a /24 of a small pool', { DefaultAddrPool: ['10.9.0.0/20'] }, [], '10.9.0.0/24'],
+    ['a /24 of a given pool', { DefaultAddrPool: ['10.9.0.0/16'] }, [], '10.9.0.0/24'],
     [
       'a /24 if no /20 is free',
-      { DefaultAddrPool: ['10.9.0.0/16'] },
-      ['10.9.0.0/17', '10.9.128.0/18', '10.9.192.0/19', '10.9.224.0/20', '10.9.240.0/24'],
-      '10.9.241.0/24',
+      {},
+      Array.from({ length: 4096 }, (_, at) => `10.${at >> 4}.${(at & 15) * 16}.0/24`),
+      '10.57.1.0/24',
     ],
   ] as [string, Partial<Cluster>, string[], string][])
     it(`gives the ingress network ${title}`, () => {
