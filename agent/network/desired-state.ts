@@ -42,6 +42,8 @@ export interface DesiredNetwork {
   readonly isInternal: boolean;
   readonly isEncrypted: boolean;
   readonly isIngress: boolean;
+  /** Set for the ingress network, when its tasks must not reach each other. */
+  readonly keepsTasksApart?: true;
   readonly labels: Readonly<Record<string, string>>;
   readonly peers: readonly Peer[];
   /** The network's standalone containers on all nodes. */
@@ -207,6 +209,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
     gateways: wire.gateways ?? [],
     mtu: wire.mtu ?? 0,
     ...(wire.max_segment ? { maxSegment: wire.max_segment } : {}),
+    ...(wire.keeps_tasks_apart && { keepsTasksApart: true }),
     isInternal: wire.internal === true,
     isEncrypted: wire.encrypted === true,
     isIngress: wire.ingress === true,

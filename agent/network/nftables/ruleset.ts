@@ -289,7 +289,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const bridges = desired.networks.map((network) => `"${bridgeName(network)}"`);
   const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
   const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
-  const apart = ingress && separationRules(ingress, `${counted(counters.isolated)} drop`);
+  const apart = ingress?.keepsTasksApart && separationRules(ingress, `${counted(counters.isolated)} drop`);
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -474,7 +474,7 @@ function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
   if (clamps.length > 0)
     chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
   const ingress = networks.find(({ isIngress }) => isIngress);
-  const forgery = ingress && forgeryRules(ingress);
+  const forgery = ingress?.keepsTasksApart && forgeryRules(ingress);
   if (forgery) chains.set('shoal_forged', { hook: hook('filter', 'prerouting', -300), rules: forgery.rules });
   const collections = new Map([
     ...(forgery?.sets ?? []),

@@ -110,6 +110,7 @@ export function buildNetworkState(
     internal: Spec.Internal === true,
     encrypted,
     ingress: Spec.Ingress === true,
+    ...(Spec.Ingress && { keeps_tasks_apart: true }),
     attachable: Spec.Attachable === true,
     labels: Spec.Labels,
     peers: view

@@ -104,7 +104,7 @@ export function whole(revision: number, ...services: EndpointsUpdate['services']
  */
 export const sample: DesiredDataPlane = desired(
   [
-    network(4097, { isIngress: true }),
+    network(4097, { isIngress: true, keepsTasksApart: true }),
     network(4098, { subnets: ['10.60.2.0/24', 'fd00:60:2::/64'], gateways: ['10.60.2.254/24'] }),
   ],
   [
