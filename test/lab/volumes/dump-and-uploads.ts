@@ -68,7 +68,7 @@ export function dumpAndUploadsTests(
     write('later');
     await safety.rejects(
       shoal('volume', 'restore', 'shop-uploads', '--force'),
-      /Read-only file system.*Nothing was replaced/,
+      /Nothing was replaced.*last output: .*Read-only file system/,
     );
     await shoal('volume', 'restore', 'shop-db', '--force');
     safety.deepEqual(contents(), ['second', 'later']);
