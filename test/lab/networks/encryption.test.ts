@@ -241,7 +241,9 @@ describe('lab: an encrypted network', () => {
   it('recovers after WireGuard is stopped and all rules are flushed', async () => {
     const host = lab.host(1);
     // Even without our rules, unencrypted packets must have no route.
-    await host.exec('nft', 'flush', 'ruleset');
+    // The engine's NAT rules are put back: without them the node is impaired, and its tasks leave the DNS answers.
+    const flush = 'nat=$(iptables-save -t nat) && nft flush ruleset && echo "$nat" | iptables-restore';
+    await host.exec('sh', '-c', flush);
     await lab.script('firewall', host.name);
     await host.exec('sh', '-c', 'for n in shwg0 shwg1; do ip link set $n down 2>/dev/null; done; true');
     await host.exec('sh', '-c', 'kill -9 $(pidof wireguard-go) 2>/dev/null; true');
