@@ -231,7 +231,8 @@ describe('dashboard: edits and deploys', function () {
     await choose('web.env', 'ONE=11');
     await press('Show plan');
     await says('shoal service update --env-rm DEBUG forum_web');
-    await daemon.out('service', 'update', '-d', '--env-rm', 'DEBUG', 'forum_web');
+    // A plan that is made while the task is being replaced is out of date a moment later.
+    await daemon.out('service', 'update', '--update-monitor', '1s', '--env-rm', 'DEBUG', 'forum_web');
     assert.deepEqual(await changesBy(planAndDeploy), [
       'forum_web ContainerSpec.Env: -MODE=live -ONE=1 +ONE=11 +STYLE=live',
     ]);
