@@ -141,7 +141,7 @@ function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules, endsSockets: 
     limits.push({
       cause: 'br_netfilter',
       reason:
-        'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks behind a virtual address see the source node\'s address, not the client\'s, and tasks with ports or routes can reach each other',
+        'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks may see a node\'s address instead of the client\'s, and tasks with ports or routes can reach each other',
     });
   if (tcpTimeouts === undefined)
     limits.push({

@@ -20,6 +20,8 @@ export interface Peer {
   readonly addresses?: readonly string[];
   /** Whether a router between the nodes may forget idle flows or change their ports. */
   readonly isRemote?: true;
+  /** Set on the ingress network if the peer sends its tasks' replies back through the node that has forwarded the connection. */
+  readonly returnsReplies?: true;
   /** The peer's own addresses on the network, without prefix length. */
   readonly gateways: readonly string[];
   /** The peer's keys in the format of encodePublicKeys. Empty when the peer can't encrypt. */
@@ -221,6 +223,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
       underlay: peer.underlay ?? '',
       ...(peer.addresses?.length ? { addresses: peer.addresses } : {}),
       ...(peer.is_remote ? { isRemote: true } : {}),
+      ...(peer.returns_replies && { returnsReplies: true }),
       gateways: peer.gateways ?? [],
       wireguardPublicKey: peer.wireguard_public_key ?? '',
     })),

@@ -255,7 +255,8 @@ export class TaskController {
       case 'rest':
         return;
       case 'advance':
-        if (action.state === 'running') await this.#ports.read();
+        if (action.state === 'running')
+          await Promise.all([this.#ports.read(), this.#options.networks.whenRouted(this.id)]);
         if (action.isCleanExit) this.#status.markCleanExit();
         return this.#advance(action.state, action.message, action.err ?? '');
       case 'prepare':

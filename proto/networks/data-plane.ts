@@ -3,12 +3,14 @@
  * plane, so the scheduler keeps a network's tasks on one data plane.
  */
 import {
+  dataPlaneCauseLabel,
   dataPlaneLabel,
   dataPlaneMissingLabel,
   encryptionLabel,
   engineIdLabel,
 } from '../objects/node-labels.ts';
 import type { ClusterNode } from '../objects/objects.ts';
+import { isAgentUpgraded } from '../rpc/upgraded.ts';
 
 /**
  * The kinds of data planes:
@@ -59,6 +61,11 @@ export function hasDataPlane(node: ClusterNode): boolean {
 /** Whether the node serves published ports through a TCP proxy. */
 export function isProxy(node: ClusterNode): boolean {
   return dataPlaneOf(node).kind === 'proxy';
+}
+
+/** Whether other nodes can leave the client's address on connections to the node's tasks. */
+export function returnsReplies(node: DescribedNode): boolean {
+  return isAgentUpgraded(node) && node.Description.Engine.Labels[dataPlaneCauseLabel] !== 'br_netfilter';
 }
 
 /** Why managers can't query the node's data plane. */

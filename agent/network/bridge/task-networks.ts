@@ -33,7 +33,7 @@ import {
   wantedAttachment,
   withoutFreeAddresses,
 } from './bridge-plan.ts';
-import { ingressReplyCommands } from './ingress-replies.ts';
+import { ingressReplyCommands, replyAttachment } from './ingress-replies.ts';
 
 /**
  * How long a network is kept after its last task is gone. The service's next task often follows within seconds, and creating a
@@ -68,8 +68,8 @@ export class TaskNetworks {
   readonly #uses = new Map<string, readonly string[]>();
   #resolvers: TaskResolvers | undefined;
   #namespaces: ContainerNamespaces | undefined;
-  /** Task id → the commands to run in the task's network namespace once its container has started. */
-  readonly #replyCommands = new Map<string, readonly string[]>();
+  /** Task id → the process whose network namespace has got the routes for replies, and when that is done. */
+  readonly #replyRoutes = new Map<string, { readonly pid: number; readonly added: Promise<void> }>();
   readonly #cache = new Map<string, { readonly name: string; readonly atMs: number }>();
   readonly #creating = new Map<string, Promise<string>>();
   #pruneTimer: Timer | undefined;
@@ -115,10 +115,10 @@ export class TaskNetworks {
       wanted.attachments.map(async (attachment) => {
         const network = attachment.network!;
         if (this.#dataPlane !== undefined && isOverlay(network)) {
-          const ready = await this.#dataPlane.network(network.id ?? '', task.service_id);
-          if (network.spec?.ingress)
-            this.#replyCommands.set(task.id ?? '', ingressReplyCommands(task, ready.gateways));
-          return overlayAttachment(attachment, ready);
+          return overlayAttachment(
+            attachment,
+            await this.#dataPlane.network(network.id ?? '', task.service_id),
+          );
         }
         const name = isClusterNetwork(network)
           ? await this.#ensure(network)
@@ -140,10 +140,23 @@ export class TaskNetworks {
   /** To be called whenever the state of the task's container has been read. */
   onContainer(task: WireTask, container: ContainerState): void {
     this.#resolvers?.onContainer(task, container);
-    if (container.phase !== 'running') return;
-    const commands = this.#replyCommands.get(task.id ?? '') ?? [];
-    this.#replyCommands.delete(task.id ?? '');
-    if (commands.length > 0) this.#namespaces?.run(container.pid, commands);
+    const { phase, pid } = container;
+    if (phase !== 'running' || this.#replyRoutes.get(task.id ?? '')?.pid === pid) return;
+    // Containers that outlive the daemon get the routes too, because they may have started just before it exited.
+    const added = this.#routeReplies(task, pid).catch(() => void this.#replyRoutes.delete(task.id ?? ''));
+    this.#replyRoutes.set(task.id ?? '', { pid, added });
+  }
+
+  async #routeReplies(task: WireTask, pid: number): Promise<void> {
+    const ingress = replyAttachment(task);
+    if (!ingress || !this.#dataPlane || !this.#namespaces) return;
+    const { gateways } = await this.#dataPlane.network(ingress.network?.id ?? '');
+    await this.#namespaces.run(pid, ingressReplyCommands(task, gateways));
+  }
+
+  /** Resolves when the task's running container can answer on its published ports. */
+  async whenRouted(taskId: string): Promise<void> {
+    await this.#replyRoutes.get(taskId)?.added;
   }
 
   /** Records that the task's container is gone. */
@@ -151,7 +164,7 @@ export class TaskNetworks {
     const used = this.#uses.get(taskId);
     this.#uses.delete(taskId);
     this.#resolvers?.remove(taskId);
-    this.#replyCommands.delete(taskId);
+    this.#replyRoutes.delete(taskId);
     if (used !== undefined && used.length > 0) this.pruneSoon();
   }
 

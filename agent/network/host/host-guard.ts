@@ -10,7 +10,7 @@ import { bridgeName, type DesiredDataPlane, type DesiredNetwork } from '../desir
 import type { Kernel } from '../kernel/kernel.ts';
 import type { Problem } from '../network-readiness.ts';
 import { type HostListing, readHost } from './host-listing.ts';
-import { bridgeAddressCommands, isDamaged, subnetRefusal } from './subnet-refusal.ts';
+import { bridgeAddressCommands, isDamaged, subnetRefusal, wrongMacs } from './subnet-refusal.ts';
 
 /** Route changes within this time are handled together, because bringing an interface up changes several routes. */
 const gatherMs = 1_000;
@@ -74,12 +74,22 @@ export class HostGuard {
     const commands = this.#host && bridgeAddressCommands(this.#judged ?? [], this.#refusals, this.#host);
     try {
       await this.#options.kernel.ip(commands ?? []);
+      for (const [bridge, mac] of this.#host ? wrongMacs(this.#accepted, this.#host) : [])
+        await this.#setMac(bridge, mac);
       if (this.#accepted.some((network) => isDamaged(this.#host?.bridges.get(bridgeName(network)))))
         this.#options.repairs?.record('interfaces');
       return [];
     } catch (error) {
       return [{ message: messageOf(error) }];
     }
+  }
+
+  /** The kernel must announce the change, or containers and other nodes would keep sending to the old address. */
+  async #setMac(bridge: string, mac: string): Promise<void> {
+    const { kernel } = this.#options;
+    const paths = [`net/ipv4/conf/${bridge}/arp_notify`, `net/ipv6/conf/${bridge}/ndisc_notify`];
+    await kernel.set(new Map([...(await kernel.settings(paths)).keys()].map((path) => [path, '1'])));
+    await kernel.ip([`link set ${bridge} address ${mac}`]);
   }
 
   get refusals(): Problem[] {

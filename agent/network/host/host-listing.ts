@@ -19,6 +19,7 @@ export interface BridgeState {
   readonly hasAddress: boolean;
   readonly isRefused: boolean;
   readonly isDown: boolean;
+  readonly mac?: string;
 }
 
 export interface HostListing {
@@ -67,7 +68,9 @@ export function parseHost(output: string): HostListing {
   const bridges = links.flatMap((line) => {
     const name = /^\d+: (shoal\d+):/.exec(line)?.[1];
     const hasAddress = addresses.some(({ Device }) => Device === name);
+    const mac = / link\/ether (\S+)/.exec(line)?.[1];
     const state = {
+      ...(mac && { mac }),
       hasAddress,
       isRefused: line.includes(`alias ${refusedAlias}`),
       isDown: !/[<,]UP[,>]/.test(line),

@@ -1,7 +1,7 @@
 /** Decides which networks a node refuses because their subnets would harm its host, and what happens to their bridges. Pure. */
 import { overlapWithHost, type ReachedNode, subnetRemedy } from '../../../proto/networks/host-overlap.ts';
 import { ingressVxlanId } from '../../../proto/objects/host-networks.ts';
-import { parseSubnet } from '../../../proto/syntax/ip-address.ts';
+import { isIpv6, macAddressOf, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName, type DesiredNetwork } from '../desired-state.ts';
 import { type BridgeState, type HostListing, refusedAlias } from './host-listing.ts';
 
@@ -56,6 +56,24 @@ export function bridgeAddressCommands(
     if (bridge.isRefused) return [...addresses, `link set ${name} alias shoal`];
     return isDamaged(bridge) ? [...addresses, `link set ${name} up`] : [];
   });
+}
+
+/**
+ * Returns the MAC addresses to set, by bridge. Other nodes derive the MAC address of an ingress bridge from its IPv4 address, but after a reboot the engine
+ * creates that bridge with a random one.
+ */
+export function wrongMacs(
+  networks: readonly DesiredNetwork[],
+  { bridges }: HostListing,
+): Map<string, string> {
+  const macs = new Map<string, string>();
+  for (const network of networks.filter(({ isIngress }) => isIngress)) {
+    const gateway = network.gateways.find((one) => !isIpv6(one));
+    const actual = bridges.get(bridgeName(network))?.mac;
+    if (gateway && actual && actual !== macAddressOf(gateway))
+      macs.set(bridgeName(network), macAddressOf(gateway));
+  }
+  return macs;
 }
 
 /** Whether another program has taken a bridge down, or has removed its addresses. */

@@ -3,11 +3,26 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import pLimit from 'p-limit';
 import { ignoring } from '../../../proto/runtime/errors.ts';
-import { contains, hostOf, isIpv6, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
+import {
+  contains,
+  hostOf,
+  isIpv6,
+  parseAddress,
+  parseSubnet,
+  type Subnet,
+} from '../../../proto/syntax/ip-address.ts';
 import type { Engine } from '../../engine/engine.ts';
 import type { DesiredNetwork } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
-import { type Doomed, type Flow, forwardedFlows, normalAddress, socketFilters } from './sockets.ts';
+import { zoneOf } from '../nftables/client-address-rules.ts';
+import {
+  type Doomed,
+  enteredFlows,
+  type Flow,
+  forwardedFlows,
+  normalAddress,
+  socketFilters,
+} from './sockets.ts';
 
 export type ContainerFinder = Pick<Engine, 'addressesInUse' | 'containersAt' | 'inspect'>;
 
@@ -17,16 +32,20 @@ const namespacesAtOnce = 4;
 export async function endConnections(
   kernel: Kernel,
   engine: ContainerFinder | undefined,
-  networks: readonly Pick<DesiredNetwork, 'subnets' | 'gateways'>[],
+  networks: readonly Pick<DesiredNetwork, 'subnets' | 'gateways' | 'isIngress'>[],
   lost: readonly string[],
 ): Promise<number> {
   const addresses = new Set(lost.map(normalAddress));
   // Without conntrack, the sockets that name a lost address can still be ended.
-  const listed = flowsTo(kernel, addresses);
-  const flows = await listed.catch(() => []);
+  const listed = trackedConnections(kernel, addresses);
+  const listing = await listed.catch(() => '');
+  const flows = forwardedFlows(listing).filter(({ task }) => addresses.has(task));
+  const zones = zonesOf(networks, lost);
+  const entered = enteredFlows(listing).filter(({ zone }) => zones.has(zone));
   const doomed = (locals: readonly string[]) => ({
     addresses,
     flows,
+    entered,
     locals: new Set(locals.map(normalAddress)),
   });
   // The host's sockets include those of all of HAProxy's workers, and of our own proxy.
@@ -43,7 +62,8 @@ export async function endConnections(
     );
   });
   // The entries go last, because a retry needs them. An outside client's next packet then reaches another task or a rule, and either resets it.
-  const tasks = new Set((await listed).map(({ task }) => task));
+  await listed;
+  const tasks = new Set(flows.map(({ task }) => task));
   const removals = [...tasks].map((task) => `conntrack -D -f ${familyOf(task)} -p tcp -r ${task}\n`);
   // conntrack exits with 1 when the entries are already gone.
   if (removals.length > 0) await kernel.run('sh', ['-s'], `${removals.join('')}true\n`);
@@ -54,10 +74,28 @@ function familyOf(address: string): string {
   return isIpv6(address) ? 'ipv6' : 'ipv4';
 }
 
-async function flowsTo(kernel: Kernel, addresses: ReadonlySet<string>): Promise<Flow[]> {
+/** Returns the zones of the lost addresses on the ingress network. Only those of nodes have connections. */
+function zonesOf(
+  networks: readonly Pick<DesiredNetwork, 'subnets' | 'isIngress'>[],
+  lost: readonly string[],
+): Set<number> {
+  const subnets = subnetsOfAll(networks.filter(({ isIngress }) => isIngress));
+  return new Set(lost.filter((address) => !isIpv6(address) && isIn(subnets, address)).map(zoneOf));
+}
+
+function subnetsOfAll(networks: readonly Pick<DesiredNetwork, 'subnets'>[]): Subnet[] {
+  return networks.flatMap((network) => network.subnets.flatMap((text) => parseSubnet(text) ?? []));
+}
+
+function isIn(subnets: readonly Subnet[], text: string): boolean {
+  const address = parseAddress(text);
+  return subnets.some((subnet) => address && contains(subnet, address));
+}
+
+async function trackedConnections(kernel: Kernel, addresses: ReadonlySet<string>): Promise<string> {
   const families = [...new Set([...addresses].map(familyOf))];
   const listings = families.map((family) => kernel.run('conntrack', ['-L', '-f', family, '-p', 'tcp']));
-  return (await Promise.all(listings)).flatMap(forwardedFlows).filter(({ task }) => addresses.has(task));
+  return (await Promise.all(listings)).join('\n');
 }
 
 /** Returns the containers on `networks`, and those on other networks that are connected through a published port. */
@@ -66,12 +104,11 @@ async function containersOf(
   networks: readonly Pick<DesiredNetwork, 'subnets'>[],
   flows: readonly Flow[],
 ) {
-  const subnets = networks.flatMap((network) => network.subnets.flatMap((text) => parseSubnet(text) ?? []));
+  const subnets = subnetsOfAll(networks);
   const clients = new Set(flows.map(({ client }) => client.address));
-  const concerned = [...((await engine.addressesInUse?.()) ?? [])].filter((text) => {
-    const address = parseAddress(text);
-    return clients.has(normalAddress(text)) || subnets.some((subnet) => address && contains(subnet, address));
-  });
+  const concerned = [...((await engine.addressesInUse?.()) ?? [])].filter(
+    (text) => clients.has(normalAddress(text)) || isIn(subnets, text),
+  );
   return (await engine.containersAt?.(new Set(concerned))) ?? [];
 }
 

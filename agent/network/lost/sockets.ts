@@ -33,17 +33,40 @@ export function forwardedFlows(listing: string): Flow[] {
   });
 }
 
+/** A connection that another node has forwarded to a task of this node, as the task's socket names it. */
+export interface EnteredFlow {
+  readonly local: Side;
+  readonly peer: Side;
+  /** The conntrack zone of the node of entry. */
+  readonly zone: number;
+}
+
+/** Reads `conntrack -L -p tcp`. The reply direction counts, because the kernel changes a client's port that is in use through another node. */
+export function enteredFlows(listing: string): EnteredFlow[] {
+  const pattern = / zone-orig=(\d+) .*?src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)/g;
+  return [...listing.matchAll(pattern)].map(([, zone, task, client, taskPort, clientPort]) => ({
+    local: { address: normalAddress(task!), port: Number(taskPort) },
+    peer: { address: normalAddress(client!), port: Number(clientPort) },
+    zone: Number(zone),
+  }));
+}
+
 export interface Doomed {
   readonly addresses: ReadonlySet<string>;
   /** The flows that were forwarded to one of the addresses. */
   readonly flows: readonly Flow[];
+  /** The flows that have entered through the node with one of the addresses. */
+  readonly entered?: readonly EnteredFlow[];
   /** The namespace's own addresses on cluster networks. A socket with another local address is on another network, which may have the same subnet. */
   readonly locals: ReadonlySet<string>;
 }
 
 /** Returns the filters that match the doomed sockets in `listing`, which is the output of `ss -Htn` in one network namespace. */
-export function socketFilters(listing: string, { addresses, flows, locals }: Doomed): string[] {
-  const forwarded = new Set(flows.map(({ client, server }) => conditionOf(client, server)));
+export function socketFilters(listing: string, { addresses, flows, entered = [], locals }: Doomed): string[] {
+  const forwarded = new Set([
+    ...flows.map(({ client, server }) => conditionOf(client, server)),
+    ...entered.map(({ local, peer }) => conditionOf(local, peer)),
+  ]);
   const conditions = new Set<string>();
   for (const [, state, unsent, ...sides] of listing.matchAll(/^(\S+) +\d+ +(\d+) +(\S+) +(\S+)/gm)) {
     // The peer has closed this connection, and the program may still have to read its last data.

@@ -32,6 +32,8 @@ export function separationRules(ingress: DesiredNetwork, drop: string) {
       `ip ${side} @shoal_nodes4 accept`,
       `ip6 ${side} @shoal_nodes6 accept`,
     ]),
+    // Another node has forwarded the connection with the client's address (client-address-rules.ts).
+    'ct original zone != 0 accept',
     `${solicitation} accept`,
     `${advertisement} accept`,
     // A virtual address forwards every port. All other rewritten connections were made to a published port.

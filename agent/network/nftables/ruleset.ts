@@ -26,6 +26,7 @@ import {
 } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
+import { replyRules, returningNodes } from './client-address-rules.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
 import { forgeryRules, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
@@ -129,8 +130,8 @@ interface Draft {
   readonly boundTo: readonly [Map<string, string>, Map<string, string>];
   /** The addresses of this node's tasks that are behind a virtual address, as pairs of identical source and destination. */
   readonly self: readonly [Map<string, string>, Map<string, string>];
-  /** Addresses of this node's tasks on the ingress network. Connections to these tasks keep the client's source address. */
-  readonly locals: readonly [Map<string, string>, Map<string, string>];
+  /** The ingress addresses of the tasks that see the client's address, because their replies pass this node. */
+  readonly direct: readonly [Map<string, string>, Map<string, string>];
   readonly chains: Map<string, Chain>;
 }
 
@@ -151,11 +152,12 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     bound: new Map(),
     boundTo: [new Map(), new Map()],
     self: [new Map(), new Map()],
-    locals: [new Map(), new Map()],
+    direct: [new Map(), new Map()],
     chains: new Map(),
   };
   const vxlanIds = new Map(desired.networks.map(({ id, vxlanId }) => [id, vxlanId]));
   const ingress = desired.networks.find(({ isIngress }) => isIngress);
+  const directNodes = new Set([options.nodeId, ...(ingress ? returningNodes(ingress) : [])]);
   for (const service of desired.services) {
     for (const network of service.networks) {
       const vxlanId = vxlanIds.get(network.networkId);
@@ -165,8 +167,11 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
       }
     }
     if (ingress === undefined) continue;
-    for (const port of service.ports) {
-      if (!isProxied(service, port)) addPort(draft, service, ingress.id, port, options);
+    const ports = service.ports.filter((port) => !isProxied(service, port));
+    for (const port of ports) addPort(draft, service, ingress.id, port, options);
+    for (const { nodeId, addresses } of ports.length > 0 ? service.endpoints : []) {
+      if (!directNodes.has(nodeId)) continue;
+      for (const address of addresses[ingress.id] ?? []) draft.direct[familyOf(address)].set(address, '');
     }
   }
   return new Map([
@@ -242,9 +247,6 @@ function addPort(
         : `${destinationOf[family]} ${boundSets[family]}`;
     if (addresses.length > 0)
       rules.push(`${match} meta l4proto ${protocol} ${rewrite(family, addresses, port.targetPort)}`);
-    for (const own of backends(service, ingressId, family, nodeId)) {
-      draft.locals[family].set(own.address, '');
-    }
   }
   draft.published.set(key, '');
   if (rules.length === 0) return;
@@ -290,6 +292,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
   const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
   const apart = ingress?.keepsTasksApart && separationRules(ingress, `${counted(counters.isolated)} drop`);
+  const replies = ingress && replyRules(ingress);
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -306,8 +309,8 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_bound6', { kind: 'set', type: `type ipv6_addr . ${portType}`, elements: draft.boundTo[1] }],
     ['shoal_self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
     ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
-    ['shoal_locals4', { kind: 'set', type: 'type ipv4_addr', elements: draft.locals[0] }],
-    ['shoal_locals6', { kind: 'set', type: 'type ipv6_addr', elements: draft.locals[1] }],
+    ['shoal_direct4', { kind: 'set', type: 'type ipv4_addr', elements: draft.direct[0] }],
+    ['shoal_direct6', { kind: 'set', type: 'type ipv6_addr', elements: draft.direct[1] }],
     ['shoal_peers4', setOf('type ipv4_addr', peersOf(0))],
     ['shoal_peers6', setOf('type ipv6_addr', peersOf(1))],
     ['shoal_secret', setOf(`typeof ${vxlanIdField}`, encryptedIds)],
@@ -325,7 +328,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...countingRules(),
     ...timeouts.tcp.map((words) => `${isSentOn} meta l4proto ${tcpNumber} ${words}`),
     ...(lacksBridgeFilter ? [translatesAll] : []),
-    ...sourceRules(ingress && bridgeName(ingress)),
+    ...sourceRules(ingress),
   ];
   const published = `${isLocalAddress} ${verdictOfPort}`;
   // Retry only if the kernel supports the short timeouts. Without them, a retransmitted SYN would go to the same task, so failing early is better.
@@ -352,8 +355,14 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
     ['shoal_through', { hook: hook('filter', 'forward', -10), rules: through }],
     ...draft.chains,
+    ...(replies?.zoneChains ?? []),
   ]);
   if (apart) chains.set('shoal_apart', { hook: '', rules: apart.rules });
+  if (replies) {
+    collections.set('shoal_zones', replies.zones);
+    chains.set('shoal_track', { hook: hook('filter', 'prerouting', -290), rules: replies.track });
+    chains.set('shoal_mark', { hook: hook('filter', 'prerouting', -140), rules: replies.mark });
+  }
   return { collections, chains };
 }
 
@@ -402,21 +411,22 @@ function countingRules(): string[] {
 }
 
 /**
- * Rewrites the source address of connections from a task to itself, and of connections from outside to a task
- * on another node.
+ * Rewrites the source address of the connections whose replies would otherwise not pass this node: from a task to itself, from a task or the loopback
+ * range to a published port, and to a node that can't send replies back.
  */
-function sourceRules(ingressBridge: string | undefined): string[] {
+function sourceRules(ingress: DesiredNetwork | undefined): string[] {
   const rules = [
     `${isRewritten} ip saddr . ip daddr @shoal_self4 masquerade`,
     `${isRewritten} ip6 saddr . ip6 daddr @shoal_self6 masquerade`,
   ];
-  if (ingressBridge === undefined) return rules;
-  const fromOutside = `oifname "${ingressBridge}" ${isRewritten} iifname != "${ingressBridge}"`;
+  if (ingress === undefined) return rules;
+  const toTask = `oifname "${bridgeName(ingress)}" ${isRewritten}`;
+  const inside = ['127.0.0.0/8', ...ingress.subnets];
   return [
     ...rules,
-    `${fromOutside} ip daddr != @shoal_locals4 masquerade`,
-    `${fromOutside} ip6 daddr != @shoal_locals6 masquerade`,
-    `oifname "${ingressBridge}" ${isRewritten} ip saddr 127.0.0.0/8 masquerade`,
+    `${toTask} ip daddr != @shoal_direct4 masquerade`,
+    `${toTask} ip6 daddr != @shoal_direct6 masquerade`,
+    ...inside.map((subnet) => `${toTask} ${isIpv6(subnet) ? 'ip6' : 'ip'} saddr ${subnet} masquerade`),
   ];
 }
 
@@ -481,5 +491,11 @@ function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
     ['shoal_vips4', setOf('type ipv4_addr', all(0))],
     ['shoal_vips6', setOf('typeof @th,64,128', all(1).map(formatHexadecimal))],
   ]);
+  if (ingress) {
+    const { entries, readdress } = replyRules(ingress);
+    collections.set('shoal_entries', entries);
+    // br_netfilter runs the IP rules at priority 0.
+    chains.set('shoal_back', { hook: hook('filter', 'prerouting', 10), rules: readdress });
+  }
   return { collections, chains };
 }

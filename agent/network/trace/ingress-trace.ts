@@ -206,8 +206,8 @@ function throughRules(
     return { steps: [sentOn, brokenStep(text)], targets: [] };
   }
   const targets = destinations.map((address) => {
-    const locals = table?.collections.get(isIpv6(address) ? 'shoal_locals6' : 'shoal_locals4')?.elements;
-    const visibleAddress = locals?.has(address) && !isLoopback(hostAddress) ? seesClient : seesNode;
+    const direct = table?.collections.get(isIpv6(address) ? 'shoal_direct6' : 'shoal_direct4')?.elements;
+    const visibleAddress = direct?.has(address) && !isLoopback(hostAddress) ? seesClient : seesNode;
     return targetOf(address, network, endpointAt(desired.services, network.id, address), (endpoint) =>
       followedBy(stepsToNode(endpoint, network, context), visibleAddress),
     );

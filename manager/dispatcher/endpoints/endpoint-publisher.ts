@@ -9,7 +9,13 @@ import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/Endpoi
 import type { EndpointsReport } from '../../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
-import { dataPlaneOf, hasDataPlane, isProxy, whyNotQueryable } from '../../../proto/networks/data-plane.ts';
+import {
+  dataPlaneOf,
+  hasDataPlane,
+  isProxy,
+  returnsReplies,
+  whyNotQueryable,
+} from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
@@ -363,6 +369,7 @@ function hasSamePeerState(before: ClusterNode, after: ClusterNode): boolean {
     before.Status.IsHostUp === after.Status.IsHostUp &&
     before.Description.Hostname === after.Description.Hostname &&
     before.Description.Engine.Labels[dataPathLabel] === after.Description.Engine.Labels[dataPathLabel] &&
+    returnsReplies(before) === returnsReplies(after) &&
     dataPlaneOf(before).kind === dataPlaneOf(after).kind
   );
 }

@@ -10,7 +10,7 @@ import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayE
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
-import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
+import { dataPlaneOf, hasDataPlane, isProxy, returnsReplies } from '../../../proto/networks/data-plane.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import {
@@ -121,6 +121,7 @@ export function buildNetworkState(
         hostname: peer.Description.Hostname,
         gateways: addressesOn(peer, id).map(hostOf),
         wireguard_public_key: publicKey(peer.ID),
+        ...(Spec.Ingress && returnsReplies(peer) && { returns_replies: true }),
         ...pathsTo(node, peer),
       })),
     containers: view.find('node', 'network', id).flatMap((one) => containersOn(one, id)),

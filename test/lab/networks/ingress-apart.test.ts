@@ -1,4 +1,4 @@
-/** Tests that the ingress network carries published ports and routes, and nothing from one task to another. */
+/** Tests that the ingress network carries published ports with the client's address, and routes, but nothing from one task to another. */
 import assert from 'node:assert/strict';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
@@ -10,6 +10,7 @@ import { safety } from '../safety.ts';
 
 const protocols = ['tcp', 'udp'] as const;
 const publicPort = 8070;
+const outsideAddress = '10.77.0.1';
 
 describe('lab: the ingress network', () => {
   let lab: Lab;
@@ -67,6 +68,41 @@ describe('lab: the ingress network', () => {
 
   it('carries a published port through every node, from outside and from tasks', async () => {
     for (const enter of [['exec', 'sw'], ...blogs]) await allAnswer(enter);
+  });
+
+  const allSeeClient = () =>
+    waitFor('answers through every node', 60_000, async () => {
+      const seen = (await ask(lab, ['exec', 'sw'], viaHosts())).flatMap((one) => one.clientAddresses);
+      safety.deepEqual(
+        seen.filter((address) => address !== outsideAddress),
+        [],
+      );
+      return seen.length === viaHosts().length;
+    });
+
+  it('shows the client’s address to a task whose default route is on another network', allSeeClient);
+
+  it('gives a running task the routes for its replies when the daemon starts', async () => {
+    const first = lab.host(1);
+    await first.killShoald('SIGTERM');
+    await inTask(
+      await enterTask(first, 'bank'),
+      'ip rule delete priority 5701 from all; ip route flush table 5700',
+    );
+    await first.startShoald();
+    await allSeeClient();
+  });
+
+  it('gets replies back to a node whose bridge has another MAC address, as after a reboot', async () => {
+    const second = lab.host(2);
+    await second.killShoald('SIGTERM');
+    const { stdout } = await second.exec('nft', 'list', 'chain', 'inet', 'shoal', 'shoal_track');
+    await second.exec('ip', 'link', 'set', /"(shoal\d+)"/.exec(stdout)![1]!, 'address', '02:00:00:00:00:77');
+    await inTask(blogs[1]!, 'ip neighbour flush all');
+    await allAnswer(blogs[1]!);
+    await second.startShoald();
+    await allSeeClient();
+    await allAnswer(blogs[1]!);
   });
 
   it('carries the host’s own connections, as a route needs', async () => {

@@ -357,27 +357,16 @@ describe('lab: reaching services', () => {
     ['IPv4', '10.77.0.1'],
     ['IPv6', ipv6Of(100)],
   ] as const) {
-    it(`over ${family}, a task sees the client’s address when the client contacts a node that runs a task`, async () => {
-      const asked = lab.hosts.map(({ address }, index) =>
-        published(family === 'IPv4' ? address : ipv6Of(index + 1), 'tcp'),
+    it(`over ${family}, a task sees the client’s address through every node`, async () => {
+      const asked = lab.hosts.flatMap(({ address }, index) =>
+        protocols.map((protocol) => published(family === 'IPv4' ? address : ipv6Of(index + 1), protocol)),
       );
-      const [own, , none] = (await ask(lab, outside, asked)) as [
-        ExchangeResult,
-        ExchangeResult,
-        ExchangeResult,
-      ];
-      assert.ok(
-        own.clientAddresses.includes(client) && own.clientAddresses.length === 2,
-        own.clientAddresses.join(),
-      );
-      assert.ok(
-        !none.clientAddresses.includes(client) && none.clientAddresses.length > 0,
-        none.clientAddresses.join(),
-      );
+      const seen = (await ask(lab, outside, asked)).map((one) => [namesIn(one), one.clientAddresses]);
+      assert.deepEqual(seen, Array(asked.length).fill([['h1', 'h2'], [client]]));
     });
   }
 
-  it('with shoal.ingress=local, a task always sees the client’s address when the contacted node runs a task', async () => {
+  it('with shoal.ingress=local, a node serves a port only with its own task', async () => {
     await first.shoal('service', 'update', '--detach', '--label-add', 'shoal.ingress=local', 'web');
     const asked = addressesOfHosts().flatMap((to) =>
       protocols.map((protocol) => ({ ...published(to, protocol, 1), host: to })),

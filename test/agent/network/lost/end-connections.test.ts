@@ -57,7 +57,9 @@ describe('ending connections in a kernel', function () {
     const events = start(...lost, ...others);
     await waitFor('the connections', 30_000, () => events('open').length === lost.length + others.length);
 
-    const networks = [{ subnets: ['10.1.0.0/24', 'fd00::/64'], gateways: ['10.1.0.1/24', 'fd00::1/64'] }];
+    const networks = [
+      { subnets: ['10.1.0.0/24', 'fd00::/64'], gateways: ['10.1.0.1/24', 'fd00::1/64'], isIngress: false },
+    ];
     assert.equal(await endConnections(kernel, undefined, networks, ['10.1.0.5', 'fd00:0::5']), lost.length);
     await waitFor('the connections to end', 30_000, () => events('ended').length >= lost.length);
     assert.deepEqual(events('ended'), lost.map((one) => one.split('=')[0]).sort());

@@ -14,11 +14,20 @@ import { repositoryRoot } from '../../../lab/lab.ts';
 import { here, network, sample } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-/** A state that needs every kind of rule: both families, weights, bound ports, a peer behind NAT, and encrypted and internal networks. */
+/** A state that needs every kind of rule: both families, weights, bound ports, peers that return replies, a peer behind NAT, and encrypted and internal networks. */
 const complete: DesiredDataPlane = {
   ...sample,
   networks: [
-    ...sample.networks,
+    {
+      ...sample.networks[0]!,
+      subnets: ['10.60.1.0/24', 'fd00:60:1::/64'],
+      peers: sample.networks[0]!.peers.map((peer, index) => ({
+        ...peer,
+        gateways: [`10.60.1.${252 + index}`, `fd00:60:1::${252 + index}`],
+        returnsReplies: true,
+      })),
+    },
+    sample.networks[1]!,
     network(4099, {
       isEncrypted: true,
       isInternal: true,
