@@ -6,9 +6,12 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { asId, type ClusterId, type NodeId } from '../proto/objects/ids.ts';
+import { leadsToRoots } from '../proto/pki/certificate.ts';
 import {
   type AuthenticatedCall,
   callerValidFromMs,
+  noCertificate,
+  peerCertificateDigest,
   type RequireCaller,
   requireRole,
 } from '../proto/rpc/caller-identity.ts';
@@ -58,6 +61,23 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
     }
     return caller;
   };
+}
+
+/**
+ * Refuses a certificate that the node has replaced, if its root was replaced too. TLS checks a certificate only when a connection begins, and gets the new
+ * root a moment after the store.
+ */
+export function refuseFormerRoot(store: View, call: AuthenticatedCall, nodeId: NodeId): void {
+  const replaced = store.get('node', nodeId)?.Private.Certificate?.ReplacedDigests;
+  if (!replaced?.includes(peerCertificateDigest(call) ?? '')) return;
+  const { TLSInfo, Private } = store.cluster()!;
+  const pem = new X509Certificate(call.getAuthContext().sslPeerCertificate!.raw).toString();
+  if (leadsToRoots(pem, TLSInfo.TrustRoot + (Private.RootRotation?.CaCertPem ?? ''))) return;
+  throw new ShoalError(
+    'permission-denied',
+    `the certificate of node ${nodeId} is from a root that was replaced, and the node has used a newer one since`,
+    { details: { reason: noCertificate } },
+  );
 }
 
 /**

@@ -6,7 +6,12 @@ import * as grpc from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';
 import { asId, type NetworkId, type NodeId } from '../../proto/objects/ids.ts';
-import { peerCertificateDigest, type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
+import {
+  type AuthenticatedCall,
+  peerCertificateDigest,
+  type RequireCaller,
+  requireRole,
+} from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import {
   failStream,
@@ -38,6 +43,8 @@ export interface Leadership {
   hasLostQuorum?(): boolean;
   /** The most likely next leader. */
   successor?(): ManagerPeer | undefined;
+  /** Throws if the caller's certificate may open no session. */
+  checkCertificate?(call: AuthenticatedCall, nodeId: NodeId): void;
   /** Called when a node has opened a session, with the digest of its certificate. */
   onSession?(nodeId: NodeId, certificateDigest: string): void;
 }
@@ -58,6 +65,7 @@ export function registerDispatcher(
         sendManagers(call, leadership);
         throw notLeader(leadership.leader()?.address);
       }
+      leadership.checkCertificate?.(call, agent.nodeId);
       const certificateDigest = peerCertificateDigest(call) ?? '';
       closeWith(call, await dispatcher.session(agent, call.request, streamSink(call)));
       leadership.onSession?.(agent.nodeId, certificateDigest);

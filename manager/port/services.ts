@@ -4,7 +4,7 @@ import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { imageProtocol, transferProtocol } from '../../proto/rpc/link-version.ts';
 import { registerCertificateServices } from '../ca/certificate-service.ts';
-import { callerAuthorization } from '../caller-authorization.ts';
+import { callerAuthorization, refuseFormerRoot } from '../caller-authorization.ts';
 import {
   type Leadership,
   registerDataPlanes,
@@ -47,6 +47,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     managers: () => manager.members(),
     hasLostQuorum: () => manager.hasLostQuorum(),
     successor: () => likelySuccessor(manager.raft.status()),
+    checkCertificate: (call, nodeId) => refuseFormerRoot(manager.store, call, nodeId),
     onSession: (nodeId, digest) => void manager.certificates.onCertificateUsed(nodeId, digest),
   };
   registerDispatcher(server, leadership, requireCaller);

@@ -1,13 +1,16 @@
 /** Tests daemons that were offline so long that TLS refuses their certificates, on real ports with real TLS. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { CertificateFiles } from '../../../agent/identity/certificate-files.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { beginRotation } from '../../../manager/ca/rotation.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Cluster, SwarmSpec } from '../../../proto/objects/objects.ts';
 import { returnWithinLabel } from '../../../proto/options/cluster-settings.ts';
 import { readNodeCertificate } from '../../../proto/pki/certificate.ts';
+import { createChannel } from '../../../proto/rpc/grpc.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { freePort } from './daemon.ts';
@@ -153,11 +156,24 @@ describe('a node whose certificate TLS refuses', function () {
     const certificates = join(hosts.dataDir(worker), 'certificates');
     const [stolen, own] = [join(hosts.folder, 'stolen'), join(hosts.folder, 'own')];
     cpSync(certificates, stolen, { recursive: true });
+    // TLS checks a certificate only when a connection begins, and a manager learns of the new root a moment after the store.
+    const { identity } = (await new CertificateFiles(stolen).read())!;
+    const early = createChannel(`127.0.0.1:${first}`, {
+      identity,
+      roots: identity.rootsPem,
+      serverName: 'swarm-manager',
+    });
+    await early.call('CA', 'GetRootCACertificate', {});
     await replaceRoot();
     const record = () => leading()?.store.get('node', workerId)?.Private.Certificate;
     await waitFor(() => record()?.FormerDigests?.length === 0, boundMs, 'the old key has ended');
     await hosts.stop(worker);
     cpSync(certificates, own, { recursive: true });
+    const session = early.client('Dispatcher').Session({ description: { hostname: 'thief' } });
+    await assert.rejects(
+      once(session, 'data').finally(() => early.close()),
+      /a root that was replaced/,
+    );
 
     cpSync(stolen, certificates, { recursive: true });
     const warnings: string[] = [];
