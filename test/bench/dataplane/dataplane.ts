@@ -13,11 +13,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DataPlane } from '../../../agent/network/data-plane.ts';
 import { bridgeName } from '../../../agent/network/desired-state.ts';
+import { DnsServer } from '../../../agent/network/dns/dns-server.ts';
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
 import { difference } from '../../../agent/network/trace/task-trace.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import { NetworkNamespace } from '../../agent/network/network-namespace.ts';
 import { labMissing, waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
@@ -33,8 +35,16 @@ const serverPort = 80;
 const publishedPort = 18_080;
 const proxyPort = 18_081;
 const proxies = ['/usr/bin/docker-proxy', '/usr/sbin/docker-proxy', '/usr/libexec/docker/docker-proxy'];
-const network = { id: 'net', vxlanId: 1 };
-const bridge = bridgeName(network);
+/** The client's address on a link to the first host, and that host's address there. */
+const outside = { client: '198.51.100.2', host: '198.51.100.1' };
+/** The first two bytes of each network's addresses. */
+const prefixes = { net: '10.60', ingress: '10.59' } as const;
+const vxlanIds = { net: 1, ingress: 2 } as const;
+type NetworkName = keyof typeof prefixes;
+type HostNumber = 1 | 2;
+
+const underlayOf = (host: HostNumber) => `192.0.2.${host}`;
+const gatewayOf = (network: NetworkName, host: HostNumber) => `${prefixes[network]}.255.${host}`;
 
 export const dataplane: Bench = {
   name: 'dataplane',
@@ -92,6 +102,11 @@ class Namespace {
   }
 }
 
+/** The gateways are in the namespaces, where this process can't listen. */
+class UnboundDns extends DnsServer {
+  override listen = async () => [];
+}
+
 /** A data plane in a namespace. It creates the bridges that an engine would create. */
 class Plane {
   readonly plane: DataPlane;
@@ -104,13 +119,16 @@ class Plane {
     this.plane = new DataPlane({
       kernel,
       networks: {
-        ensureOverlay: async () => {
-          await kernel.run('ip', ['link', 'add', bridge, 'type', 'bridge']).catch(() => '');
-          await kernel.ip([`link set ${bridge} up`]);
+        ensureOverlay: async (network) => {
+          const [bridge, gateway = ''] = [bridgeName(network), network.gateways[0]];
+          const creation = ['link', 'add', bridge, 'address', macAddressOf(gateway), 'type', 'bridge'];
+          await kernel.run('ip', creation).catch(() => '');
+          await kernel.ip([`address replace ${gateway} dev ${bridge}`, `link set ${bridge} up`]);
           return bridge;
         },
-        pruneOverlays: async () => new Set([bridge]),
+        pruneOverlays: async () => new Set(Object.values(vxlanIds).map((vxlanId) => bridgeName({ vxlanId }))),
       },
+      dns: new UnboundDns({ clock: realClock, log: silentLog }),
       clock: realClock,
       log: silentLog,
       folder,
@@ -159,18 +177,38 @@ class Plane {
   }
 }
 
-function networkOf(own: string, peer: string): NonNullable<EndpointsUpdate['networks']>[number] {
-  return {
-    id: network.id,
-    name: 'front',
-    vxlan_id: network.vxlanId,
-    subnets: ['10.60.0.0/16'],
-    // The gateways are loopback addresses, because the DNS server runs in this process, outside of the namespaces.
-    gateways: [own === '192.0.2.1' ? '127.0.0.81/8' : '127.0.0.82/8'],
+function networksOf(host: HostNumber): NonNullable<EndpointsUpdate['networks']> {
+  const other = host === 1 ? 2 : 1;
+  return (['net', 'ingress'] as const).map((id) => ({
+    id,
+    name: id,
+    vxlan_id: vxlanIds[id],
+    subnets: [`${prefixes[id]}.0.0/16`],
+    gateways: [`${gatewayOf(id, host)}/16`],
     mtu: 1450,
-    ingress: true,
-    peers: [{ node_id: peer, underlay: peer }],
-  };
+    ingress: id === 'ingress',
+    keeps_tasks_apart: id === 'ingress',
+    peers: [
+      {
+        node_id: underlayOf(other),
+        underlay: underlayOf(other),
+        gateways: [gatewayOf(id, other)],
+        returns_replies: id === 'ingress',
+      },
+    ],
+  }));
+}
+
+/** Gives a container's namespace an interface on a network. `last` is the last byte of its address. */
+async function attach(host: Namespace, inside: Namespace, network: NetworkName, last: number): Promise<void> {
+  await host.kernel.ip([
+    `link add veth-${network} mtu 1450 type veth peer name ${network} mtu 1450 netns ${inside.pid}`,
+    `link set veth-${network} master ${bridgeName({ vxlanId: vxlanIds[network] })} up`,
+  ]);
+  await inside.kernel.ip([
+    `address add ${prefixes[network]}.0.${last}/16 dev ${network}`,
+    `link set ${network} up`,
+  ]);
 }
 
 async function traffic({ runs = defaultRuns, progress }: BenchOptions): Promise<Metric[]> {
@@ -198,42 +236,35 @@ async function traffic({ runs = defaultRuns, progress }: BenchOptions): Promise<
       name: 'web',
       networks: [{ network_id: 'net', virtual_addresses: ['10.60.0.2'] }],
       ports: [{ protocol: 'tcp', target_port: serverPort, published_port: publishedPort }],
-      endpoints: [{ task_id: 't1', node_id: '192.0.2.2', addresses: { net: '10.60.0.20' } }],
+      endpoints: [
+        { task_id: 't1', node_id: '192.0.2.2', addresses: { net: '10.60.0.20', ingress: '10.59.0.20' } },
+      ],
     };
-    for (const [plane, own, peer] of [
-      [planes[0]!, '192.0.2.1', '192.0.2.2'],
-      [planes[1]!, '192.0.2.2', '192.0.2.1'],
-    ] as const) {
-      await plane.follow({ complete: true, networks: [networkOf(own, peer)], services: [service] });
-      await plane.settled();
+    for (const host of [1, 2] as const) {
+      await planes[host - 1]!.follow({ complete: true, networks: networksOf(host), services: [service] });
+      await planes[host - 1]!.settled();
     }
-    for (const [host, inside, address, own] of [
-      [near, client, '10.60.0.10', '10.60.255.1'],
-      [far, server, '10.60.0.20', '10.60.255.2'],
-    ] as const) {
-      await host.kernel.ip([
-        `address add ${own}/16 dev ${bridge}`,
-        `link add veth0 mtu 1450 type veth peer name eth0 mtu 1450 netns ${inside.pid}`,
-        `link set veth0 master ${bridge} up`,
-      ]);
-      await host.kernel.set(new Map([['net/ipv4/ip_forward', '1']]));
-      await inside.kernel.ip([
-        `address add ${address}/16 dev eth0`,
-        'link set eth0 up',
-        `route add default via ${own}`,
-      ]);
-    }
+    await attach(near, client, 'net', 10);
+    await attach(far, server, 'net', 20);
+    await attach(far, server, 'ingress', 20);
+    await server.kernel.ip([`route add default via ${gatewayOf('ingress', 2)}`]);
+    await near.kernel.ip([
+      `link add outside type veth peer name outside netns ${client.pid}`,
+      `address add ${outside.host}/24 dev outside`,
+      'link set outside up',
+    ]);
+    await client.kernel.ip([`address add ${outside.client}/24 dev outside`, 'link set outside up']);
     await once(server.start(process.execPath, streamProgram, 'serve', String(serverPort)).stdout!, 'data');
     const proxy = proxies.find((path) => existsSync(path))!;
     near.start(
       ...[proxy, '-proto', 'tcp', '-host-ip', '0.0.0.0', '-host-port', String(proxyPort)],
-      ...['-container-ip', '10.60.0.20', '-container-port', String(serverPort)],
+      ...['-container-ip', '10.59.0.20', '-container-port', String(serverPort)],
     );
     const paths = {
       direct: ['10.60.0.20', serverPort],
       vip: ['10.60.0.2', serverPort],
-      mesh: ['10.60.255.1', publishedPort],
-      proxy: ['10.60.255.1', proxyPort],
+      mesh: [outside.host, publishedPort],
+      proxy: [outside.host, proxyPort],
     } as const;
     const found: Record<keyof typeof paths, StreamResult[]> = { direct: [], vip: [], mesh: [], proxy: [] };
     for (let run = 0; run < runs; run += 1) {
@@ -243,6 +274,8 @@ async function traffic({ runs = defaultRuns, progress }: BenchOptions): Promise<
         progress(`${path}: ${JSON.stringify(result)}`);
       }
     }
+    const tracked = await far.kernel.run('conntrack', ['-L', '-s', outside.client]);
+    if (tracked === '') throw new Error('the published port has not kept the client’s address');
     return comparisons(found);
   } finally {
     for (const plane of planes) await plane.end();
@@ -298,9 +331,7 @@ async function programming({ runs = defaultRuns, progress }: BenchOptions): Prom
     try {
       await plane.settled();
       const services = Array.from({ length: many.services }, (_, at) => serviceAt(at, many.endpoints));
-      whole.push(
-        await plane.follow({ complete: true, networks: [networkOf('192.0.2.1', '192.0.2.2')], services }),
-      );
+      whole.push(await plane.follow({ complete: true, networks: networksOf(1), services }));
       await plane.settled();
       for (let change = 0; change < 5; change += 1) {
         changes.push(await plane.follow({ services: [serviceAt(change * 7, many.endpoints - 1)] }));
