@@ -252,7 +252,7 @@ export class Agent {
   }
 
   /** The data plane's metrics and status. Undefined when the node has no data plane. */
-  get dataPlane(): Pick<DataPlane, 'figures' | 'kernelFigures' | 'ingressNetworkId'> | undefined {
+  get dataPlane(): Pick<DataPlane, 'figures' | 'kernelFigures' | 'ingressNetworkIds'> | undefined {
     return this.#network.dataPlane;
   }
 

@@ -21,6 +21,7 @@ import type { DataPlaneOptions } from './data-plane-options.ts';
 import {
   type DesiredDataPlane,
   emptyDataPlane,
+  ingressNetworks,
   portKey,
   type ReadyNetwork,
   withUpdate,
@@ -311,7 +312,7 @@ export class DataPlane {
     const ready = await this.#readiness.wait(id);
     const service = () => this.#desired.services.find((one) => one.id === serviceId);
     const isRefusedHere = () => service()?.ports.some((port) => this.#rules.refusedPorts.has(portKey(port)));
-    if (id !== this.ingressNetworkId || !isRefusedHere()) return ready;
+    if (!this.ingressNetworkIds.includes(id) || !isRefusedHere()) return ready;
     await delay(this.#options.clock, portReportsMs);
     const failure = isRefusedHere() && service()?.portFailure;
     if (failure) throw new ShoalError('failed-precondition', failure, { details: { network: id } });
@@ -328,8 +329,8 @@ export class DataPlane {
     this.#schedule(gatherMs);
   }
 
-  get ingressNetworkId(): string | undefined {
-    return this.#desired.networks.find(({ isIngress }) => isIngress)?.id;
+  get ingressNetworkIds(): string[] {
+    return ingressNetworks(this.#desired).map(({ id }) => id);
   }
 
   /** Returns the metrics that are available without reading the kernel. */

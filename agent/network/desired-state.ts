@@ -274,6 +274,18 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
   };
 }
 
+/** Returns the oldest first. A node has several ingress networks while tasks still use one that has been replaced by a larger one. */
+export function ingressNetworks({ networks }: Pick<DesiredDataPlane, 'networks'>): DesiredNetwork[] {
+  return networks.filter(({ isIngress }) => isIngress).sort((a, b) => a.vxlanId - b.vxlanId);
+}
+
+export function addressesOn(
+  { addresses }: Endpoint,
+  networks: readonly Pick<DesiredNetwork, 'id'>[],
+): string[] {
+  return networks.flatMap(({ id }) => addresses[id] ?? []);
+}
+
 /** Returns the peers with which this node exchanges probes of addresses. */
 export function peersWithChoice({ networks }: Pick<DesiredDataPlane, 'networks'>): Peer[] {
   return networks.flatMap(({ peers }) => peers.filter(({ addresses }) => addresses !== undefined));

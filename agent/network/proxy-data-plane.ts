@@ -12,7 +12,13 @@ import type { Timer } from '../../proto/runtime/runtime.ts';
 import { SharedRequest } from '../../proto/runtime/shared-request.ts';
 import type { SendReport } from './data-plane.ts';
 import type { DataPlaneOptions } from './data-plane-options.ts';
-import { type DesiredDataPlane, emptyDataPlane, portKey, withUpdate } from './desired-state.ts';
+import {
+  type DesiredDataPlane,
+  emptyDataPlane,
+  ingressNetworks,
+  portKey,
+  withUpdate,
+} from './desired-state.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import { proxiedPorts, proxyProblems, type ServiceProblem } from './proxy/proxied-ports.ts';
@@ -94,8 +100,8 @@ export class ProxyDataPlane {
     return Promise.resolve();
   }
 
-  get ingressNetworkId(): string | undefined {
-    return this.#desired.networks.find(({ isIngress }) => isIngress)?.id;
+  get ingressNetworkIds(): string[] {
+    return ingressNetworks(this.#desired).map(({ id }) => id);
   }
 
   figures(): DataPlaneMetrics {

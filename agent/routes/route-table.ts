@@ -8,10 +8,13 @@ import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import {
+  addressesOn,
   type DesiredDataPlane,
+  type DesiredNetwork,
   type DesiredService,
   type Endpoint,
   emptyDataPlane,
+  ingressNetworks,
 } from '../network/desired-state.ts';
 import { digestOf } from './digest.ts';
 
@@ -99,7 +102,7 @@ interface OwnedRoute extends Pick<Backend, 'definition' | 'passwordsId' | 'allow
 }
 
 export function routeTableOf(desired: DesiredDataPlane): RouteTable {
-  const ingressId = desired.networks.find(({ isIngress }) => isIngress)?.id ?? '';
+  const ingress = ingressNetworks(desired);
   const byRoute = new Map<string, OwnedRoute>();
   const problems: RouteProblem[] = [];
   for (const service of routedServices(desired).sort((a, b) => (a.id < b.id ? -1 : 1))) {
@@ -123,14 +126,14 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       }
     }
   }
-  const backends = [...byRoute.values()].map((owned) => backendOf(owned, byRoute, ingressId));
+  const backends = [...byRoute.values()].map((owned) => backendOf(owned, byRoute, ingress));
   return { backends: backends.sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
 }
 
 function backendOf(
   { definition, service }: OwnedRoute,
   byRoute: ReadonlyMap<string, OwnedRoute>,
-  ingressId: string,
+  ingress: readonly DesiredNetwork[],
 ): Backend {
   const { port, redirect } = definition;
   const route = routeName(definition);
@@ -152,7 +155,7 @@ function backendOf(
     realm,
     allowId,
     waitMs: redirect ? 0 : serviceOption(service.options, 'route.wait'),
-    servers: serversOf(endpoints, ingressId, (endpoint) => endpoint.routePorts?.[route] ?? port),
+    servers: serversOf(endpoints, ingress, (endpoint) => endpoint.routePorts?.[route] ?? port),
   };
 }
 
@@ -187,14 +190,16 @@ export function addressOfServer(id: string): string {
 
 function serversOf(
   endpoints: readonly Endpoint[],
-  networkId: string,
+  ingress: readonly DesiredNetwork[],
   portOf: (endpoint: Endpoint) => number,
 ): Map<string, number> {
   const serving = endpoints.filter(({ isDraining }) => !isDraining);
   const scale = maxWeight / serving.reduce((most, { weight = 1 }) => Math.max(most, weight), maxWeight);
   const servers = new Map<string, number>();
   for (const endpoint of serving) {
-    const address = endpoint.addresses[networkId]?.map(parseAddress).find((one) => one?.family === 4);
+    const address = addressesOn(endpoint, ingress)
+      .map(parseAddress)
+      .find((one) => one?.family === 4);
     const port = portOf(endpoint);
     if (address === undefined || !Number.isInteger(port) || port < 1 || port > 65_535) continue;
     servers.set(`${formatAddress(address)}:${port}`, Math.max(1, Math.round((endpoint.weight ?? 1) * scale)));

@@ -3,7 +3,12 @@
 import { type Command, Option } from 'commander';
 import type { NetworkResource } from '../../proto/api/docker.ts';
 import type { NetworkTrace, TraceStep } from '../../proto/api/network-trace.ts';
-import type { NetworkDifference, NetworkEndpoints } from '../../proto/api/networks.ts';
+import type {
+  NetworkDifference,
+  NetworkEndpoints,
+  NetworkGrowRequest,
+  NetworkGrowth,
+} from '../../proto/api/networks.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, listCommand } from '../client/command-context.ts';
 import { parseLabels } from '../flags/value-parsers.ts';
@@ -73,6 +78,7 @@ export function addNetworkCommands(program: Command, context: Context): void {
     });
   addNetworkInspect(network, context);
   addRemove(network, context, '/networks');
+  addGrow(network, context);
   addDifference(network, context);
   addTrace(network, context);
 }
@@ -215,6 +221,23 @@ function prettyNetwork(network: InspectedNetwork): string {
           ...table(Endpoints, endpointColumns),
         ]),
   ].join('\n');
+}
+
+function addGrow(network: Command, context: Context): void {
+  network
+    .command('grow')
+    .description('replace the ingress network by a larger one, without restarting tasks')
+    .argument('<name>', 'the ingress network')
+    .option('--subnet <cidr>', 'subnet in CIDR format, instead of one from the address pool', collect)
+    .option('--ipv6', 'add IPv6, for tasks that start from now on')
+    .action(async (name: string, flags: Pick<NetworkFlags, 'subnet' | 'ipv6'>) => {
+      const body: NetworkGrowRequest = { Subnets: flags.subnet ?? [], EnableIPv6: flags.ipv6 === true };
+      const { Subnets, RetiredName } = await context
+        .client()
+        .post<NetworkGrowth>(`/networks/${encodeURIComponent(name)}/grow`, body);
+      print(`New tasks with published ports or routes get their addresses from ${Subnets.join(' and ')}.`);
+      print(`Running tasks keep theirs on the network ${RetiredName}, which is removed with its last task.`);
+    });
 }
 
 function addDifference(network: Command, context: Context): void {

@@ -44,7 +44,7 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
       return {
         kind: 'worker',
         nodeId: nodeId(),
-        ingressNetworkId: state.agent.dataPlane?.ingressNetworkId,
+        ingressNetworkIds: state.agent.dataPlane?.ingressNetworkIds,
         warning: connectionWarning(state.agent),
         managers: state.agent.managers.map(({ nodeId: NodeID, address: Addr }) => ({ NodeID, Addr })),
       };

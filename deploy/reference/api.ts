@@ -100,6 +100,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /services/:id/routes/retry': 'Repeats the failed order of a certificate for `?host=HOST`.',
     'POST /swarm/routes/renew': 'Orders new certificates for `?hosts=HOST,…` or `?all=true`.',
     'GET /networks/:id/endpoints': 'Lists the endpoints of a network.',
+    'POST /networks/:id/grow':
+      'Replaces the ingress network by a larger one. The body may have `Subnets` and `EnableIPv6`.',
     'POST /networks/:id/remove/plan': 'Plans the removal of a network.',
     'GET /tasks/:id/trace': 'Traces a connection from a task to `?to=SERVICE:PORT`. Takes `?ipv6=true`.',
     'GET /nodes/:id/trace': "Traces a connection to the node's published `?port=PORT`. Takes `?ipv6=true`.",

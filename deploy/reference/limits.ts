@@ -81,6 +81,7 @@ export function limitsPage(): string {
     '## Other ranges',
     table(['value', 'range'], Object.entries(ranges)),
     'A service above the limit of replicas keeps its tasks, but gets no more until you raise the limit. Autoscaling stops there too. Each reconciliation costs the leader 0.3 s of CPU time per 100,000 tasks.',
-    'As in Docker, `--task-history-limit` and `--max-snapshots` have no maximum; managers keep the history in memory and the snapshots on disk. The number of services and stacks has no limit either.',
+    'As in Docker, `--task-history-limit` and `--max-snapshots` have no maximum; managers keep the history in memory and the snapshots on disk. The number of stacks has no limit either.',
+    'Only the addresses of their networks limit the number of services. A service with a published port or a route takes one address of the ingress network, and each of its tasks another. So a /20 holds about 2,000 such services, and a /24 about 125. `shoal network grow ingress` [enlarges that network](../networks.md#a-larger-ingress-network).',
   );
 }

@@ -5,6 +5,7 @@
 
 import { isWide, rangeOf } from '../../proto/networks/host-overlap.ts';
 import { endpointOf, isIngressPort, openPorts, portKey } from '../../proto/networks/published-ports.ts';
+import { ingressVxlanId } from '../../proto/objects/host-networks.ts';
 import type { NetworkId, NodeId, TaskId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type {
@@ -99,8 +100,10 @@ export class AllocationBatch {
     const found = this.#view.find(kind, index, key);
     if (kind !== 'network') return found;
     const created = [...this.#created.values()].filter((one): one is Network => 'IPAMOptions' in one);
-    const matching = created.filter(({ Spec }) =>
-      index === 'ingress' ? Spec.Ingress : index === 'name' && Spec.Name === key,
+    const matching = created.filter(({ Spec, IsRetired }) =>
+      index === 'ingress'
+        ? key === 'true' && Spec.Ingress && !IsRetired
+        : index === 'name' && Spec.Name === key,
     );
     return [...(matching as ObjectOf[K][]), ...found];
   }
@@ -112,12 +115,12 @@ export class AllocationBatch {
 
   // ---------------------------------------------------------------- networks
 
-  /** Returns the network with subnets and vxlan ids allocated, or unchanged when none are free. */
-  allocateNetwork(network: Network): Network {
+  /** Returns the network with subnets and vxlan ids allocated, or unchanged when none are free. `sizes` are the prefix lengths to try, in place of the cluster's. */
+  allocateNetwork(network: Network, sizes?: readonly number[]): Network {
     if (isAllocated(network)) return network;
     if (!this.#includesStored) this.#usedSubnets.push(...subnetsInUse(this.#view));
     this.#includesStored = true;
-    const IPAMOptions = hasSubnets(network) ? network.IPAMOptions : this.#freeSubnets(network);
+    const IPAMOptions = hasSubnets(network) ? network.IPAMOptions : this.#freeSubnets(network, sizes);
     if (!IPAMOptions) return network;
     const DriverState = allocateDriverState(network, IPAMOptions.Configs, this.#view.claims, this.#vxlanIds);
     if (!DriverState) return network;
@@ -127,13 +130,19 @@ export class AllocationBatch {
     return next;
   }
 
+  /** Like allocateNetwork, but never reuses the first ingress network's vxlan id, whose bridge a node may still have. */
+  allocateSuccessor(network: Network, sizes: readonly number[]): Network {
+    this.#vxlanIds.add(ingressVxlanId);
+    return this.allocateNetwork(network, sizes);
+  }
+
   /** Returns free subnets that overlap the hosts' networks as little as possible. */
-  #freeSubnets(network: Network): Network['IPAMOptions'] | undefined {
+  #freeSubnets(network: Network, sizes?: readonly number[]): Network['IPAMOptions'] | undefined {
     // The batch's new nodes count too, because the first node is created together with the ingress network.
     const created = [...this.#created.values()].filter((one): one is ClusterNode => 'Description' in one);
     this.#hostRanges ??= hostRanges([...this.#view.list('node'), ...created]);
     for (const avoided of this.#hostRanges) {
-      const options = allocateSubnets(network, this.#cluster(), [...this.#usedSubnets, ...avoided]);
+      const options = allocateSubnets(network, this.#cluster(), [...this.#usedSubnets, ...avoided], sizes);
       if (options) return options;
     }
     return undefined;

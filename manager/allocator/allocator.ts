@@ -20,7 +20,12 @@ import { isTerminal } from '../../proto/objects/task-state.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { Change, ChangeOf } from '../model/change.ts';
 import { haveSubnets, isFull, waitsOnFullNetwork } from '../model/networks/address-supply.ts';
-import { clusterAttachments, hasAddresses, ingressNetwork } from '../model/networks/network-attachment.ts';
+import {
+  clusterAttachments,
+  hasAddresses,
+  ingressNetwork,
+  retiredIngressNetworks,
+} from '../model/networks/network-attachment.ts';
 import { hasEndpoint } from '../model/networks/service-addresses.ts';
 import {
   earlier,
@@ -90,6 +95,8 @@ const everythingKey = 'everything';
 const waitingKey = 'waiting';
 /** Reconcile key for releasing nodes' unused addresses on full networks. */
 const fullKey = 'full';
+/** Reconcile key for removing retired ingress networks. */
+const retiredKey = 'retired';
 /** Prefix of the reconcile keys that release one node's unused allocations. */
 const nodePrefix = 'node/';
 
@@ -107,6 +114,7 @@ export function networkReconciler(): Reconciler {
       if (key === waitingKey)
         return { changes: allocateForWaiting(view, new AllocationBatch(view, [], now), now) };
       if (key === fullKey) return { changes: releaseOnFullNetworks(view, now) };
+      if (key === retiredKey) return { changes: removeUnusedRetired(view) };
       if (key === everythingKey) return allocateEverythingMissing(view, now);
       return nodeChange(view, key.slice(nodePrefix.length) as NodeId, undefined, now);
     },
@@ -114,7 +122,7 @@ export function networkReconciler(): Reconciler {
 }
 
 function isPartOfEverything(key: string): boolean {
-  return key === waitingKey || key === fullKey || key.startsWith(nodePrefix);
+  return key === waitingKey || key === fullKey || key === retiredKey || key.startsWith(nodePrefix);
 }
 
 function keysFor(event: StoreEvent, view: View): string[] {
@@ -133,10 +141,12 @@ function keysFor(event: StoreEvent, view: View): string[] {
         : [waitingKey];
     }
     case 'task': {
-      const { object, op } = event;
+      const { object, previous, op } = event;
       const hasEnded = op === 'remove' || isTerminal(object.Status.State);
       const isOnNode = object.NodeID !== undefined && hasEnded && object.NetworksAttachments?.length;
+      const hasMoved = previous !== undefined && previous.NetworksAttachments !== object.NetworksAttachments;
       return [
+        ...((op === 'remove' || hasMoved) && retiredIngressNetworks(view).length > 0 ? [retiredKey] : []),
         ...(concernsAddresses(object, op === 'remove', view) ? [waitingKey] : []),
         ...(waitsOnFullNetwork(view, object) ? [fullKey] : []),
         ...(isOnNode ? [nodePrefix + object.NodeID] : []),
@@ -198,6 +208,13 @@ function releaseOnFullNetworks(view: View, now: number): Change[] {
     .flatMap((node) => nodeChange(view, node.ID, undefined, now).changes);
 }
 
+/** Ended tasks count too: their containers keep the subnet in the engine, and the nodes may have to end connections to them. */
+function removeUnusedRetired(view: View): Change[] {
+  return retiredIngressNetworks(view)
+    .filter(({ ID }) => view.find('task', 'network', ID).length === 0)
+    .map(({ ID }) => ({ op: 'remove', kind: 'network', id: ID }));
+}
+
 function lacksAddress(view: View, task: Task): boolean {
   const spec = view.get('revision', task.RevisionID)?.Spec;
   return spec !== undefined && !hasAddresses(task, clusterAttachments(view, spec));
@@ -221,7 +238,10 @@ function allocateEverythingMissing(view: View, now: number): Reconciliation {
   const waiting = allocateForWaiting(view, batch, now, services);
   const nodes = view.list('node').map((node) => nodeChange(view, node.ID, batch, now));
   const wakeAt = nodes.reduce<number | undefined>((first, one) => earlier(first, one.wakeAt), undefined);
-  return reconciliation([...waiting, ...nodes.flatMap((one) => one.changes)], wakeAt);
+  return reconciliation(
+    [...waiting, ...nodes.flatMap((one) => one.changes), ...removeUnusedRetired(view)],
+    wakeAt,
+  );
 }
 
 /** Allocates addresses for waiting tasks. Also allocates the endpoints of their services and of the services in `others`. */
@@ -319,7 +339,7 @@ function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, 
 
 /**
  * Returns until when (ms since the epoch) a node needs its address on each network. It needs addresses on its tasks' networks, on
- * the ingress network, and on networks that it fails to program.
+ * the ingress networks, and on networks that it fails to program.
  */
 function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId, number> {
   const needed = new Map<NetworkId, number>();
@@ -328,6 +348,10 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
   const isAttached = node.Attachments?.some(({ NetworkID }) => NetworkID === ingress?.ID);
   if (isInMesh && (isAttached || view.find('service', 'ingress', 'true').length > 0)) {
     needed.set(ingress.ID, Number.POSITIVE_INFINITY);
+  }
+  // Docker's own agent knows only one ingress network.
+  if (dataPlaneOf(node).kind === 'vxlan') {
+    for (const { ID } of retiredIngressNetworks(view)) needed.set(ID, Number.POSITIVE_INFINITY);
   }
   for (const { NetworkID, Addresses } of node.ContainerAddresses ?? []) {
     if (Addresses.length > 0) needed.set(NetworkID, Number.POSITIVE_INFINITY);

@@ -27,7 +27,7 @@ import type { ClaimsView } from '../model/view.ts';
 
 const defaultSubnetSize = 24;
 /** Each service with a port or a route takes two addresses of the ingress network, so a /24 would be full at 125 services. */
-const ingressSubnetSize = 20;
+export const ingressSubnetSize = 20;
 const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
@@ -45,13 +45,14 @@ export function allocateSubnets(
   network: Network,
   cluster: Pools | undefined,
   taken: readonly Subnet[],
+  sizes?: readonly number[],
 ): Network['IPAMOptions'] | undefined {
   const requested = network.Spec.IPAMOptions;
   const Driver = requested?.Driver?.Name ? requested.Driver : { Name: 'default' };
   const configs = (requested?.Configs ?? []).filter((config) => config.Subnet);
   const subnets = subnetsOf(configs);
   if (!subnets.some(({ family }) => family === 4)) {
-    const subnet = freeSubnet(cluster, taken, network.Spec.Ingress === true);
+    const subnet = freeSubnet(cluster, taken, network.Spec.Ingress === true, sizes);
     if (!subnet) return undefined;
     configs.unshift({ Subnet: formatSubnet(subnet) });
   }
@@ -132,6 +133,7 @@ function freeSubnet(
   cluster: Pools | undefined,
   taken: readonly Subnet[],
   isIngress: boolean,
+  sizes?: readonly number[],
 ): Subnet | undefined {
   const pools = cluster?.DefaultAddrPool?.length ? cluster.DefaultAddrPool : [defaultPool];
   const prefixBits = cluster?.SubnetSize || defaultSubnetSize;
@@ -140,7 +142,7 @@ function freeSubnet(
   const isLarge = isIngress && isDefault && prefixBits === defaultSubnetSize;
   for (const pool of subnetsOf(pools.map((Subnet) => ({ Subnet })))) {
     if (pool.family !== 4) continue;
-    for (const bits of isLarge ? [ingressSubnetSize, prefixBits] : [prefixBits]) {
+    for (const bits of sizes ?? (isLarge ? [ingressSubnetSize, prefixBits] : [prefixBits])) {
       const preferred = isDefault ? firstFree(pool, bits, taken, defaultPoolStart) : undefined;
       const found = preferred ?? firstFree(pool, bits, taken);
       if (found) return found;

@@ -24,6 +24,8 @@ import type {
   ClusterNode,
   Image,
   ImageBlob,
+  Network,
+  NetworkSpec,
   Service,
   SwarmSpec,
   Task,
@@ -130,6 +132,8 @@ export interface ManagedCluster {
   readBarrier(): Promise<void>;
   /** Returns the moves that would spread a service's tasks evenly over the nodes, and the changes that start those moves. */
   rebalance(service: Service): RebalancePlan;
+  /** Returns the ingress network as retired, and its allocated successor with `spec`. Throws if the network can't grow. */
+  planGrowth(present: Network, spec: NetworkSpec): Record<'retired' | 'successor', Network>;
   /** Returns the cluster's current problems; see manager/problems/. */
   problems(): readonly Problem[];
   /** Advice about things that work. It concerns only the cluster and its nodes, which all users see. */
@@ -229,7 +233,7 @@ export type Membership =
       readonly nodeId: NodeId;
       readonly managers: { NodeID: string; Addr: string }[];
       readonly node?: ClusterNode;
-      readonly ingressNetworkId?: string | undefined;
+      readonly ingressNetworkIds?: readonly string[] | undefined;
       /** Says why the node has no connection to the leader, for example because it was removed. */
       readonly warning?: string | undefined;
     }

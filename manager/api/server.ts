@@ -62,6 +62,7 @@ import { addBlobUploadHandlers } from './extensions/images/push.ts';
 import { addImportHandlers } from './extensions/imports.ts';
 import { addMaintenanceHandlers } from './extensions/maintenance.ts';
 import { addNetworkEndpointHandlers } from './extensions/network-endpoints.ts';
+import { addNetworkGrowthHandlers } from './extensions/network-growth.ts';
 import { addNotificationHandlers } from './extensions/notifications/notifications.ts';
 import { addOneOffHandlers } from './extensions/one-offs.ts';
 import { addOverviewHandlers } from './extensions/overview/overview.ts';
@@ -250,6 +251,7 @@ export function createApp(
     addRouteListHandlers,
     addUsageHandlers,
     addNetworkEndpointHandlers,
+    addNetworkGrowthHandlers,
     addNetworkTraceHandlers,
     addDataVersionHandlers,
     addHistoryHandlers,

@@ -7,6 +7,7 @@ import { newId } from '../../proto/objects/ids.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { resultOf } from '../../proto/volumes/messages.ts';
+import { planGrowth } from '../allocator/ingress-growth.ts';
 import type { ManagedCluster } from '../api/api-host.ts';
 import { notLeader } from '../logs/broker.ts';
 import { subscribeThrough } from '../logs/log-service.ts';
@@ -32,6 +33,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     store: manager.store,
     nodeId: manager.nodeId,
     propose: (changes, audit) => manager.propose(changes, audit),
+    planGrowth: (present, spec) => planGrowth(manager.store, present, newId(random), spec, clock.now()),
     preview: (changes) => preview(manager.store, changes, clock.now(), () => newId(random)),
     readBarrier: () => manager.readBarrier(),
     rebalance: (service) => {

@@ -35,7 +35,7 @@ import { routeProblems } from './route-problems.ts';
 import { selfTestProblems } from './self-test-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 import { stackProblems } from './stack-problems.ts';
-import { subnetProblems } from './subnet-problems.ts';
+import { ingressProblems, subnetProblems } from './subnet-problems.ts';
 
 const userWarningMs = 14 * 24 * 3_600_000;
 
@@ -66,6 +66,7 @@ export function problemsOf(
     ...nodes.flatMap((node) => nodeProblems(node, nodes, now, hasAutolock)),
     ...selfTestProblems(view, nodes, now),
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
+    ...ingressProblems(view, now),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
     ...view.list('volume').flatMap((volume) => laterCopyProblems(view, volume, nodes, now)),

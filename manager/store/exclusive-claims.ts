@@ -50,9 +50,9 @@ export function claimsOf(kind: Kind, object: AnyObject): string[] {
       ];
     }
     case 'network': {
-      const { DriverState, Spec } = object as ObjectOf['network'];
+      const { DriverState, Spec, IsRetired } = object as ObjectOf['network'];
       const ids = DriverState?.Options?.[vxlanIdListOption]?.split(',') ?? [];
-      return [...ids.map((id) => `vxlan ${id}`), ...(Spec.Ingress ? ['ingress'] : [])];
+      return [...ids.map((id) => `vxlan ${id}`), ...(Spec.Ingress && !IsRetired ? ['ingress'] : [])];
     }
     default:
       return [];
@@ -85,7 +85,11 @@ export function hasSameClaims(kind: Kind, before: AnyObject | undefined, after: 
     }
     case 'network': {
       const [network, next] = [before as ObjectOf['network'], after as ObjectOf['network']];
-      return network.DriverState === next.DriverState && network.Spec === next.Spec;
+      return (
+        network.DriverState === next.DriverState &&
+        network.Spec === next.Spec &&
+        network.IsRetired === next.IsRetired
+      );
     }
     default:
       return true;

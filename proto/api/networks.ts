@@ -1,5 +1,21 @@
 /** Responses about networks that are not part of Docker's API. */
 
+/** The body of POST /networks/{id}/grow. */
+export interface NetworkGrowRequest {
+  /** The new network's subnets. The managers choose one for each family that has none here. */
+  readonly Subnets?: readonly string[];
+  /** Adds IPv6. A network that has IPv6 keeps it. */
+  readonly EnableIPv6?: boolean;
+}
+
+export interface NetworkGrowth {
+  /** The ID of the new ingress network. */
+  readonly Id: string;
+  readonly Subnets: readonly string[];
+  /** The name that the former ingress network has until its last task is gone. */
+  readonly RetiredName: string;
+}
+
 /** The names of the nodes that have applied an update to their kernel, and of the live nodes that have not applied it yet. */
 export interface Programming {
   /** The number of the update that sent the current state to the nodes, or 0 if that state has not been sent yet. */

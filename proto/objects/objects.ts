@@ -165,6 +165,8 @@ export interface Network extends Meta<NetworkId> {
   IPAMOptions: { Driver: Driver; Configs: IPAMConfig[] };
   /** Options for the driver: for an overlay, its vxlan id (vxlanIdListOption). */
   DriverState?: Driver;
+  /** Set for an ingress network that has a successor. It serves the tasks that it has, and gets no new ones. */
+  IsRetired?: true;
 }
 
 export interface SecretSpec {

@@ -184,6 +184,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/networks/encryption': { seconds: 66 },
   'lab/networks/engine-remnant': { seconds: 74 },
   'lab/networks/entry-address': { seconds: 125 },
+  'lab/networks/ingress-growth': { seconds: 90 },
   'lab/networks/lost-quorum': { seconds: 50 },
   'lab/networks/network-sight': { seconds: 88 },
   'lab/networks/overlay-pairs': { seconds: 100, isCampaign: true },

@@ -17,6 +17,7 @@ import type { Kernel } from '../kernel/kernel.ts';
 import { zoneOf } from '../nftables/client-address-rules.ts';
 import {
   type Doomed,
+  type EnteredFlow,
   enteredFlows,
   type Flow,
   forwardedFlows,
@@ -40,8 +41,7 @@ export async function endConnections(
   const listed = trackedConnections(kernel, addresses);
   const listing = await listed.catch(() => '');
   const flows = forwardedFlows(listing).filter(({ task }) => addresses.has(task));
-  const zones = zonesOf(networks, lost);
-  const entered = enteredFlows(listing).filter(({ zone }) => zones.has(zone));
+  const entered = enteredThrough(lost, networks, enteredFlows(listing));
   const doomed = (locals: readonly string[]) => ({
     addresses,
     flows,
@@ -74,13 +74,19 @@ function familyOf(address: string): string {
   return isIpv6(address) ? 'ipv6' : 'ipv4';
 }
 
-/** Returns the zones of the lost addresses on the ingress network. Only those of nodes have connections. */
-function zonesOf(
-  networks: readonly Pick<DesiredNetwork, 'subnets' | 'isIngress'>[],
+/** Returns the flows that have entered through a node with a lost address. On another ingress network, its zone may stand for a node that works. */
+export function enteredThrough(
   lost: readonly string[],
-): Set<number> {
-  const subnets = subnetsOfAll(networks.filter(({ isIngress }) => isIngress));
-  return new Set(lost.filter((address) => !isIpv6(address) && isIn(subnets, address)).map(zoneOf));
+  networks: readonly Pick<DesiredNetwork, 'subnets' | 'isIngress'>[],
+  flows: readonly EnteredFlow[],
+): EnteredFlow[] {
+  return networks
+    .filter(({ isIngress }) => isIngress)
+    .flatMap((network) => {
+      const subnets = subnetsOfAll([network]);
+      const zones = new Set(lost.filter((address) => !isIpv6(address) && isIn(subnets, address)).map(zoneOf));
+      return flows.filter(({ zone, local }) => zones.has(zone) && isIn(subnets, local.address));
+    });
 }
 
 function subnetsOfAll(networks: readonly Pick<DesiredNetwork, 'subnets'>[]): Subnet[] {

@@ -35,43 +35,47 @@ export function returningNodes(ingress: DesiredNetwork): Set<string> {
 }
 
 /** Returns the rules and maps of a task's node: `track` runs before conntrack, `mark` after it, and `readdress` in the bridge. */
-export function replyRules(ingress: DesiredNetwork) {
-  const own = ingress.gateways.map(hostOf);
-  const others = entryAddresses(ingress).filter((address) => !own.includes(address));
-  const mapOf = (type: string, element: (address: string) => [string, string]): NftObject => ({
+export function replyRules(ingress: readonly DesiredNetwork[]) {
+  const others = ingress.flatMap((network, position) => {
+    const own = network.gateways.map(hostOf);
+    return entryAddresses(network)
+      .filter((address) => !own.includes(address))
+      .map((address) => ({ mac: macAddressOf(address), zone: zoneOf(address), position }));
+  });
+  const mapOf = (type: string, element: (entry: (typeof others)[number]) => [string, string]): NftObject => ({
     kind: 'map',
     type,
     elements: new Map(others.map(element)),
   });
-  const fromBridge = `iifname "${bridgeName(ingress)}"`;
+  const fromBridge = (network: DesiredNetwork) => `iifname "${bridgeName(network)}"`;
   // Maps to and from zones would be shorter, but some releases of nft list zones in a map in the wrong byte order.
   const setZone = 'ether saddr vmap @shoal_zones';
-  const chainOf = (address: string) => `shoal_zone_${zoneOf(address)}`;
-  const setMark = `meta mark set ct original zone meta mark set meta mark | ${markText(0)}`;
+  const chainOf = (zone: number) => `shoal_zone_${zone}`;
+  const setMark = 'meta mark set ct original zone meta mark set meta mark |';
   return {
     // A node's own connections come from the subnet, and their replies reach that node anyway.
-    track: ingress.subnets.map((subnet) =>
-      isIpv6(subnet)
-        ? `${fromBridge} ip6 saddr != ${subnet} ip6 saddr != fe80::/10 ${setZone}`
-        : `${fromBridge} ip saddr != ${subnet} ${setZone}`,
+    track: ingress.flatMap((network) =>
+      network.subnets.map((subnet) =>
+        isIpv6(subnet)
+          ? `${fromBridge(network)} ip6 saddr != ${subnet} ip6 saddr != fe80::/10 ${setZone}`
+          : `${fromBridge(network)} ip saddr != ${subnet} ${setZone}`,
+      ),
     ),
-    mark: [`${fromBridge} ct direction 1 ct original zone != 0 ${setMark}`],
+    mark: ingress.map(
+      (network, position) =>
+        `${fromBridge(network)} ct direction 1 ct original zone != 0 ${setMark} ${markText(position, 0)}`,
+    ),
     // A mark that stayed would also be on the vxlan packet, where a routing rule of the host could match it.
     readdress: ['ether daddr set meta mark map @shoal_entries meta mark set 0x00000000'],
-    zones: mapOf('type ether_addr : verdict', (address) => [
-      macAddressOf(address),
-      `goto ${chainOf(address)}`,
-    ]),
+    zones: mapOf('type ether_addr : verdict', ({ mac, zone }) => [mac, `goto ${chainOf(zone)}`]),
     zoneChains: new Map<string, Chain>(
-      others.map((address) => [
-        chainOf(address),
-        { hook: '', rules: [`ct original zone set ${zoneOf(address)}`] },
-      ]),
+      others.map(({ zone }) => [chainOf(zone), { hook: '', rules: [`ct original zone set ${zone}`] }]),
     ),
-    entries: mapOf('type mark : ether_addr', (address) => [markText(zoneOf(address)), macAddressOf(address)]),
+    entries: mapOf('type mark : ether_addr', ({ mac, zone, position }) => [markText(position, zone), mac]),
   };
 }
 
-function markText(zone: number): string {
-  return `0x${(markBits | zone).toString(16)}`;
+/** The same zone may stand for different nodes on two ingress networks, so the mark also has the network's position among them. */
+function markText(position: number, zone: number): string {
+  return `0x${(markBits + position * Number(zoneCount) + zone).toString(16)}`;
 }

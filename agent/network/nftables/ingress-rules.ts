@@ -9,13 +9,19 @@ import { type NftObject, setOf } from './nft-objects.ts';
 const advertisement = 'icmpv6 type 136';
 const solicitation = 'icmpv6 type 135';
 
-/** Returns the addresses of all nodes on the network, first those of IPv4 and then those of IPv6. */
-function nodeAddresses({ gateways, peers }: DesiredNetwork): [string[], string[]] {
-  const all = [...gateways, ...peers.flatMap((peer) => peer.gateways)].map(hostOf);
+export function keepsTasksApart(ingress: readonly DesiredNetwork[]): boolean {
+  return ingress.some((network) => network.keepsTasksApart);
+}
+
+/** Returns the addresses of all nodes on the networks, first those of IPv4 and then those of IPv6. */
+function nodeAddresses(ingress: readonly DesiredNetwork[]): [string[], string[]] {
+  const all = ingress
+    .flatMap(({ gateways, peers }) => [...gateways, ...peers.flatMap((peer) => peer.gateways)])
+    .map(hostOf);
   return [all.filter((address) => !isIpv6(address)), all.filter(isIpv6)];
 }
 
-function addressSets(ingress: DesiredNetwork): [string, NftObject][] {
+function addressSets(ingress: readonly DesiredNetwork[]): [string, NftObject][] {
   const [four, six] = nodeAddresses(ingress);
   return [
     ['shoal_nodes4', setOf('type ipv4_addr', four)],
@@ -23,9 +29,11 @@ function addressSets(ingress: DesiredNetwork): [string, NftObject][] {
   ];
 }
 
-/** Returns the chain for packets from the ingress bridge to itself, the rule that leads to it, and its sets. `drop` ends the rule for a forbidden packet. */
-export function separationRules(ingress: DesiredNetwork, drop: string) {
-  const bridge = `"${bridgeName(ingress)}"`;
+/** Returns the chain for packets from an ingress bridge to itself, the rules that lead to it, and its sets. `drop` ends the rule for a forbidden packet. */
+export function separationRules(ingress: readonly DesiredNetwork[], drop: string) {
+  const jumps = ingress
+    .map(bridgeName)
+    .map((bridge) => `iifname "${bridge}" oifname "${bridge}" goto shoal_apart`);
   const rules = [
     'ct state 0x2,0x4 accept',
     ...['saddr', 'daddr'].flatMap((side) => [
@@ -42,11 +50,11 @@ export function separationRules(ingress: DesiredNetwork, drop: string) {
     'ct status 0x20 accept',
     drop,
   ];
-  return { sets: addressSets(ingress), jump: `iifname ${bridge} oifname ${bridge} goto shoal_apart`, rules };
+  return { sets: addressSets(ingress), jumps, rules };
 }
 
 /** Returns the rules of the bridge family that drop frames in which a container poses as a node, and their sets. */
-export function forgeryRules(ingress: DesiredNetwork) {
+export function forgeryRules(ingress: readonly DesiredNetwork[]) {
   const [four, six] = nodeAddresses(ingress);
   const claims = [
     'ether saddr @shoal_macs',

@@ -14,10 +14,12 @@
 import { addressProbeBytes, addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
 import { formatHexadecimal, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
+  addressesOn,
   bridgeName,
   type DesiredDataPlane,
   type DesiredNetwork,
   type DesiredService,
+  ingressNetworks,
   nameserversOf,
   type PublishedPort,
   peersWithChoice,
@@ -28,7 +30,7 @@ import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
 import { replyRules, returningNodes } from './client-address-rules.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
-import { forgeryRules, separationRules } from './ingress-rules.ts';
+import { forgeryRules, keepsTasksApart, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
 import {
   bridgeTable,
@@ -156,8 +158,8 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     chains: new Map(),
   };
   const vxlanIds = new Map(desired.networks.map(({ id, vxlanId }) => [id, vxlanId]));
-  const ingress = desired.networks.find(({ isIngress }) => isIngress);
-  const directNodes = new Set([options.nodeId, ...(ingress ? returningNodes(ingress) : [])]);
+  const ingress = ingressNetworks(desired);
+  const returning = new Map(ingress.map((network) => [network, returningNodes(network)]));
   for (const service of desired.services) {
     for (const network of service.networks) {
       const vxlanId = vxlanIds.get(network.networkId);
@@ -166,12 +168,13 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
         addVirtualAddress(draft, service, network.networkId, vxlanId, address, options);
       }
     }
-    if (ingress === undefined) continue;
+    if (ingress.length === 0) continue;
     const ports = service.ports.filter((port) => !isProxied(service, port));
-    for (const port of ports) addPort(draft, service, ingress.id, port, options);
-    for (const { nodeId, addresses } of ports.length > 0 ? service.endpoints : []) {
-      if (!directNodes.has(nodeId)) continue;
-      for (const address of addresses[ingress.id] ?? []) draft.direct[familyOf(address)].set(address, '');
+    for (const port of ports) addPort(draft, service, ingress, port, options);
+    for (const endpoint of ports.length > 0 ? service.endpoints : []) {
+      const { nodeId } = endpoint;
+      const direct = ingress.filter((one) => nodeId === options.nodeId || returning.get(one)!.has(nodeId));
+      for (const address of addressesOn(endpoint, direct)) draft.direct[familyOf(address)].set(address, '');
     }
   }
   return new Map([
@@ -191,12 +194,15 @@ interface Backend {
 }
 
 /** Returns the service's backends in one address family that accept new connections, in a stable order. */
-function backends(service: DesiredService, networkId: string, family: 0 | 1, onlyNodeId?: string): Backend[] {
+function backends(
+  service: DesiredService,
+  networks: readonly { id: string }[],
+  family: 0 | 1,
+  onlyNodeId?: string,
+): Backend[] {
   return service.endpoints
     .filter(({ isDraining, nodeId }) => !isDraining && (onlyNodeId === undefined || nodeId === onlyNodeId))
-    .flatMap(({ addresses, weight = 1 }) =>
-      (addresses[networkId] ?? []).map((address) => ({ address, weight })),
-    )
+    .flatMap((one) => addressesOn(one, networks).map((address) => ({ address, weight: one.weight ?? 1 })))
     .filter(({ address }) => familyOf(address) === family)
     .sort((one, other) => (one.address < other.address ? -1 : 1));
 }
@@ -210,7 +216,7 @@ function addVirtualAddress(
   options: RulesetOptions,
 ): void {
   const family = familyOf(address);
-  const addresses = backends(service, networkId, family);
+  const addresses = backends(service, [{ id: networkId }], family);
   for (const endpoint of service.endpoints) {
     if (endpoint.nodeId !== options.nodeId) continue;
     for (const own of endpoint.addresses[networkId] ?? []) {
@@ -227,7 +233,7 @@ function addVirtualAddress(
 function addPort(
   draft: Draft,
   service: DesiredService,
-  ingressId: string,
+  ingress: readonly DesiredNetwork[],
   port: PublishedPort,
   { nodeId }: RulesetOptions,
 ): void {
@@ -240,7 +246,7 @@ function addPort(
   }
   const rules: string[] = [];
   for (const family of [0, 1] as const) {
-    const addresses = backends(service, ingressId, family, isLocalOnly ? nodeId : undefined);
+    const addresses = backends(service, ingress, family, isLocalOnly ? nodeId : undefined);
     const match =
       port.address === undefined
         ? `meta nfproto ${family === 0 ? 2 : 10}`
@@ -287,12 +293,14 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   );
   const probes = addressProbeRules(desired);
   const peersOf = (family: 0 | 1) => underlays.filter((address) => familyOf(address) === family);
-  const ingress = desired.networks.find(({ isIngress }) => isIngress);
+  const ingress = ingressNetworks(desired);
   const bridges = desired.networks.map((network) => `"${bridgeName(network)}"`);
   const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
   const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
-  const apart = ingress?.keepsTasksApart && separationRules(ingress, `${counted(counters.isolated)} drop`);
-  const replies = ingress && replyRules(ingress);
+  const apart = keepsTasksApart(ingress)
+    ? separationRules(ingress, `${counted(counters.isolated)} drop`)
+    : undefined;
+  const replies = ingress.length > 0 ? replyRules(ingress) : undefined;
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -340,7 +348,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
-  const through = [...(apart ? [apart.jump] : []), ...isolationRules(desired.networks)];
+  const through = [...(apart?.jumps ?? []), ...isolationRules(desired.networks)];
   const leaving = [dropUnencrypted('oifname', port), contactRule, ...retried];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
@@ -414,19 +422,17 @@ function countingRules(): string[] {
  * Rewrites the source address of the connections whose replies would otherwise not pass this node: from a task to itself, from a task or the loopback
  * range to a published port, and to a node that can't send replies back.
  */
-function sourceRules(ingress: DesiredNetwork | undefined): string[] {
-  const rules = [
+function sourceRules(ingress: readonly DesiredNetwork[]): string[] {
+  const inside = ['127.0.0.0/8', ...ingress.flatMap(({ subnets }) => subnets)];
+  const toTasks = ingress.map((network) => `oifname "${bridgeName(network)}" ${isRewritten}`);
+  return [
     `${isRewritten} ip saddr . ip daddr @shoal_self4 masquerade`,
     `${isRewritten} ip6 saddr . ip6 daddr @shoal_self6 masquerade`,
-  ];
-  if (ingress === undefined) return rules;
-  const toTask = `oifname "${bridgeName(ingress)}" ${isRewritten}`;
-  const inside = ['127.0.0.0/8', ...ingress.subnets];
-  return [
-    ...rules,
-    `${toTask} ip daddr != @shoal_direct4 masquerade`,
-    `${toTask} ip6 daddr != @shoal_direct6 masquerade`,
-    ...inside.map((subnet) => `${toTask} ${isIpv6(subnet) ? 'ip6' : 'ip'} saddr ${subnet} masquerade`),
+    ...toTasks.flatMap((toTask) => [
+      `${toTask} ip daddr != @shoal_direct4 masquerade`,
+      `${toTask} ip6 daddr != @shoal_direct6 masquerade`,
+      ...inside.map((subnet) => `${toTask} ${isIpv6(subnet) ? 'ip6' : 'ip'} saddr ${subnet} masquerade`),
+    ]),
   ];
 }
 
@@ -483,15 +489,15 @@ function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
   );
   if (clamps.length > 0)
     chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
-  const ingress = networks.find(({ isIngress }) => isIngress);
-  const forgery = ingress?.keepsTasksApart && forgeryRules(ingress);
+  const ingress = ingressNetworks({ networks });
+  const forgery = keepsTasksApart(ingress) ? forgeryRules(ingress) : undefined;
   if (forgery) chains.set('shoal_forged', { hook: hook('filter', 'prerouting', -300), rules: forgery.rules });
   const collections = new Map([
     ...(forgery?.sets ?? []),
     ['shoal_vips4', setOf('type ipv4_addr', all(0))],
     ['shoal_vips6', setOf('typeof @th,64,128', all(1).map(formatHexadecimal))],
   ]);
-  if (ingress) {
+  if (ingress.length > 0) {
     const { entries, readdress } = replyRules(ingress);
     collections.set('shoal_entries', entries);
     // br_netfilter runs the IP rules at priority 0.

@@ -7,10 +7,12 @@
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
+  addressesOn,
   type DesiredDataPlane,
   type DesiredService,
   type Endpoint,
   type HostPort,
+  ingressNetworks,
   portKey,
   portName,
 } from '../desired-state.ts';
@@ -89,10 +91,10 @@ export function proxiedPortsOfMesh(
   { networks, services }: Pick<DesiredDataPlane, 'networks' | 'services'>,
   nodeId: string,
 ): Map<string, ProxiedPort> {
-  const ingress = networks.find(({ isIngress }) => isIngress);
-  if (ingress === undefined) return new Map();
+  const ingress = ingressNetworks({ networks });
+  if (ingress.length === 0) return new Map();
   return portsOf(services, nodeId, isProxied, (_, endpoint, targetPort) => {
-    const own = endpoint.addresses[ingress.id] ?? [];
+    const own = addressesOn(endpoint, ingress);
     const address = own.find((one) => !isIpv6(one)) ?? own[0];
     return address === undefined ? hostPortOf(endpoint, targetPort) : { address, port: targetPort };
   });

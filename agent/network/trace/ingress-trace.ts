@@ -3,8 +3,16 @@
  * trace as in task-trace.ts.
  */
 import { isLoopback } from '../../../proto/networks/port-addresses.ts';
-import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
-import { bridgeName, type DesiredNetwork, type DesiredService, portKey, portName } from '../desired-state.ts';
+import { contains, isIpv6, parseAddress, subnetsOf } from '../../../proto/syntax/ip-address.ts';
+import {
+  addressesOn,
+  bridgeName,
+  type DesiredNetwork,
+  type DesiredService,
+  ingressNetworks,
+  portKey,
+  portName,
+} from '../desired-state.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { isLookedUp } from '../nftables/ruleset.ts';
 import {
@@ -49,8 +57,8 @@ export interface PublishedConnection {
 export function traceFromOutside(connection: PublishedConnection, context: TraceContext): Trace {
   const { port, protocol } = connection;
   const broken = (text: string): Trace => ({ steps: [...driftWarning(context), brokenStep(text)], ways: [] });
-  const network = context.desired.networks.find(({ isIngress }) => isIngress);
-  if (network === undefined) {
+  const networks = ingressNetworks(context.desired);
+  if (networks.length === 0) {
     return broken(
       'this node has received no ingress network from the managers: no published port answers here',
     );
@@ -65,25 +73,25 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
       : '';
     return broken(`this node has no rule for ${portName(wanted)}${why}`);
   }
-  const bridge = bridgeName(network);
-  if (!context.actual.bridges.has(bridge)) {
-    return broken(`the bridge ${bridge} of network ${network.name} is missing`);
-  }
+  const missing = networks.find((network) => !context.actual.bridges.has(bridgeName(network)));
+  if (missing) return broken(`the bridge ${bridgeName(missing)} of network ${missing.name} is missing`);
   const known = passingStep(
     `service ${service.name} publishes ${portName(wanted)}${isForOwnTasks(service) ? ', only on nodes that run one of its tasks' : ''}`,
   );
   // If a rule for the port exists, it intercepts the connection before any program on the node gets it.
   const isByProxy = isProxied(service, wanted) && (wanted.address === '::1' || !hasRule(connection, context));
   const { steps, targets } = isByProxy
-    ? throughProxy(connection, service, network, context)
-    : throughRules(connection, service, network, context);
-  const avoided = avoidedAddresses(service.endpoints, network, false)
-    .filter((one) => targets.length > 0 && !targets.some((target) => target.address === one))
-    .map((one) =>
-      targetOf(one, network, endpointAt([service], network.id, one), (endpoint) =>
-        stepsToNode(endpoint, network, context),
+    ? throughProxy(connection, service, networks, context)
+    : throughRules(connection, service, networks, context);
+  const avoided = networks.flatMap((network) =>
+    avoidedAddresses(service.endpoints, network, false)
+      .filter((one) => targets.length > 0 && !targets.some((target) => target.address === one))
+      .map((one) =>
+        targetOf(one, network, endpointAt([service], network.id, one), (endpoint) =>
+          stepsToNode(endpoint, network, context),
+        ),
       ),
-    );
+  );
   const family = connection.isIpv6 ? 'IPv6' : 'IPv4';
   const address = `${family}, port ${port}/${protocol}`;
   return {
@@ -106,7 +114,7 @@ function hasRule(connection: PublishedConnection, { actual }: TraceContext): boo
 function throughProxy(
   connection: PublishedConnection,
   service: DesiredService,
-  network: DesiredNetwork,
+  networks: readonly DesiredNetwork[],
   context: TraceContext,
 ): TracePath {
   const { port, address, isIpv6: wantsIpv6 } = connection;
@@ -128,20 +136,21 @@ function throughProxy(
   const text = `the TCP proxy of shoald, not nftables, accepts the connection and forwards it to ${choiceAmong(targets.length, isByWeight)}`;
   return {
     steps: [passingStep(text)],
-    targets: targets.map((target) => proxyTargetOf(target, service, network, context)),
+    targets: targets.map((target) => proxyTargetOf(target, service, networks, context)),
   };
 }
 
 function proxyTargetOf(
   { taskId, address, port }: ProxyTarget,
   service: DesiredService,
-  network: DesiredNetwork,
+  networks: readonly DesiredNetwork[],
   context: TraceContext,
 ): Target {
   const known = service.endpoints.find((one) => one.taskId === taskId);
   const visibleAddress = sendsProxyHeader(service)
     ? 'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node'
     : seesNode;
+  const network = networkWith(address, networks);
   return targetOf(address, network, known, (endpoint) => {
     const toNode = endpoint.addresses[network.id]?.includes(address)
       ? stepsToNode(endpoint, network, context)
@@ -158,7 +167,7 @@ function followedBy(steps: Step[], text: string): Step[] {
 function throughRules(
   { port, protocol, address: hostAddress = '', isIpv6: wantsIpv6 }: PublishedConnection,
   service: DesiredService,
-  network: DesiredNetwork,
+  networks: readonly DesiredNetwork[],
   context: TraceContext,
 ): TracePath {
   const { desired, actual, options } = context;
@@ -168,17 +177,18 @@ function throughRules(
       'the rules for published ports are missing in the kernel (chain shoal_pre of table inet shoal)',
     );
   }
-  if (wantsIpv6 && !network.subnets.some(isIpv6)) {
-    return brokenPath(`network ${network.name} has no IPv6: published ports answer over IPv4 only`);
+  const newest = networks.at(-1)!;
+  if (wantsIpv6 && !newest.subnets.some(isIpv6)) {
+    return brokenPath(`network ${newest.name} has no IPv6: published ports answer over IPv4 only`);
   }
   const key = keyOf({ port, protocol });
   const chain = /^goto (\S+)$/.exec(table?.collections.get('shoal_ports')?.elements.get(key) ?? '')?.[1];
   if (chain === undefined) {
     const isServed = service.endpoints.some(
-      ({ addresses, isDraining, nodeId }) =>
-        !isDraining &&
-        addresses[network.id] !== undefined &&
-        (nodeId === options.nodeId || !isForOwnTasks(service)),
+      (endpoint) =>
+        !endpoint.isDraining &&
+        addressesOn(endpoint, networks).length > 0 &&
+        (endpoint.nodeId === options.nodeId || !isForOwnTasks(service)),
     );
     if (isServed || table?.collections.get('shoal_published')?.elements.has(key) !== true) {
       return brokenPath(`no rule in the kernel forwards port ${port}/${protocol}`);
@@ -200,19 +210,30 @@ function throughRules(
     );
   }
   const sentOn = passingStep(sentOnTo(destinations, ofFamily, chain));
-  const bridge = bridgeName(network);
-  if (actual.closedByEngine?.has(`${family} ${bridge}`)) {
-    const text = `the engine's own rules drop the connection on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
+  const closed = destinations
+    .map((address) => networkWith(address, networks))
+    .find((network) => actual.closedByEngine?.has(`${family} ${bridgeName(network)}`));
+  if (closed) {
+    const text = `the engine's own rules drop the connection on the way to bridge ${bridgeName(closed)} (table ${family} docker-bridges), because the engine's network ${closed.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
     return { steps: [sentOn, brokenStep(text)], targets: [] };
   }
   const targets = destinations.map((address) => {
     const direct = table?.collections.get(isIpv6(address) ? 'shoal_direct6' : 'shoal_direct4')?.elements;
     const visibleAddress = direct?.has(address) && !isLoopback(hostAddress) ? seesClient : seesNode;
+    const network = networkWith(address, networks);
     return targetOf(address, network, endpointAt(desired.services, network.id, address), (endpoint) =>
       followedBy(stepsToNode(endpoint, network, context), visibleAddress),
     );
   });
   return { steps: [sentOn], targets };
+}
+
+/** Returns the ingress network whose subnet has the address. Any other address, such as a host's, counts as one of the newest network. */
+function networkWith(address: string, networks: readonly DesiredNetwork[]): DesiredNetwork {
+  const parsed = parseAddress(address);
+  const hasAddress = ({ subnets }: DesiredNetwork) =>
+    subnetsOf(subnets.map((Subnet) => ({ Subnet }))).some((subnet) => parsed && contains(subnet, parsed));
+  return networks.find(hasAddress) ?? networks.at(-1)!;
 }
 
 /** Strips the port from a destination such as `10.0.0.5:80`, `[fd00::5]:80` or `10.0.0.5 . 80`. */

@@ -142,6 +142,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /networks/:id': 'view',
   'GET /networks/:id/endpoints': 'view-all',
   'POST /networks/create': 'deploy',
+  'POST /networks/:id/grow': 'admin',
   'POST /networks/:id/remove/plan': 'deploy',
   'DELETE /networks/:id': 'deploy',
   'POST /networks/:id/connect': 'engine',

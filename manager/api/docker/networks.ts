@@ -352,8 +352,8 @@ function specOf(body: NetworkCreateRequest): NetworkSpec {
 }
 
 function requireUnused(view: View, network: Network): void {
-  const { Ingress } = network.Spec;
-  const publisher = Ingress ? view.find('service', 'ingress', 'true')[0] : undefined;
+  const publisher =
+    network.Spec.Ingress && !network.IsRetired ? view.find('service', 'ingress', 'true')[0] : undefined;
   if (publisher) {
     throw swarmError(
       'failed-precondition',

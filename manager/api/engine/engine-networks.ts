@@ -74,7 +74,7 @@ export function clusterNetworkResponse(
   membership: Membership,
 ): NetworkResource & Record<string, unknown> {
   const { [networkIdLabel]: _clusterId, ...Labels } = network.Labels ?? {};
-  const Ingress = membership.kind === 'worker' && membership.ingressNetworkId === id;
+  const Ingress = membership.kind === 'worker' && membership.ingressNetworkIds?.includes(id) === true;
   return {
     ...network,
     Name: shownName(network),

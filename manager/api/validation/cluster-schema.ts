@@ -1,5 +1,6 @@
 /** Schemas of all request bodies except service specs: swarm, nodes, networks, secrets, configs, stacks. */
 import * as z from 'zod';
+import type { NetworkGrowRequest } from '../../../proto/api/networks.ts';
 import type {
   ConfigSpec,
   NetworkSpec,
@@ -228,5 +229,9 @@ export const readNodeSpec = readerOf<NodeSpec>(nodeSpec, 'NodeSpec');
 export const readSecretSpec = readerOf<SecretSpec>(secretSpec, 'SecretSpec');
 export const readConfigSpec = readerOf<ConfigSpec>(configSpec, 'ConfigSpec');
 export const readNetworkSpec = readerOf<NetworkSpec>(networkSpec, 'NetworkSpec');
+export const readNetworkGrow = readerOf<NetworkGrowRequest>(
+  z.strictObject({ Subnets: texts, EnableIPv6: flag }),
+  'body',
+);
 export const readNetworkCreate = readerOf<NetworkCreateRequest>(networkCreate, 'NetworkCreateRequest');
 export const readStack = readerOf<StackRequest>(stackRequest, 'Stack');

@@ -40,10 +40,10 @@ export function nodeRemoval(view: View, node: ClusterNode): Intent {
   return { identity: [node.ID, services.toSorted(), records.toSorted()], effects };
 }
 
-export function networkRemoval({ ID, Spec }: Network): Intent {
+export function networkRemoval({ ID, Spec, IsRetired }: Network): Intent {
   const effects = [
     `Network ${Spec.Name} is removed from all nodes, and its addresses become free.`,
-    ...(Spec.Ingress
+    ...(Spec.Ingress && !IsRetired
       ? [
           'Services can’t publish ports on the routing mesh or have routes until you create an ingress network.',
         ]

@@ -239,6 +239,8 @@ export class EndpointPublisher {
         return;
       case 'network':
         networks.add(event.object.ID);
+        if (event.object.IsRetired)
+          for (const { ID } of store.find('service', 'ingress', 'true')) services.add(ID);
         return;
       case 'node':
         if (changesRouteServers(event, store))

@@ -11,7 +11,7 @@ import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNe
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy, returnsReplies } from '../../../proto/networks/data-plane.ts';
-import { isIngressPort } from '../../../proto/networks/published-ports.ts';
+import { isIngressPort, needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import {
   type ClusterNode,
@@ -29,7 +29,13 @@ import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { areManagersUpgraded } from '../../model/feature-version.ts';
-import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
+import {
+  type Attachment,
+  clusterAttachments,
+  ingressNetwork,
+  isIngressNetwork,
+  retiredIngressNetworks,
+} from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
@@ -71,9 +77,7 @@ export function relevantNetworks(view: View, node: ClusterNode): Set<NetworkId> 
  */
 export function nodesReaching(view: View, task: Task): ClusterNode[] {
   const networks = (task.NetworksAttachments ?? []).map(({ NetworkID }) => NetworkID);
-  const ingress = ingressNetwork(view)?.ID;
-  const proxies =
-    ingress !== undefined && networks.includes(ingress) ? view.list('node').filter(isProxy) : [];
+  const proxies = networks.some((id) => isIngressNetwork(view, id)) ? view.list('node').filter(isProxy) : [];
   return [...networks.flatMap((id) => view.find('node', 'network', id)), ...proxies];
 }
 
@@ -145,10 +149,9 @@ function addressesOn(node: ClusterNode, id: NetworkId): string[] {
 /** Returns the ids of the services that have an address or a published port on one of `networks`. */
 export function serviceIdsOn(view: View, networks: Iterable<NetworkId>): Set<ServiceId> {
   const ids = new Set<ServiceId>();
-  const ingress = ingressNetwork(view)?.ID;
   for (const network of networks) {
     const services = view.find('service', 'network', network);
-    if (network === ingress) services.push(...view.find('service', 'ingress', 'true'));
+    if (isIngressNetwork(view, network)) services.push(...view.find('service', 'ingress', 'true'));
     for (const { ID } of services) ids.add(ID);
     // Tasks of an earlier revision may be on networks that the service has left.
     for (const { ServiceID } of view.find('task', 'network', network)) ids.add(ServiceID);
@@ -161,7 +164,12 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
   const service = view.get('service', id);
   if (service === undefined) return undefined;
   const { Spec, Endpoint } = service;
-  const attachments = clusterAttachments(view, Spec);
+  // A node that lacks the new ingress network, if only for a moment, must keep the service's ports and routes.
+  const retired = needsIngress(Spec) ? retiredIngressNetworks(view) : [];
+  const attachments: Attachment[] = [
+    ...clusterAttachments(view, Spec),
+    ...retired.map((network) => ({ network, config: { Target: network.ID } })),
+  ];
   const tasks = view.find('task', 'service', id);
   const serving = tasks.filter((task) => isEndpoint(view, task) && !isDraining(task));
   const { published, idle } = portHandover(view, service, serving);
@@ -246,8 +254,10 @@ export function isDraining(task: Task): boolean {
 
 /** Returns the addresses at which routes reach the task. */
 export function ingressAddressesOf(view: View, { NetworksAttachments = [] }: Task): string[] {
-  const ingress = ingressNetwork(view)?.ID;
-  return NetworksAttachments.find(({ NetworkID }) => NetworkID === ingress)?.Addresses.map(hostOf) ?? [];
+  return (
+    NetworksAttachments.find(({ NetworkID }) => isIngressNetwork(view, NetworkID))?.Addresses.map(hostOf) ??
+    []
+  );
 }
 
 function endpointOf(

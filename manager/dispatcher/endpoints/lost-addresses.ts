@@ -8,7 +8,7 @@ import type { ClusterNode, NetworkAttachment, Task } from '../../../proto/object
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
-import { ingressNetwork } from '../../model/networks/network-attachment.ts';
+import { isIngressNetwork } from '../../model/networks/network-attachment.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { addressCooldownMs, type View } from '../../model/view.ts';
 import { volumesOfTask } from '../../model/volumes/claims.ts';
@@ -127,7 +127,7 @@ function ingressLosses(view: View, ids: Iterable<string>): Loss[] {
   });
   return [...new Set(nodes)].map(({ ID, Attachments = [] }) => ({
     holderId: ID,
-    attachments: Attachments.filter(({ NetworkID }) => NetworkID === ingressNetwork(view)?.ID),
+    attachments: Attachments.filter(({ NetworkID }) => isIngressNetwork(view, NetworkID)),
   }));
 }
 

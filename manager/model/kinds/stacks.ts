@@ -34,8 +34,10 @@ export const network: StoredKind<Network> = {
   since: 1,
   indexes: {
     ...partOfStack<Network>().indexes,
-    /** The key is `true` for the ingress network. */
-    ingress: by(['Spec'], ({ Spec }) => (Spec.Ingress ? ['true'] : [])),
+    /** The key is `true` for the ingress network, and `retired` for those that it has succeeded. */
+    ingress: by(['Spec', 'IsRetired'], ({ Spec, IsRetired }) =>
+      Spec.Ingress ? [IsRetired ? 'retired' : 'true'] : [],
+    ),
   },
   access: { seenBy: 'view', stackOf: stackByLabel, isShared: ({ Spec }) => Spec.Ingress === true },
 };

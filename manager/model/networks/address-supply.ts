@@ -14,6 +14,7 @@ import {
   parseSubnet,
   subnetsOf,
 } from '../../../proto/syntax/ip-address.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { View } from '../view.ts';
 import { type Attachment, familiesOf } from './network-attachment.ts';
 import { lacksVirtualAddress } from './service-addresses.ts';
@@ -146,7 +147,19 @@ export function describeExhaustion(network: Network, family: Family, inUse: numb
   const configs = network.IPAMOptions.Configs.filter(({ Subnet = '' }) => familyOf(Subnet) === family);
   const subnets = configs.map((config) => config.IPRange || config.Subnet).join(', ');
   const count = family === 6 ? '' : `: ${inUse} in use`;
-  return `no free address in network ${network.Spec.Name} (subnet ${subnets}${count}): stop tasks on it, or create a network with a larger subnet`;
+  const remedy = network.Spec.Ingress
+    ? `an admin can enlarge it with "${growCommand(network)}"`
+    : 'stop tasks on it, or create a network with a larger subnet';
+  return `no free address in network ${network.Spec.Name} (subnet ${subnets}${count}): ${remedy}`;
+}
+
+export function growCommand({ Spec }: Network): string {
+  return `${shoal} network grow ${Spec.Name}`;
+}
+
+/** Counts the addresses that tasks, nodes and services can have on the network, and those that they have. */
+export function addressUse(view: View, network: Network): { capacity: number; used: number } {
+  return { capacity: capacityOf(network).count, used: holdersOf(view, network) };
 }
 
 /** Whether all the networks have subnets. If so, a task can get its addresses when it is assigned to a node. */

@@ -30,6 +30,15 @@ export function ingressNetwork(view: NetworkLookup): Network | undefined {
   return view.find('network', 'ingress', 'true')[0];
 }
 
+/** The former ingress networks, on which tasks from before `network grow` still serve their ports and routes. */
+export function retiredIngressNetworks(view: NetworkLookup): Network[] {
+  return view.find('network', 'ingress', 'retired');
+}
+
+export function isIngressNetwork(view: NetworkLookup, id: NetworkId): boolean {
+  return view.get('network', id)?.Spec.Ingress === true;
+}
+
 /** Whether the cluster assigns the addresses on `network`. It does so for all networks except those local to an engine. */
 export function hasClusterAddresses(network: Network): boolean {
   if (predefinedNames.has(network.Spec.Name) || network.Spec.Scope === 'local') return false;

@@ -21,7 +21,7 @@ import {
 } from '../../../proto/routes/settings.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
-import { ingressNetwork } from '../networks/network-attachment.ts';
+import { isIngressNetwork } from '../networks/network-attachment.ts';
 import type { View } from '../view.ts';
 import { inheritedBy } from './route-protection.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
@@ -53,7 +53,6 @@ export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
 }
 
 function answeringTasks(view: View, service: Service): number {
-  const ingress = ingressNetwork(view)?.ID;
   return view
     .find('task', 'service', service.ID)
     .filter(
@@ -61,7 +60,7 @@ function answeringTasks(view: View, service: Service): number {
         Status.State === 'running' &&
         DesiredState === 'running' &&
         view.get('node', NodeID)?.Status.State !== 'down' &&
-        NetworksAttachments.some(({ NetworkID }) => NetworkID === ingress),
+        NetworksAttachments.some(({ NetworkID }) => isIngressNetwork(view, NetworkID)),
     ).length;
 }
 

@@ -8,6 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import type { Duplex } from 'node:stream';
 import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
+import { planGrowth } from '../../../manager/allocator/ingress-growth.ts';
 import type {
   ApiHost,
   Departure,
@@ -286,6 +287,8 @@ export class TestHost implements ApiHost {
         await this.#beforeCommit.shift()?.();
         return this.apply(changes, audit);
       },
+      planGrowth: (present, spec) =>
+        planGrowth(this.store, present, newId(this.random), spec, this.clock.now()),
       preview: (changes) => preview(this.store, changes, this.clock.now(), () => newId(this.random)),
       readBarrier: async () => {
         this.barriers++;

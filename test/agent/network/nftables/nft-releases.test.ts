@@ -14,7 +14,7 @@ import { repositoryRoot } from '../../../lab/lab.ts';
 import { here, network, sample } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-/** A state that needs every kind of rule: both families, weights, bound ports, peers that return replies, a peer behind NAT, and encrypted and internal networks. */
+/** A state that needs every kind of rule: both families, weights, bound ports, peers that return replies, two ingress networks, a peer behind NAT, and encrypted and internal networks. */
 const complete: DesiredDataPlane = {
   ...sample,
   networks: [
@@ -28,6 +28,11 @@ const complete: DesiredDataPlane = {
       })),
     },
     sample.networks[1]!,
+    network(4100, {
+      isIngress: true,
+      keepsTasksApart: true,
+      peers: [{ ...sample.networks[0]!.peers[0]!, gateways: ['10.60.4.252'], returnsReplies: true }],
+    }),
     network(4099, {
       isEncrypted: true,
       isInternal: true,
