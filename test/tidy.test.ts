@@ -148,7 +148,7 @@ function mayImport(from: string, to: string): boolean {
 const pureFiles = [
   /^proto\/(networks|objects|options|problems|routes)\//,
   /^cli\/compose\//,
-  /^cli\/setup\/(addresses|context-plan|facts|firewall|host-faults|socket-plan|upgrade-plan|takeover\/(changes|layout|losses|record|standalone))\.ts$/,
+  /^cli\/setup\/(addresses|context-plan|encryption-plan|facts|firewall|host-faults|socket-plan|upgrade-plan|takeover\/(changes|layout|losses|record|standalone))\.ts$/,
   /^cli\/output\/recommended-commands\.ts$/,
   /^manager\/problems\/(?!problem-list)/,
   /^manager\/reports\/(?!refusal-recorder)/,

@@ -38,7 +38,7 @@ const safeguardFlags = 'rollback-on-failure no-rollback-on-failure backup-first 
 
 const flagGroups: Readonly<Record<string, Groups>> = {
   setup: {
-    'Common options': 'context dry-run open-ports managers package yes help',
+    'Common options': 'context dry-run open-ports managers encrypt package yes help',
     Access: 'sudo-password-stdin no-docker-group docker-socket replace-connection',
     Upgrades: 'upgrade ignore-doctor backup-key-file',
     'Taking over a Docker Swarm': 'from-swarm undo volume secret accept-loss',

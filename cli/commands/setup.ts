@@ -40,6 +40,7 @@ import { upgrade } from '../setup/upgrade.ts';
 import { UsageError } from '../usage-error.ts';
 import { createBackup } from './backup.ts';
 import { reportOf } from './doctor.ts';
+import { encrypts } from './encryption.ts';
 
 const interruptedStatus = 130;
 
@@ -49,6 +50,7 @@ interface SetupFlags {
   readonly package?: string[];
   readonly openPorts?: true;
   readonly managers?: string;
+  readonly encrypt?: string;
   readonly yes?: true;
   readonly ignoreDoctor?: true;
   readonly backupKeyFile?: string;
@@ -74,6 +76,10 @@ export function addSetupCommand(program: Command, context: Context): void {
     .option('--context <name>', 'name of the cluster on this machine (default: its present name, or shoal)')
     .option('--dry-run', 'check the hosts and show the plan, and change nothing')
     .option('--open-ports', 'add the rules that the cluster needs to ufw or firewalld, where one is active')
+    .option(
+      '--encrypt <true|false>',
+      'encrypt the traffic between nodes (default: true; after an upgrade or takeover, if all kernels have WireGuard)',
+    )
     .option('--managers <count>', 'number of managers (default 3, or 1 with fewer than three hosts)')
     .option(
       '--package <file>',
@@ -156,6 +162,7 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
     );
   if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
+  const encrypt = encrypts(flags);
   const choices = takeoverChoices(flags);
   const packages = await packagesOf(flags.package ?? [], folder);
   const fleet = new Fleet(hosts, clock, (manager) => examine(manager, flags, managers));
@@ -182,17 +189,24 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   };
   try {
     await fleet.connect(questions, !!flags.sudoPasswordStdin);
-    if (flags.upgrade) await upgrade(shared, { backUp, ignoresDoctor: !!flags.ignoreDoctor });
+    if (flags.upgrade) await upgrade(shared, { backUp, encrypt, ignoresDoctor: !!flags.ignoreDoctor });
     else if (flags.undo) await undo(shared);
     else if (flags.fromSwarm) {
       const { importPreview } = await import('../../manager/import-preview.ts');
       await takeOver(shared, {
         ...choices,
+        encrypt,
         release: packages.release,
         preview: await importPreview(clock, realRandom),
       });
     } else
-      await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts, consent });
+      await setUp(shared, {
+        release: packages.release,
+        managers,
+        opensPorts: !!flags.openPorts,
+        encrypt,
+        consent,
+      });
   } finally {
     for (const host of hosts) host.close();
   }

@@ -12,11 +12,13 @@ import {
   defaultMaxReplicas,
   defaultRestartGraceMs,
   encryptLabel,
+  encryptsTraffic,
   maxReplicasLabel,
   restartGraceLabel,
   returnWithinLabel,
   selfHealingLabel,
 } from '../../proto/options/cluster-settings.ts';
+import { wireguardPorts } from '../../proto/options/ports.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { raisedLimitsLabel, withRaisedLimits } from '../../proto/options/raised-limits.ts';
 import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
@@ -126,6 +128,10 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   print(
     `To add a manager to this swarm, run '${shoal} swarm join-token manager' and follow the instructions.\n`,
   );
+  if (encryptsTraffic(cluster))
+    print(
+      `Traffic between nodes is encrypted, so their firewalls must allow ${wireguardPorts.join(' and ')}/udp.\n`,
+    );
   if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
   noteAddress(info.Swarm, flags);
@@ -150,7 +156,7 @@ function settingOptions(command: Command): Command {
   return addRouteSettingFlags(command)
     .option(
       '--encrypt [true|false]',
-      'encrypt all traffic between nodes with WireGuard, which also lets it pass NAT',
+      'encrypt all traffic between nodes with WireGuard, which also lets it pass NAT (on in a new cluster)',
     )
     .option('--task-history-limit <count>', 'task history retention limit (default 5)')
     .option('--cert-expiry <duration>', 'validity period for node certificates (default 2160h)')
@@ -184,7 +190,7 @@ function initBody(flags: InitFlags) {
     Spec: {
       EncryptionConfig: { AutoLockManagers: autolock },
       ...specOf(flags),
-      ...(encrypts(flags) && { Labels: { [encryptLabel]: 'true' } }),
+      ...(flags.encrypt !== undefined && { Labels: { [encryptLabel]: String(encrypts(flags)) } }),
     },
   };
 }

@@ -6,28 +6,16 @@ import { planRestore } from '../../manager/backup/restore.ts';
 import { bootstrapCluster } from '../../manager/ca/bootstrap.ts';
 import type { ManagerStart } from '../../manager/server.ts';
 import { openBackup } from '../../proto/backup/backup-file.ts';
-import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
+import { encryptLabel } from '../../proto/options/cluster-settings.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Runtime } from '../../proto/runtime/runtime.ts';
-import type { HostNetwork } from './network-capabilities.ts';
 
 export interface ClusterStart {
   readonly identity: NodeIdentity;
   readonly start: Extract<ManagerStart, { readonly kind: 'bootstrap' | 'restore' }>;
 }
 
-/** Refuses a cluster that would encrypt all traffic if this host can't. A host with neither overlay networks nor the proxy sends nothing to encrypt. */
-export function requireEncryptingHost({ Spec }: SwarmInitRequest, host: HostNetwork = {}): void {
-  const lack = host.proxy ? host.dataPlaneMissing : host.dataPlane?.encryptionMissing;
-  if (lack === undefined || !encryptsTraffic({ Spec: { Labels: Spec?.Labels ?? {} } })) return;
-  throw new ShoalError(
-    'failed-precondition',
-    `this node can't encrypt its traffic: ${lack}. Correct that and restart shoald, or leave out --encrypt`,
-  );
-}
-
-/** Prepares a new cluster with the settings of `request`. */
+/** Prepares a new cluster with the settings of `request`. It is encrypted unless the request declines, whichever client has sent that. */
 export async function startNewCluster(
   request: SwarmInitRequest,
   advertiseAddress: string,
@@ -41,6 +29,7 @@ export async function startNewCluster(
     clock,
     spec: {
       ...request.Spec,
+      Labels: { [encryptLabel]: 'true', ...request.Spec?.Labels },
       ...(request.AutoLockManagers ? { EncryptionConfig: { AutoLockManagers: true } } : {}),
     },
     availability: request.Availability,

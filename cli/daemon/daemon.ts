@@ -33,12 +33,7 @@ import { docker } from '../../proto/syntax/recommended-commands.ts';
 import { silentManagerAdvice } from './addresses/join-advice.ts';
 import { withdraw } from './addresses/join-checks.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
-import {
-  type ClusterStart,
-  requireEncryptingHost,
-  startNewCluster,
-  startRestoredCluster,
-} from './cluster-bootstrap.ts';
+import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
 import type { DaemonOptions } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
@@ -184,7 +179,6 @@ export class Daemon implements ApiHost {
   /** Creates a cluster with this node as its first manager, or recovers one with ForceNewCluster. */
   async init(request: SwarmInitRequest): Promise<string> {
     if (request.ForceNewCluster && this.#state.kind !== 'none') return this.#forceNewCluster(request);
-    requireEncryptingHost(request, this.#node.hostNetwork);
     return this.#startCluster(request, ({ advertiseAddress }) =>
       startNewCluster(request, advertiseAddress, this),
     );
@@ -243,7 +237,8 @@ export class Daemon implements ApiHost {
           throw new ShoalError(error.code, `${error.message}. ${silentManagerAdvice(remotes[0]!)}`);
         });
       const asManager = held.certificate.role === 'manager';
-      const warnings = await this.#addresses.confirm({ held, remotes, asManager, occasion: 'join' });
+      const network = this.#node.hostNetwork;
+      const warnings = await this.#addresses.confirm({ held, remotes, asManager, network, occasion: 'join' });
       const manager = asManager ? await joinManagers(this.#node, remotes) : undefined;
       ({ agent } = await this.#becomeMember(manager, remotes));
       await waitForSession(agent, this.clock);

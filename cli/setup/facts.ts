@@ -52,6 +52,8 @@ export interface ClusterFacts {
   readonly manager: string;
   readonly nodes: readonly ListedNode[];
   readonly isEncrypted: boolean;
+  /** Whether an admin has turned encryption off. */
+  readonly hasDeclinedEncryption?: boolean;
   readonly hasAutolock: boolean;
   readonly dataPathPort: number;
 }

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
-import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
+import { encryptLabel, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, poll, within } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
@@ -171,6 +171,7 @@ export class Fleet {
         (all) => all.every(isSettled),
       ),
       isEncrypted: encryptsTraffic(cluster),
+      hasDeclinedEncryption: cluster.Spec.Labels[encryptLabel] === 'false',
       hasAutolock: cluster.Spec.EncryptionConfig.AutoLockManagers === true,
       dataPathPort: cluster.DataPathPort || defaultDataPathPort,
     };
@@ -317,7 +318,7 @@ export async function together(steps: readonly Promise<unknown>[]): Promise<void
   throwAll(results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])));
 }
 
-/** Changes the spec of a node or service, and returns the object as it was before. */
+/** Changes the spec of the cluster, a node or a service, and returns the object as it was before. */
 export function update<T extends { Spec: object; Version: { Index: number } }>(
   api: ApiClient,
   path: string,

@@ -3,7 +3,7 @@
 import { resticFault } from '../../proto/backup/restic-version.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { tunnelPorts } from '../../proto/options/ports.ts';
-import { remedyLine } from '../../proto/problems/remedies.ts';
+import { encryptCommand, remedyLine } from '../../proto/problems/remedies.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
 import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
@@ -45,6 +45,8 @@ export interface Wishes {
   readonly release: Release;
   readonly managers: number | undefined;
   readonly opensPorts: boolean;
+  /** The value of --encrypt. */
+  readonly encrypt?: boolean | undefined;
   /** Whether the user has agreed with --yes, can be asked in a terminal, or neither. */
   readonly consent: 'given' | 'ask' | 'none';
 }
@@ -74,16 +76,20 @@ export interface Plan {
   /** The workers that become managers after the joins. */
   readonly promotions: readonly string[];
   readonly asksToPromote: boolean;
-  /** Whether a new cluster is encrypted. */
+  /** Whether the cluster is encrypted, or will be when it is created. */
   readonly encrypts: boolean;
 }
 
 export const usualManagers = 3;
 const ports = `${clusterPort}/tcp and ${tunnelPorts.join(',')}/udp`;
 
-/** Ends the advice for a provider's firewall. A new cluster counts as unencrypted, because it will be if private addresses answer. */
-function dataPathAdvice({ cluster }: Facts): string {
-  if (cluster?.isEncrypted) return '';
+function isEncrypted({ cluster }: Facts, { encrypt = true }: Wishes): boolean {
+  return cluster?.isEncrypted ?? encrypt;
+}
+
+/** Ends the advice for a provider's firewall. */
+function dataPathAdvice({ cluster }: Facts, encrypts: boolean): string {
+  if (encrypts) return '';
   return `. Between the nodes only, also open ${cluster?.dataPathPort ?? defaultDataPathPort}/udp`;
 }
 
@@ -138,7 +144,7 @@ export function planSetup(
     joins: layout?.joins,
     promotions: layout?.promotions ?? [],
     asksToPromote: layout?.asksToPromote ?? false,
-    encrypts: layout?.encrypts ?? false,
+    encrypts: isEncrypted(facts, wishes),
   };
 }
 
@@ -177,7 +183,22 @@ export function preparationOf(
   };
 }
 
-const encryptCommand = shoalLine(['swarm', 'update', '--encrypt']);
+function encryptionFaults(facts: Facts, wishes: Wishes): string[] {
+  const { hosts, cluster } = facts;
+  if (cluster && wishes.encrypt === !cluster.isEncrypted)
+    return [
+      `--encrypt: setup keeps the setting of a running cluster: run "${shoalLine(['swarm', 'update', `--encrypt=${wishes.encrypt}`])}"`,
+    ];
+  // A single host sends nothing to encrypt.
+  if (!isEncrypted(facts, wishes) || hosts.length === 1) return [];
+  const decline = cluster ? `run "${encryptCommand}=false"` : 'add --encrypt=false';
+  return hosts
+    .filter((host) => !isMember(host) && !host.has.includes('kernel-wireguard') && !host.has.includes('tun'))
+    .map(
+      ({ name }) =>
+        `${name}: it can’t encrypt, because it has neither WireGuard in its kernel nor /dev/net/tun: give it one of them, or ${decline} to send the traffic between nodes unencrypted`,
+    );
+}
 
 function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[] {
   const added = hosts.filter((host) => !isMember(host));
@@ -250,24 +271,16 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
   const promotions = missing > 0 && missing <= workers.length ? workers.slice(0, missing) : [];
   const consent = wishes.managers === undefined && promotions.length > 0 ? wishes.consent : 'given';
   const isExposed = hidden.length > 0 || open.some((host) => isOuter(host, addresses.get(host)!));
-  const encrypts = !cluster && isExposed;
+  const encrypts = isEncrypted(facts, wishes);
   const faults = [
     ...reach.managers
       .filter(({ to }) => reach.failing(to).length > 0)
       .map(
         ({ to, address, port }) =>
-          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${dataPathAdvice(facts)}${hosts.some(({ name }) => name === to) ? '' : `. If you add USER@ADDRESS of ${to} to the command, --open-ports opens its ufw or firewalld`}`,
+          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${dataPathAdvice(facts, encrypts)}${hosts.some(({ name }) => name === to) ? '' : `. If you add USER@ADDRESS of ${to} to the command, --open-ports opens its ufw or firewalld`}`,
       ),
-    ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach)),
-    ...added
-      .filter(
-        ({ has }) =>
-          (encrypts || cluster?.isEncrypted) && !has.includes('kernel-wireguard') && !has.includes('tun'),
-      )
-      .map(
-        ({ name }) =>
-          `${name}: it can’t encrypt, because it has neither WireGuard in its kernel nor /dev/net/tun`,
-      ),
+    ...encryptionFaults(facts, wishes),
+    ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach, encrypts)),
   ];
   if (possible > 0 && (managers > possible + promotable.length || managers < present))
     faults.push(
@@ -282,9 +295,9 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
         `${name} becomes a worker, because ${shortList(reach.failing(name)) || 'some hosts'} can’t connect to it. If it is not behind a home router, open ${ports} in its provider’s firewall`,
     ),
     isExposed &&
-      `a provider’s firewall must let ${ports} through between the hosts${encrypts ? '' : dataPathAdvice(facts)}`,
+      `a provider’s firewall must let ${ports} through between the hosts${dataPathAdvice(facts, encrypts)}`,
     isExposed &&
-      cluster?.isEncrypted === false &&
+      !encrypts &&
       `traffic between the nodes leaves private networks unencrypted: "${encryptCommand}" changes that`,
     managers === 1 &&
       promotions.length === 0 &&
@@ -297,7 +310,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes, promotable: reado
       `with ${shortList(promotions)} as managers, the cluster would survive the loss of a host. ${consent === 'ask' ? 'Setup asks before it promotes a node' : `To promote, add --managers ${usualManagers}`}`,
   ].flatMap((note) => note || []);
   const asksToPromote = consent === 'ask';
-  return { joins, promotions: consent === 'none' ? [] : promotions, asksToPromote, encrypts, faults, notes };
+  return { joins, promotions: consent === 'none' ? [] : promotions, asksToPromote, faults, notes };
 }
 
 /** The problems that don't make setup fail. `managers` is their present number, and `wished` the value of --managers. */
@@ -317,19 +330,20 @@ function hiddenFaults(
   hasManager: boolean,
   facts: Facts,
   reach: Reach,
+  encrypts: boolean,
 ) {
   const { name } = host;
   const failing = facts.hosts.filter((other) => reach.failing(name).includes(other.name));
   const isPublic = ownAddresses(host).some((address) => isOuter(host, address));
   const hasNeighbour = failing.some((other) => ownAddresses(other).some((one) => isIn(host.networks, one)));
   if (!hasManager || isPublic || (hasNeighbour && !failing.some((other) => hidden.includes(other))))
-    return `${name}: the other hosts don’t all reach port ${clusterPort} at any of its addresses (${candidatesOf(host).join(', ')}): open ${ports} in its provider’s firewall, or forward them in its router${dataPathAdvice(facts)}`;
+    return `${name}: the other hosts don’t all reach port ${clusterPort} at any of its addresses (${candidatesOf(host).join(', ')}): open ${ports} in its provider’s firewall, or forward them in its router${dataPathAdvice(facts, encrypts)}`;
   const apart = failing.find((other) => hidden.includes(other) && reach.failing(other.name).includes(name));
   if (apart)
-    return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN${dataPathAdvice(facts)}`;
-  return facts.cluster?.isEncrypted === false
-    ? `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: first run "${encryptCommand}", or open its ports`
-    : [];
+    return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN${dataPathAdvice(facts, encrypts)}`;
+  if (encrypts) return [];
+  const remedy = facts.cluster ? `first run "${encryptCommand}"` : 'leave out --encrypt=false';
+  return `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: ${remedy}, or open its ports`;
 }
 
 /** Returns one line for each step. */

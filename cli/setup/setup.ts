@@ -182,11 +182,7 @@ export async function install(
 async function createCluster({ fleet, release }: Run, { host, address }: Join, encrypts: boolean) {
   await fleet.step(host, 'creating the cluster', async (remote) => {
     // The command's output has a join token, which must stay out of the log.
-    const flags = [
-      '--advertise-addr',
-      joinHostPort(address!, clusterPort),
-      ...(encrypts ? ['--encrypt'] : []),
-    ];
+    const flags = ['--advertise-addr', joinHostPort(address!, clusterPort), `--encrypt=${encrypts}`];
     // Root may have selected another cluster's context on this host.
     const init = `shoal -H ${defaultHost} swarm init "$@" >/dev/null`;
     await remote.run(detached(shell('init', init, ...flags)));

@@ -1,9 +1,13 @@
 /** Decides which hosts `shoal setup --upgrade` upgrades, and in which order. Pure. */
 
+import type { ListedNode } from '../../proto/api/docker.ts';
+import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import { nodeName } from '../../proto/objects/node.ts';
+import { encryptionLabel } from '../../proto/objects/node-labels.ts';
 import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import { compareVersions, isSupportedBy } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
+import { type EncryptionPlan, planEncryption, unchangedEncryption } from './encryption-plan.ts';
 import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, unnamedNodes, versionOf } from './facts.ts';
 import { clusterFaults, hostFaults, type Release } from './host-faults.ts';
 
@@ -16,9 +20,11 @@ export interface UpgradePlan {
   readonly hosts: readonly HostFacts[];
   /** Whether the last of `hosts` is the last manager with the old release. */
   readonly isFinal: boolean;
+  readonly encryption: EncryptionPlan;
 }
 
-export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
+/** `encrypt` is the value of --encrypt. */
+export function planUpgrade(facts: Facts, release: Release, encrypt?: boolean): UpgradePlan {
   const { cluster } = facts;
   const { version } = release;
   const interrupted = facts.hosts.filter(
@@ -50,6 +56,10 @@ export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
           `${nodeName(node)}: it is not Ready or not Reachable, so the upgrade is not safe: see "${shoalLine(['doctor'])}"`,
       ),
     );
+  const isLastRun = !left.some(({ ManagerStatus }) => ManagerStatus);
+  // The test needs the new release on all managers.
+  const mayEncrypt =
+    cluster && !cluster.isEncrypted && isLastRun && (encrypt || !cluster.hasDeclinedEncryption);
   return {
     faults,
     notes:
@@ -58,8 +68,25 @@ export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
         : [],
     interrupted,
     hosts,
-    isFinal: hosts.some((host) => rank(host) > 0) && !left.some(({ ManagerStatus }) => ManagerStatus),
+    isFinal: hosts.some((host) => rank(host) > 0) && isLastRun,
+    encryption: mayEncrypt
+      ? planEncryption(encrypt, withoutKernelWireguard(facts, hosts))
+      : unchangedEncryption,
   };
+}
+
+/** The `upgraded` hosts get the tools for WireGuard, so only their kernels matter. The other nodes must already use it. */
+function withoutKernelWireguard({ cluster }: Facts, upgraded: readonly HostFacts[]): string[] {
+  const lacks = (node: ListedNode) => {
+    const { kind } = dataPlaneOf(node);
+    if (kind !== 'vxlan') return kind !== 'local';
+    const host = upgraded.find((one) => nodeOf(one, cluster) === node);
+    return (
+      !host?.has.includes('kernel-wireguard') &&
+      node.Description.Engine.Labels[encryptionLabel] !== 'wireguard'
+    );
+  };
+  return cluster?.nodes.filter(lacks).map(nodeName) ?? [];
 }
 
 function stepFaults(name: string, from: string, to: string): string[] {

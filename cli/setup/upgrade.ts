@@ -6,6 +6,7 @@ import { shoalLine } from '../../proto/syntax/recommended-commands.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
+import { encryptIfPossible } from './encryption.ts';
 import type { HostFacts } from './facts.ts';
 import { printPlan } from './fleet.ts';
 import { installationOf } from './host-faults.ts';
@@ -16,6 +17,8 @@ import { planUpgrade } from './upgrade-plan.ts';
 
 export interface UpgradeOptions {
   readonly ignoresDoctor: boolean;
+  /** The value of --encrypt. */
+  readonly encrypt: boolean | undefined;
   readonly backUp: (manager: ApiClient) => Promise<void>;
 }
 
@@ -23,7 +26,7 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
   const { fleet, release } = run;
   const unlockKey = askOnce(run.questions);
   let facts = await fleet.survey();
-  let plan = planUpgrade(facts, release);
+  let plan = planUpgrade(facts, release, options.encrypt);
   let context = contextOf(run, facts);
   fleet.refuse([...plan.faults, ...(facts.cluster ? context.faults : [])]);
   if (plan.interrupted.length > 0) {
@@ -41,17 +44,21 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
         restart(run, remote, host.shoal?.isComplete ? undefined : host, unlockKey),
       );
     facts = await fleet.survey();
-    plan = planUpgrade(facts, release);
+    plan = planUpgrade(facts, release, options.encrypt);
     context = contextOf(run, facts);
     fleet.refuse([...plan.faults, ...context.faults], 'the upgrade has stopped');
   }
-  const { hosts, isFinal } = plan;
+  const { hosts, isFinal, encryption } = plan;
   const managers = facts.hosts.filter(({ swarm }) => swarm?.ControlAvailable);
   const steps = hosts.map(
     ({ name, shoal }) => `${name}: upgrade from ${shoal?.version} to ${release.version}`,
   );
   if (hosts.length > 0) steps.unshift('run doctor, and make a backup');
-  printPlan([...steps, ...grantLines(run, managers)], plan.notes, `Plan for cluster ${context.name}:`);
+  printPlan(
+    [...steps, ...encryption.steps, ...grantLines(run, managers)],
+    [...plan.notes, ...encryption.notes],
+    `Plan for cluster ${context.name}:`,
+  );
   if (hosts.length === 0) print(`These hosts already run Shoal ${release.version}.`);
   if (run.isDryRun) return;
 
@@ -78,7 +85,9 @@ export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> 
     });
     print(`${host.name}: upgraded`);
   }
-  await finish(run, context, managers, hosts.length > 0);
+  if (encryption.turnsOn)
+    await fleet.step(manager.name, 'turning encryption on', ({ api }) => encryptIfPossible(api, run.clock));
+  await finish(run, context, managers, hosts.length > 0 || encryption.turnsOn);
 }
 
 /** The leader may have changed since the plan was made. */

@@ -1,5 +1,6 @@
 /** Implements shoal.v1.Joining, with which a node tests its connections before it joins or is promoted. */
 
+import { requireEncryptedJoin } from '../../proto/networks/cluster-encryption.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
@@ -18,13 +19,19 @@ const probeTimeoutMs = 5_000;
 export function registerJoining(server: RpcServer, context: PortContext, requireCaller: RequireCaller): void {
   const { manager, identity, clock } = context;
   server.addService('Joining', {
-    Greet: unaryHandler(async (_request, call) => {
-      requireCaller(call, 'worker', 'manager');
+    Greet: unaryHandler(async (request, call) => {
+      const nodeId = asId<NodeId>(requireCaller(call, 'worker', 'manager').nodeId);
       // The barrier ensures that the leader in the response is alive.
       await manager.readBarrier();
       const leader = manager.leaderMember();
       if (!leader) throw notLeader(undefined);
       const cluster = manager.store.cluster()!;
+      // A member greets before its promotion, which changes nothing about its traffic.
+      const isJoining = !manager.store.get('node', nodeId)?.Description.Hostname;
+      if (isJoining && encryptsTraffic(cluster) && !request.lacks_data_plane) {
+        const { encryption_missing: reason, encryption_cause: cause } = request;
+        requireEncryptedJoin(reason ? { reason, cause } : undefined, manager.store.list('node'));
+      }
       return {
         seen_host: peerAddress(splitHostPort(call.getPeer()).host),
         leader_id: leader.nodeId,

@@ -8,10 +8,21 @@ import type { HeartbeatRequest } from '../../proto/generated/docker/swarmkit/v1/
 import type { NodeCertificateStatusRequest } from '../../proto/generated/docker/swarmkit/v1/NodeCertificateStatusRequest.ts';
 import type { AnnounceRequest } from '../../proto/generated/shoal/v1/AnnounceRequest.ts';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
+import type { GreetRequest } from '../../proto/generated/shoal/v1/GreetRequest.ts';
 import type { ReachRequest } from '../../proto/generated/shoal/v1/ReachRequest.ts';
 import type { ReturnRequest } from '../../proto/generated/shoal/v1/ReturnRequest.ts';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
-import { anyValue, type Form, knownName, matching, maxWordLength, message, unused, word } from './forms.ts';
+import {
+  anyValue,
+  type Form,
+  knownName,
+  matching,
+  maxWordLength,
+  message,
+  text,
+  unused,
+  word,
+} from './forms.ts';
 import { execReport, hostResponse, usageReport } from './host-forms.ts';
 import { endpointsReport, routesReport } from './network-forms.ts';
 import {
@@ -38,6 +49,14 @@ const formsByMethod = new Map<string, Form>([
   [`${swarmkit}NodeCA/IssueNodeCertificate`, issueNodeCertificateRequest],
   [`${swarmkit}NodeCA/NodeCertificateStatus`, message<NodeCertificateStatusRequest>({ node_id: word })],
   [`${shoal}Returning/Renew`, message<ReturnRequest>({ certificate: pem, csr: pem, signature: pem })],
+  [
+    `${shoal}Joining/Greet`,
+    message<GreetRequest>({
+      lacks_data_plane: anyValue,
+      encryption_missing: text(1_024),
+      encryption_cause: word,
+    }),
+  ],
   [`${shoal}Joining/Reach`, message<ReachRequest>({ address: matching(/^[\w.:%[\]-]+$/, maxWordLength) })],
   [`${shoal}Heartbeats/Exchange`, message<SessionHeartbeat>({ session_id: word, kind: knownName })],
   [

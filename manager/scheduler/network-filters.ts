@@ -3,7 +3,7 @@
  * published in ingress mode need a node with a routing mesh.
  */
 
-import { whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
+import { isAlone, whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
 import { hasAddress } from '../../proto/networks/node-addresses.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
@@ -11,9 +11,10 @@ import { hasPortAddresses, isLoopback, withAddresses } from '../../proto/network
 import { hasIngressPorts, isIngressPort } from '../../proto/networks/published-ports.ts';
 import { nodeName, runsShoald } from '../../proto/objects/node.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
-import { isEncrypted, type PortConfig, type Service } from '../../proto/objects/objects.ts';
+import { type ClusterNode, isEncrypted, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { encryptCommand } from '../../proto/problems/remedies.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
@@ -25,6 +26,7 @@ import { nodes, nodesHave, stockAgent } from './unschedulable-reason.ts';
 
 /** Older engines accept packets that another host on the LAN sends to 127.0.0.1. The version is checked because a node can't test itself for this flaw. */
 const firstGuardingEngine = 28;
+const cannotEncrypt = 'the cluster encrypts all traffic, which is not possible';
 
 /**
  * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh can't reach tasks on nodes with a
@@ -115,9 +117,11 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
   // The node is looked up on every call, because one filter places all tasks of a global service.
   const firstNodeOf = ({ network }: Attachment) => table.nodeOfNetwork(network.ID);
   const encryptsAll = encryptsTraffic(view.cluster());
+  let listed: readonly ClusterNode[] | undefined;
+  const allNodes = () => (listed ??= view.list('node'));
   const problem = (entry: NodeEntry): string | undefined => {
-    if (encryptsAll && whyCannotEncrypt(entry.node) !== undefined)
-      return 'the cluster encrypts all traffic, which is not possible';
+    if (encryptsAll && whyCannotEncrypt(entry.node) !== undefined && !isAlone(entry.node, allNodes()))
+      return cannotEncrypt;
     const unencrypted = attachments.find(
       (attachment) => isEncrypted(attachment.network) && !canKeepEncrypted(entry, attachment),
     );
@@ -137,8 +141,14 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
     passes: (entry) => problem(entry) === undefined,
     explain: (failed) =>
       [...Map.groupBy(failed, (entry) => `${problem(entry)} ${entry.plane.kind} ${missingOf(entry)}`)].map(
-        ([, entries]) =>
-          `${problem(entries[0]!)} from ${describeNodes(entries)}${describePlane(entries[0]!)}`,
+        ([, entries]) => {
+          const first = entries[0]!;
+          const remedy =
+            problem(first) === cannotEncrypt
+              ? `: ${whyCannotEncrypt(first.node)}, or run "${encryptCommand}=false"`
+              : describePlane(first);
+          return `${problem(first)} from ${describeNodes(entries)}${remedy}`;
+        },
       ),
   };
 }

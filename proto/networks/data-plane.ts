@@ -53,7 +53,7 @@ export function networkKey(plane: DataPlane, isIngress: boolean): string {
 }
 
 /** Whether the node's agent receives endpoints from the managers, which it does if it has overlay networks or a proxy. */
-export function hasDataPlane(node: ClusterNode): boolean {
+export function hasDataPlane(node: DescribedNode): boolean {
   const { kind } = dataPlaneOf(node);
   return kind === 'vxlan' || kind === 'proxy';
 }

@@ -17,7 +17,7 @@ export const restartGraceLabel = 'shoal.restart-grace';
 export const cleanupAfterLabel = 'shoal.cleanup.after';
 /** The label for the minimum free disk space, e.g. 20%. Below it, unused images and containers are removed early. 0% turns this off. */
 export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
-/** The label that is `true` while all traffic between nodes is encrypted. */
+/** The label that is `true` while all traffic between nodes is encrypted. An older cluster lacks it until somebody has chosen. */
 export const encryptLabel = 'shoal.encrypt';
 /** The label that is `false` while nodes only report their failed self-tests. */
 export const selfHealingLabel = 'shoal.self-healing';

@@ -126,6 +126,8 @@ export class LabHost {
   readonly secondAddress: string | undefined;
   /** The checkout from which the host runs shoald and shoal. */
   release = repositoryRoot;
+  /** Whether `shoal('swarm', 'init')` keeps its default. */
+  encryptsByDefault = false;
   readonly #lab: Lab;
   #daemon: ChildProcess | undefined;
 
@@ -265,8 +267,15 @@ export class LabHost {
     await waitFor(`shoald on ${this.name} to end`, 20_000, () => this.shoaldPids().length === 0);
   }
 
-  /** Runs the shoal command against this host's daemon. */
-  async shoal(...args: string[]): Promise<Output> {
+  /**
+   * Runs the shoal command against this host's daemon. `swarm init` declines encryption unless the test chooses, or sets
+   * `encryptsByDefault`: most hosts have only wireguard-go, which is slow, and many tests look at the vxlan packets.
+   */
+  async shoal(...words: string[]): Promise<Output> {
+    const isInit = words[0] === 'swarm' && words[1] === 'init';
+    const hasChosen =
+      this.encryptsByDefault || words.some((word) => /^--(encrypt|force-new-cluster)/.test(word));
+    const args = isInit && !hasChosen ? [...words, '--encrypt=false'] : words;
     if (this.release !== repositoryRoot) return this.shoalWithInput('', ...args);
     const { status, ...output } = await runWarm({ args, env: this.#clientEnvironment }, clientLimitMs);
     if (status === 0) return output;

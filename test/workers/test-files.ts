@@ -181,6 +181,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     hasTwoEngines: true,
   },
   'lab/networks/data-plane-faults': { seconds: 80, isCampaign: true },
+  'lab/networks/default-encryption': { seconds: 60 },
   'lab/networks/encryption': { seconds: 66 },
   'lab/networks/engine-remnant': { seconds: 74 },
   'lab/networks/entry-address': { seconds: 125 },

@@ -13,6 +13,7 @@ import { type Clock, delay } from '../../../proto/runtime/runtime.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { NodeSettings } from '../directory/node-settings.ts';
 import { hostOf, isAbsentAddress, isLoopback, portOf } from '../host-addresses.ts';
+import type { HostNetwork } from '../network-capabilities.ts';
 import {
   type Attempt,
   type Occasion,
@@ -34,6 +35,8 @@ export interface JoinCheck {
   readonly asManager: boolean;
   readonly occasion: Occasion;
   readonly clock: Clock;
+  /** Absent for a promotion, and on a node without a real engine. */
+  readonly network?: HostNetwork | undefined;
 }
 
 export interface CheckedJoin {
@@ -89,10 +92,16 @@ async function checkOnce(check: JoinCheck): Promise<CheckedJoin> {
   };
 }
 
-function greet({ held, remotes, clock }: JoinCheck) {
+function greet({ held, remotes, clock, network = {} }: JoinCheck) {
+  const { dataPlane, proxy, dataPlaneMissing, networkCauses } = network;
+  const request = {
+    lacks_data_plane: !dataPlane && !proxy,
+    encryption_missing: (proxy ? dataPlaneMissing : dataPlane?.encryptionMissing) ?? '',
+    encryption_cause: (proxy ? networkCauses?.dataPlane : networkCauses?.encryption) ?? '',
+  };
   return fromFirst(remotes, async (remote) => {
     const answer = await callManager({ identity: () => held.identity, clock }, remote, (channel, deadline) =>
-      channel.call('Joining', 'Greet', {}, { deadline }),
+      channel.call('Joining', 'Greet', request, { deadline }),
     );
     const leader = { nodeId: answer.leader_id ?? '', address: answer.leader_address ?? '' };
     return { remote, leader, seenHost: answer.seen_host ?? '', plainPort: answer.plain_port ?? 0 };

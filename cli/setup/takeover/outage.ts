@@ -6,6 +6,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { print } from '../../output/output.ts';
+import { encryptIfPossible } from '../encryption.ts';
 import { clusterPort } from '../facts.ts';
 import { together } from '../fleet.ts';
 import { detached, takeoverCommand } from '../programs/programs.ts';
@@ -86,6 +87,8 @@ export async function switchOver(
   });
   await joinAll(run, first!.host, others);
   const { api } = fleet.host(first!.host);
+  if (plan.encryption.turnsOn)
+    await fleet.step(first!.host, 'turning encryption on', () => encryptIfPossible(api, run.clock));
   const references = await keepImages(
     fleet,
     manager,

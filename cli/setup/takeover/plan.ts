@@ -2,11 +2,13 @@
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { ImportBody, ImportSummary } from '../../../proto/api/stacks.ts';
 import { defaultPool } from '../../../proto/networks/default-pool.ts';
+import { encryptLabel } from '../../../proto/options/cluster-settings.ts';
 import { wireguardPorts } from '../../../proto/options/ports.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import { counted, shortList } from '../../../proto/syntax/wording.ts';
 import { planImport, type SourceSwarm, summaryLines } from '../../import/import-plan.ts';
+import { planEncryption } from '../encryption-plan.ts';
 import { clusterPort, defaultDataPathPort, type Facts, isMember } from '../facts.ts';
 import { hostFaults, type Release } from '../host-faults.ts';
 import { firewallAdvice, firewallsOf, type Join, type Plan, planLines, preparationOf } from '../plan.ts';
@@ -19,6 +21,8 @@ export interface Choices {
   readonly release: Release;
   readonly clientVersion: string;
   readonly opensPorts: boolean;
+  /** The value of --encrypt. */
+  readonly encrypt?: boolean | undefined;
   readonly dockerSocket?: SocketTarget | undefined;
   /** The host name for each volume. */
   readonly volumes: ReadonlyMap<string, string>;
@@ -63,6 +67,8 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
   const body: ImportBody = { ...request, Volumes: owners.chosen };
   const summary = choices.preview(body);
   const setup = planHosts(inspection, choices);
+  const lacking = hosts.filter(({ has }) => !has.includes('kernel-wireguard')).map(({ name }) => name);
+  const encryption = planEncryption(choices.encrypt, lacking);
   const socket = planSocket(hosts, choices.dockerSocket, true);
   const uses = hosts.flatMap(({ hostname, containers }) =>
     volumeUses(containers, swarm).flatMap(({ name, isAnonymous }) => (isAnonymous ? [] : { name, hostname })),
@@ -83,6 +89,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
   ];
   return {
     setup,
+    encryption,
     socket,
     images: localImages(inspection),
     body,
@@ -100,6 +107,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
       'leave the Swarm, whose state stays on its hosts',
       ...socket.steps,
       ...planLines(setup, { hosts, cluster: undefined }, choices.release).slice(preparation.length),
+      ...encryption.steps,
       ...containerSteps(inspection),
       ...summaryLines({ ...summary, refused: [], labelled: summary.absent, absent: [] }, []),
       ...[...Map.groupBy(unowned, ({ name }) => name)].map(
@@ -110,6 +118,7 @@ export function planTakeover(inspection: Inspection, choices: Choices, values?: 
     ],
     notes: [
       ...setup.notes,
+      ...encryption.notes,
       ...socket.notes,
       ...socketNotes(inspection, socket.target === 'cluster' ? socket.hosts : []),
       ...loginNotes(logins),
@@ -286,7 +295,13 @@ export function clusterSettings({ cluster, nodes, networks }: SourceSwarm, first
       OtherNodes: nodes.map(({ ID }) => ID).filter((id) => id !== firstNode),
       Ingress: networks.find(({ Ingress }) => Ingress)?.Id,
     },
-    Spec: { Labels, Orchestration, TaskDefaults, CAConfig: { NodeCertExpiry: CAConfig.NodeCertExpiry } },
+    // Encryption waits until the nodes have joined and tested their ports, because the Swarm has not needed those.
+    Spec: {
+      Labels: { ...Labels, [encryptLabel]: 'false' },
+      Orchestration,
+      TaskDefaults,
+      CAConfig: { NodeCertExpiry: CAConfig.NodeCertExpiry },
+    },
     AutoLockManagers: EncryptionConfig.AutoLockManagers,
     DataPathPort,
     ...(DefaultAddrPool?.join() !== defaultPool && { DefaultAddrPool, SubnetSize }),

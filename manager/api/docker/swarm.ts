@@ -5,7 +5,11 @@ import { swarmError } from '../../../proto/api/http-errors.ts';
 import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
-import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
+import {
+  checkClusterSettings,
+  encryptLabel,
+  encryptsTraffic,
+} from '../../../proto/options/cluster-settings.ts';
 import { checkLimits } from '../../../proto/options/limits.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { checkRaisedLimits, raisedLimitsLabel } from '../../../proto/options/raised-limits.ts';
@@ -127,6 +131,7 @@ function refuseInSwarm(host: ApiHost, forceNewCluster: boolean): void {
 
 function checkInit(body: SwarmInitRequest): void {
   checkHeartbeat(body.Spec?.Dispatcher?.HeartbeatPeriod);
+  checkClusterSettings(body.Spec?.Labels ?? {});
   if (body.UnlockKey && !(body.AutoLockManagers || body.Spec?.EncryptionConfig?.AutoLockManagers))
     throw new ShoalError('invalid-argument', 'UnlockKey needs autolock: also set AutoLockManagers');
   if (body.UnlockKey) body.UnlockKey = formatUnlockKey(parseUnlockKey(body.UnlockKey));
@@ -230,9 +235,13 @@ function withLockKey(
 function mergedSpec(spec: SwarmSpec, change: SwarmSpecChange): SwarmSpec {
   const Labels = change.Labels ?? {};
   const { Orchestration, Raft, Dispatcher, CAConfig, TaskDefaults, EncryptionConfig } = change;
+  // A tool that replaces the labels with its own must not end the encryption.
+  const encrypt = spec.Labels[encryptLabel];
+  const kept = encrypt === undefined ? {} : { [encryptLabel]: encrypt };
   return {
     Name: change.Name || spec.Name,
-    Labels: Object.keys(Labels).length === 0 ? spec.Labels : withoutEmptyRouteSettings(Labels),
+    Labels:
+      Object.keys(Labels).length === 0 ? spec.Labels : { ...kept, ...withoutEmptyRouteSettings(Labels) },
     Orchestration: { ...spec.Orchestration, ...Orchestration },
     Raft: {
       ...spec.Raft,

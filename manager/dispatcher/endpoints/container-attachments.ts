@@ -6,7 +6,7 @@
 
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
-import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
+import { isAlone, isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
@@ -132,7 +132,11 @@ function requireCapabilities(view: View, node: ClusterNode, network: Network): v
       `node ${host} has no overlay networks: its containers can't join network ${Name}; "node inspect" shows what is missing`,
     );
   }
-  if (isEncryptedIn(view.cluster(), network) && !canEncrypt(node, plane)) {
+  if (
+    isEncryptedIn(view.cluster(), network) &&
+    !canEncrypt(node, plane) &&
+    !isAlone(node, view.list('node'))
+  ) {
     throw new ShoalError('permission-denied', `node ${host} can't encrypt, which network ${Name} requires`);
   }
 }

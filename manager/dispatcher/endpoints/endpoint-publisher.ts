@@ -255,6 +255,8 @@ export class EndpointPublisher {
         // A node with a proxy is attached to no network, but needs the published services from now on.
         if (isProxy(event.object) && !(event.previous && isProxy(event.previous))) {
           for (const id of relevantNetworks(store, event.object)) networks.add(id);
+          // Another proxy may have been alone so far, and its host ports are not encrypted.
+          for (const { ID } of store.find('service', 'ingress', 'true')) services.add(ID);
         }
         if (event.op === 'remove' || !mustConfirm(event.object)) this.#drains.nodeDown(event.object.ID);
         // The node's tasks may have become endpoints, or stopped being endpoints.

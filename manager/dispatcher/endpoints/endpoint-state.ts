@@ -9,7 +9,7 @@ import type { OverlayContainer } from '../../../proto/generated/shoal/v1/Overlay
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
-import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
+import { isAlone, isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy, returnsReplies } from '../../../proto/networks/data-plane.ts';
 import { isIngressPort, needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
@@ -312,7 +312,7 @@ function containerNamesOf(view: View, service: Service, task: Task, node: Cluste
 /**
  * Maps each of a task's TCP ingress target ports to a host port that reaches the task without the ingress network. On a routing mesh node, the host port
  * is the published port, unless that port is bound to one address or used by another program. On a node with a proxy, it is the port that the engine
- * assigned. Returns nothing if the ingress network is encrypted, because such connections would be unencrypted.
+ * assigned. Returns nothing if the ingress network is encrypted, because such connections would be unencrypted, unless they can't leave the node.
  */
 function hostPortsOf(
   view: View,
@@ -322,7 +322,9 @@ function hostPortsOf(
   node: ClusterNode,
 ): Record<string, number> {
   const ingress = ingressNetwork(view);
-  if (ingress === undefined || isEncryptedIn(view.cluster(), ingress)) return {};
+  if (ingress === undefined) return {};
+  if (isEncryptedIn(view.cluster(), ingress) && !(isProxy(node) && isAlone(node, view.list('node'))))
+    return {};
   const ports = all.filter(
     (port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp' && port.PublishedPort,
   );

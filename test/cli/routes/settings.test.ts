@@ -39,6 +39,6 @@ describe('shoal swarm: settings for routes', function () {
       /Orders and renewals have stopped until you accept .* shoal swarm update --acme-agree$/,
     );
     await daemon.out('swarm', 'update', '--acme-agree=false', '--acme-directory=', '--acme-email=');
-    assert.deepEqual(await labels(), {});
+    assert.deepEqual(await labels(), { 'shoal.encrypt': 'true' });
   });
 });

@@ -1,6 +1,7 @@
 /** Facts of hosts and clusters for the tests of the plans. */
 import type { ClusterFacts, Facts, HostFacts } from '../../../cli/setup/facts.ts';
 import type { ListedNode, SwarmInfo } from '../../../proto/api/docker.ts';
+import { dataPlaneLabel, encryptionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 
 export const release = { version: '0.4.0', architectures: ['amd64', 'arm64'] };
 export const basics = ['systemd', 'perl', 'kernel-wireguard'];
@@ -64,10 +65,21 @@ export function member(
 /** The cluster of `members`, whose first manager leads. The hosts named in `down` are not ready. */
 export function clusterOf(members: readonly HostFacts[], down: readonly string[] = []): ClusterFacts {
   const leader = members.find(({ swarm }) => swarm?.ControlAvailable)!;
-  const nodes = members.map(({ name, hostname, swarm, shoal }) => ({
+  const nodes = members.map(({ name, hostname, swarm, shoal, has }) => ({
     ID: swarm!.NodeID,
     Spec: { Role: swarm!.ControlAvailable ? 'manager' : 'worker' },
-    Description: { Hostname: hostname, Engine: { Labels: { 'shoal.version': shoal!.version } } },
+    Description: {
+      Hostname: hostname,
+      Engine: {
+        Plugins: [],
+        Labels: {
+          'shoal.version': shoal!.version,
+          [engineIdLabel]: name,
+          [dataPlaneLabel]: 'vxlan',
+          [encryptionLabel]: has.includes('kernel-wireguard') ? 'wireguard' : 'wireguard-go',
+        },
+      },
+    },
     Status: { State: down.includes(name) ? 'down' : 'ready', Addr: swarm!.NodeAddr },
     ManagerStatus: swarm!.ControlAvailable
       ? { Leader: name === leader.name, Reachability: 'reachable', Addr: `${swarm!.NodeAddr}:2377` }

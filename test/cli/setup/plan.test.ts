@@ -41,7 +41,7 @@ const ufw = { kind: 'ufw', rules: [] } as const;
 describe('the plan of shoal setup', () => {
   const layouts: [string, Facts, Network, string, Partial<Wishes>?][] = [
     ['one host', factsOf(servers(1)), everywhere, 'manager 10.0.0.1'],
-    ['one rented host', factsOf([rented(1)]), everywhere, 'manager 203.0.113.1, encrypted'],
+    ['one rented host', factsOf([rented(1)]), everywhere, 'manager 203.0.113.1'],
     ['two hosts', factsOf(servers(2)), everywhere, 'manager 10.0.0.1, worker 10.0.0.2'],
     [
       'four hosts',
@@ -66,25 +66,20 @@ describe('the plan of shoal setup', () => {
       'a private network that works in one direction',
       factsOf([rented(1), rented(2)]),
       (probe) => internet(probe) || probe.to === 'h1',
-      'manager 203.0.113.1, worker 203.0.113.2, encrypted',
+      'manager 203.0.113.1, worker 203.0.113.2',
     ],
-    [
-      '1:1 NAT',
-      factsOf([cloud(1), cloud(2)]),
-      internet,
-      'manager 203.0.113.1, worker 203.0.113.2, encrypted',
-    ],
+    ['1:1 NAT', factsOf([cloud(1), cloud(2)]), internet, 'manager 203.0.113.1, worker 203.0.113.2'],
     [
       'a home machine that is named first',
       factsOf([home(3), rented(1), cloud(2)]),
       internet,
-      'manager 203.0.113.1, worker 203.0.113.2, worker -, encrypted',
+      'manager 203.0.113.1, worker 203.0.113.2, worker -',
     ],
     [
       'two machines in one home',
       factsOf([rented(1), home(2), home(3)]),
       (probe) => internet(probe) || (probe.from !== 'h1' && probe.to !== 'h1'),
-      'manager 203.0.113.1, worker -, worker -, encrypted',
+      'manager 203.0.113.1, worker -, worker -',
     ],
     [
       'a run that ended after the first join',
@@ -101,12 +96,25 @@ describe('the plan of shoal setup', () => {
     ],
   ];
   for (const [title, facts, network, expected, wishes] of layouts)
-    it(`chooses roles, addresses and encryption for ${title}`, () => {
-      const { faults, joins = [], encrypts } = planOf(facts, network, wishes);
+    it(`chooses roles and addresses for ${title}`, () => {
+      const { faults, joins = [] } = planOf(facts, network, wishes);
       assert.deepEqual(faults, []);
       const words = joins.map(({ role, address = '-' }) => `${role} ${address}`);
-      assert.equal([...words, ...(encrypts ? ['encrypted'] : [])].join(', '), expected);
+      assert.equal(words.join(', '), expected);
     });
+
+  it('encrypts a new cluster on private addresses, unless that is declined', () => {
+    const facts = factsOf(servers(2));
+    const lines = (wishes = {}) => planLines(planOf(facts, everywhere, wishes), facts, release).join('\n');
+    assert.match(lines(), /h1: create an encrypted cluster/);
+    assert.match(lines({ encrypt: false }), /h1: create a cluster/);
+  });
+
+  it('accepts a host without WireGuard if it is alone, or if encryption is declined', () => {
+    const lacking = bare(1, { has: ['systemd', 'perl'] });
+    assert.deepEqual(planOf(factsOf([lacking])).faults, []);
+    assert.deepEqual(planOf(factsOf([lacking, bare(2)]), everywhere, { encrypt: false }).faults, []);
+  });
 
   const second = (changes: Partial<HostFacts>) => factsOf([bare(1), bare(2, changes)]);
   const docker = { dockerVersion: '26.1', has: tools };
@@ -120,7 +128,7 @@ describe('the plan of shoal setup', () => {
       everywhere,
       { release: { ...release, architectures: ['amd64'] } },
     ],
-    [second({ has: ['perl'] }), /^h2: it does not run systemd/],
+    [second({ has: ['kernel-wireguard', 'perl'] }), /^h2: it does not run systemd/],
     [second({ freeBytes: 2 ** 30 }), /^h2: \/var has .* free/],
     [second({ has: [...basics, 'snap-docker'] }), /^h2: Docker from snap/],
     [second({ ...docker, dockerVersion: '19.03' }), /^h2: Docker 19.03 is too old/],
@@ -171,7 +179,9 @@ describe('the plan of shoal setup', () => {
       /^h1: h2 can’t connect to this manager at 10.0.0.1:2377/,
       ({ to }) => to !== 'h1',
     ],
-    [factsOf([rented(1), { ...rented(2), has: ['systemd', 'perl'] }]), /^h2: it can’t encrypt/, internet],
+    [second({ has: ['systemd', 'perl'] }), /^h2: it can’t encrypt.*add --encrypt=false/],
+    [factsOf([rented(1), home(2)]), /^h2: .*leave out --encrypt=false/, internet, { encrypt: false }],
+    [withCluster([m1]), /^--encrypt: .*"shoal swarm update --encrypt=true"/, everywhere, { encrypt: true }],
     [
       second({ firewall: ufw, has: [...basics, 'outgoing-policy'] }),
       /^h2: its ufw denies outgoing/,
@@ -377,9 +387,10 @@ describe('the plan of shoal setup', () => {
   });
 
   it('names the data path port for a provider’s firewall, unless the cluster is encrypted', () => {
-    const adviceOf = (facts: Facts) => planOf(facts, () => false).faults[0]!;
+    const adviceOf = (facts: Facts, wishes = {}) => planOf(facts, () => false, wishes).faults[0]!;
     const forNodes = /provider.*Between the nodes only, also open 4789\/udp/;
-    assert.match(adviceOf(factsOf([cloud(1), cloud(2)])), forNodes);
+    assert.match(adviceOf(factsOf([cloud(1), cloud(2)]), { encrypt: false }), forNodes);
+    assert.doesNotMatch(adviceOf(factsOf([cloud(1), cloud(2)])), /4789/);
     const facts = withCluster([m1], bare(2));
     assert.match(adviceOf(facts), forNodes);
     assert.match(adviceOf({ ...facts, cluster: { ...facts.cluster!, dataPathPort: 7789 } }), /7789\/udp/);

@@ -42,6 +42,17 @@ describe('setup: the takeover of a Swarm', () => {
     images: [[image, { refusal: 'unauthorized' }]],
   };
 
+  it('turns encryption on if all kernels have WireGuard, unless that is declined', () => {
+    const lacking = { hosts: [{}, { has: ['systemd', 'perl', 'tun'] }] };
+    const plans = [plan({}), plan({}, { encrypt: false }), plan(lacking)];
+    assert.deepEqual(
+      plans.map(({ encryption }) => encryption.turnsOn),
+      [true, false, false],
+    );
+    assert.match(plans[0]!.steps.join('\n'), /join as a .*\nencrypt the traffic between the nodes/);
+    assert.match(plans[2]!.notes.join('\n'), /stays unencrypted, .* not available on h2/);
+  });
+
   const faults: [string, Record<string, object[]>, RegExp][] = [
     [
       'a node that is not named',

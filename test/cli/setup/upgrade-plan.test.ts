@@ -47,6 +47,35 @@ describe('the plan of shoal setup --upgrade', () => {
       assert.match(faults[0]!, fault);
     });
 
+  const slow = { ...worker, has: worker.has.filter((thing) => thing !== 'kernel-wireguard') };
+  const withSetting = (setting: object) => factsOf(all, { ...clusterOf(all), ...setting });
+  const declined = withSetting({ hasDeclinedEncryption: true });
+  const encryptions: [string, Facts, boolean, boolean?][] = [
+    ['all kernels have WireGuard', whole(...all), true],
+    ['an earlier run has upgraded all hosts', whole(member(1, 'manager')), true],
+    ['a worker with WireGuard is not named', factsOf([leader, follower], clusterOf(all)), true],
+    ['a kernel lacks WireGuard', whole(leader, slow), false],
+    ['that kernel’s host is not named', factsOf([leader], clusterOf([leader, slow])), false],
+    ['a kernel lacks WireGuard, with --encrypt=true', whole(leader, slow), true, true],
+    ['--encrypt=false is given', whole(...all), false, false],
+    ['an admin has turned it off', declined, false],
+    ['an admin has turned it off, with --encrypt=true', declined, true, true],
+    ['it is on', withSetting({ isEncrypted: true }), false],
+    ['a manager keeps the old release', factsOf([leader, worker], clusterOf(all)), false],
+  ];
+  for (const [title, facts, turnsOn, wish] of encryptions)
+    it(`${turnsOn ? 'turns encryption on' : 'leaves encryption alone'} if ${title}`, () => {
+      const { encryption } = planUpgrade(facts, release, wish);
+      assert.deepEqual([encryption.turnsOn, encryption.steps.length], [turnsOn, Number(turnsOn)]);
+    });
+
+  it('names the nodes that keep the cluster unencrypted', () => {
+    assert.match(
+      planUpgrade(whole(leader, slow), release).encryption.notes.join(),
+      /stays unencrypted, .* not available on h3\.\n.*swarm update --encrypt/,
+    );
+  });
+
   it('names the nodes that keep the old release', () => {
     assert.match(
       planUpgrade(factsOf([leader], clusterOf(all)), release).notes.join(),

@@ -21,7 +21,9 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     const install = `apt-get install --yes /mnt/*.deb
       install -D ${lab.share('/bin/busybox')} image/bin/busybox; tar -C image -c . | docker import - busybox:lab`;
     await Promise.all(lab.hosts.map((host) => host.shell(install)));
-    await h1.shell(`shoal swarm init --advertise-addr ${h1.address} --dispatcher-heartbeat 5s`);
+    await h1.shell(
+      `shoal swarm init --encrypt=false --advertise-addr ${h1.address} --dispatcher-heartbeat 5s`,
+    );
     await h2.shell(
       `shoal swarm join --token ${await h1.shell('shoal swarm join-token -q worker')} ${h1.address}`,
     );

@@ -101,17 +101,6 @@ describe('lab: joins and doctor behind NAT', () => {
     });
   }
 
-  it('creates no encrypted cluster on a node that can’t encrypt', async () => {
-    await restart(h1, '--data-plane', 'proxy');
-    const message = await refusal(h1.shoal('swarm', 'init', '--encrypt'));
-    assert.match(
-      message,
-      /can't encrypt its traffic: shoald runs with --data-plane proxy.* leave out --encrypt/,
-    );
-    assert.equal((await swarmOf(h1)).LocalNodeState, 'inactive');
-    await restart(h1);
-  });
-
   it('refuses joins while the first manager advertises its private address, and the remedy works', async () => {
     assert.match((await h1.shoal('swarm', 'init')).stderr, /advertises the private address 192\.168\.1\.11/);
     const [throughPublic, throughPrivate] = await Promise.all([

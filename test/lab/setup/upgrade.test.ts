@@ -40,7 +40,7 @@ describe('lab: shoal setup --upgrade', function () {
     const image = `install -D /mnt/busybox image/bin/busybox; echo ok >image/index.html
       tar -C image -c . | docker import - busybox:lab`;
     await Promise.all(hosts.map((host) => host.shell(image)));
-    assert.match(await setup(`--package ${previous}`, 'sudo-password'), /status 0$/);
+    assert.match(await setup(`--package ${previous} --encrypt=false`, 'sudo-password'), /status 0$/);
     // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
     await hosts[0]!.shell(`shoal swarm update --autolock --dispatcher-heartbeat 5s >/dev/null
       shoal service create -q --no-resolve-image --name web --mode global --publish 8080:80 --init busybox:lab busybox httpd -f -h /`);
@@ -80,6 +80,16 @@ describe('lab: shoal setup --upgrade', function () {
     assert.deepEqual(upgraded(output), [h1], output);
     assert.match(output, /status 0$/);
     assert.deepEqual(await versions(), Array(4).fill(packageVersion()));
+  });
+
+  it('encrypts with wireguard-go only when it is asked to', async () => {
+    const isEncrypted = async () => /Between Nodes: encrypted/.test(await workstation.shell('shoal info'));
+    const kind = '{{index .Description.Engine.Labels "shoal.dataplane.encryption"}}';
+    const hasKernel = (await workstation.shell(`shoal node inspect h1 -f '${kind}'`)) === 'wireguard';
+    assert.equal(await isEncrypted(), hasKernel);
+    const output = await setup('--upgrade --encrypt=true');
+    assert.match(output, /status 0$/);
+    assert.ok(await isEncrypted(), output);
   });
 
   it('has failed no request and restarted no container', async () => {

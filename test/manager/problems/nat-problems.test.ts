@@ -3,6 +3,7 @@ import { needsAttention } from '../../../cli/diagnosis/finding.ts';
 import { portPaths } from '../../../manager/maintenance/port-paths.ts';
 import { judgePorts, type ProbedPath } from '../../../manager/maintenance/port-verdicts.ts';
 import { encryptionObstacles } from '../../../manager/problems/checks/checks.ts';
+import { notesOf } from '../../../manager/problems/notes.ts';
 import type { PortPath } from '../../../proto/objects/host-checks.ts';
 import { encryptionLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
@@ -148,13 +149,20 @@ describe('shoal doctor behind NAT', () => {
     assert.match(JSON.stringify(problem), /there is one manager.*join-token manager/);
   });
 
-  it('notes unencrypted traffic only if it uses a public address', () => {
+  it('notes unencrypted traffic between several nodes', () => {
     const notes = (nodes: ClusterNode[], isEncrypted: boolean) =>
       doctor(nodes, isEncrypted, () => ({ hasArrived: true })).length;
     const [a, b] = [node('a', '10.0.0.1'), node('b', '10.0.0.2')];
     assert.deepEqual(
       [notes([open, a], false), notes([open, a], true), notes([a, b], false), notes([open], false)],
-      [1, 0, 0, 0],
+      [1, 0, 1, 0],
     );
+  });
+
+  it('notes it on private addresses only until an admin has declined encryption', () => {
+    const [a, b] = [node('a', '10.0.0.1'), node('b', '10.0.0.2')];
+    const notes = (...nodes: ClusterNode[]) =>
+      notesOf(storeWith(nodes, { 'shoal.encrypt': 'false' }), 0).length;
+    assert.deepEqual([notes(a, b), notes(open, a)], [0, 1]);
   });
 });

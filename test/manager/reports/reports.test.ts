@@ -13,6 +13,7 @@ const sentences = [
   /\.description\.(engine\.(engine_version|labels\.value|plugins\.\w+)|resources\.generic\..*)$/,
   /\.port_status\.ports\.name$/,
   /^LogBroker\/PublishLogs\.messages\.attrs\./,
+  /^Joining\/Greet\.encryption_missing$/,
   /^Usage\/Watch\.samples\.problems\.value$/,
   /^Endpoints\/Watch\.(failed_tests|repairs)\.detail$/,
   /^Endpoints\/Watch\.(attachments\.network|answer\.ways\.targets\.name)$/,

@@ -255,6 +255,7 @@ describe('scheduler: data planes', () => {
     const world = new World()
       .node('d1', stock)
       .node('v1', vxlan('v1'))
+      .node('v2', vxlan('v2'))
       .network('app', 'overlay')
       .service('web', on('app'));
     const object = makeCluster({ Spec: { Labels: { 'shoal.encrypt': 'true' } } });
@@ -263,11 +264,20 @@ describe('scheduler: data planes', () => {
     run(world);
     assert.match(
       world.task('web.1').Status.Err!,
-      /the cluster encrypts all traffic, which is not possible from node d1/,
+      /the cluster encrypts all traffic, which is not possible from node d1: it is a stock .*--encrypt=false/,
     );
     world.node('v3', vxlan('v3', { [encryptionLabel]: 'wireguard' }));
     run(world);
     assert.deepEqual(places(world, 'web'), ['v3']);
+  });
+
+  it('a node without WireGuard runs the tasks of an encrypted cluster while it is alone', () => {
+    const world = new World().node('v1', vxlan('v1')).network('app', 'overlay').service('web', on('app'));
+    const object = makeCluster({ Spec: { Labels: { 'shoal.encrypt': 'true' } } });
+    world.apply([{ op: 'create', kind: 'cluster', object }]);
+    world.waiting('web', 1, attached('app'));
+    run(world);
+    assert.deepEqual(places(world, 'web'), ['v1']);
   });
 });
 
