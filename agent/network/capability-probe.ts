@@ -38,7 +38,7 @@ export interface NetworkLack {
 }
 
 /** The optional kernel features that the nftables rules may use. */
-export type KernelRules = Pick<RulesetOptions, 'lacksBridgeFilter' | 'tcpTimeouts'>;
+export type KernelRules = Pick<RulesetOptions, 'lacksBridgeFilter' | 'lacksZones' | 'tcpTimeouts'>;
 
 /** Tests each feature that a data plane needs; removes everything that the tests create. */
 export async function probeDataPlane(kernel: Kernel): Promise<DataPlaneProbe> {
@@ -93,7 +93,17 @@ async function missingFeature(kernel: Kernel): Promise<NetworkLack | undefined> 
 export async function probeKernelRules(kernel: Kernel): Promise<KernelRules> {
   const tcpTimeouts = await tcpTimeoutsOf(kernel);
   const lacksBridgeFilter = !(await hasBridgeFilter(kernel));
-  return { lacksBridgeFilter, ...(tcpTimeouts === undefined ? {} : { tcpTimeouts }) };
+  const zoneRule = ['add chain inet shoal_trial out', 'add rule inet shoal_trial out ct original zone set 1'];
+  const lacksZones = !(await accepts(kernel, zoneRule));
+  return { lacksBridgeFilter, lacksZones, ...(tcpTimeouts === undefined ? {} : { tcpTimeouts }) };
+}
+
+/** Whether nft and the kernel accept commands for the table `inet shoal_trial`. */
+function accepts(kernel: Kernel, commands: readonly string[]): Promise<boolean> {
+  return kernel.nft(['add table inet shoal_trial', ...commands, 'delete table inet shoal_trial']).then(
+    () => true,
+    () => false,
+  );
 }
 
 /** Whether the kernel has br_netfilter. Loads the module if necessary, because engines from 27.3 on don't load it. */
@@ -119,11 +129,7 @@ const states = {
 /** Returns this host's conntrack timeout for each TCP state, or undefined when nftables can't set timeouts. */
 async function tcpTimeoutsOf(kernel: Kernel): Promise<TcpTimeouts | undefined> {
   const timeouts = 'ct timeout inet shoal_trial trial { protocol tcp; policy = { syn_sent : 1 }; }';
-  try {
-    await kernel.nft(['add table inet shoal_trial', `add ${timeouts}`, 'delete table inet shoal_trial']);
-  } catch {
-    return undefined;
-  }
+  if (!(await accepts(kernel, [`add ${timeouts}`]))) return undefined;
   const pathOf = (name: string) => `net/netfilter/nf_conntrack_tcp_timeout_${name}`;
   const found = await kernel.settings(Object.values(states).map(pathOf));
   return new Map(
@@ -134,7 +140,11 @@ async function tcpTimeoutsOf(kernel: Kernel): Promise<TcpTimeouts | undefined> {
   );
 }
 
-function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules, endsSockets: boolean): NetworkLack[] {
+/** The managers get only the first cause, so those that other nodes must know of come first. */
+function limitsOf(
+  { lacksBridgeFilter, lacksZones, tcpTimeouts }: KernelRules,
+  endsSockets: boolean,
+): NetworkLack[] {
   const limits: NetworkLack[] = [];
   // Without br_netfilter, replies between two ports of a bridge would bypass the rules, so connections must go through the host.
   if (lacksBridgeFilter)
@@ -142,6 +152,12 @@ function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules, endsSockets: 
       cause: 'br_netfilter',
       reason:
         'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks may see a node\'s address instead of the client\'s, and tasks with ports or routes can reach each other',
+    });
+  if (lacksZones)
+    limits.push({
+      cause: 'ct-zones',
+      reason:
+        "the kernel lacks conntrack zones (CONFIG_NF_CONNTRACK_ZONES): if a client connects through another node, tasks see that node's address instead of the client's",
     });
   if (tcpTimeouts === undefined)
     limits.push({

@@ -65,7 +65,8 @@ export function isProxy(node: ClusterNode): boolean {
 
 /** Whether other nodes can leave the client's address on connections to the node's tasks. */
 export function returnsReplies(node: DescribedNode): boolean {
-  return isAgentUpgraded(node) && node.Description.Engine.Labels[dataPlaneCauseLabel] !== 'br_netfilter';
+  const cause = node.Description.Engine.Labels[dataPlaneCauseLabel];
+  return isAgentUpgraded(node) && cause !== 'br_netfilter' && cause !== 'ct-zones';
 }
 
 /** Why managers can't query the node's data plane. */

@@ -29,6 +29,7 @@ export type NetworkCause =
   | 'iproute2'
   | 'vxlan'
   | 'br_netfilter'
+  | 'ct-zones'
   | 'ct-timeouts'
   | 'socket-destroy'
   | 'wireguard-tools'

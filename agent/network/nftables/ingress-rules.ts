@@ -30,7 +30,11 @@ function addressSets(ingress: readonly DesiredNetwork[]): [string, NftObject][] 
 }
 
 /** Returns the chain for packets from an ingress bridge to itself, the rules that lead to it, and its sets. `drop` ends the rule for a forbidden packet. */
-export function separationRules(ingress: readonly DesiredNetwork[], drop: string) {
+export function separationRules(
+  ingress: readonly DesiredNetwork[],
+  drop: string,
+  { lacksZones }: { lacksZones: boolean },
+) {
   const jumps = ingress
     .map(bridgeName)
     .map((bridge) => `iifname "${bridge}" oifname "${bridge}" goto shoal_apart`);
@@ -41,7 +45,7 @@ export function separationRules(ingress: readonly DesiredNetwork[], drop: string
       `ip6 ${side} @shoal_nodes6 accept`,
     ]),
     // Another node has forwarded the connection with the client's address (client-address-rules.ts).
-    'ct original zone != 0 accept',
+    ...(lacksZones ? [] : ['ct original zone != 0 accept']),
     `${solicitation} accept`,
     `${advertisement} accept`,
     // A virtual address forwards every port. All other rewritten connections were made to a published port.

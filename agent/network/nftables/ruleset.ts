@@ -46,6 +46,8 @@ export interface RulesetOptions {
   readonly nodeId: string;
   /** Whether the kernel lacks br_netfilter, so that packets between two ports of a bridge bypass the IP rules. */
   readonly lacksBridgeFilter?: boolean;
+  /** Whether the kernel lacks conntrack zones. It would refuse the whole ruleset for one rule that names a zone. */
+  readonly lacksZones?: boolean;
   /** How long the host tracks a connection in each state. Absent when the kernel does not support custom timeouts. */
   readonly tcpTimeouts?: TcpTimeouts;
 }
@@ -284,7 +286,7 @@ function rewrite(family: 0 | 1, all: readonly Backend[], port?: number): string 
 }
 
 function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOptions): Table {
-  const { lacksBridgeFilter, tcpTimeouts } = options;
+  const { lacksBridgeFilter, lacksZones = false, tcpTimeouts } = options;
   const timeouts = timeoutsOf(tcpTimeouts);
   const port = desired.dataPathPort;
   const tunnelled = timeouts.vxlan.map((words) => `udp dport ${port} ${words}`);
@@ -298,9 +300,9 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const encryptedIds = desired.networks.filter(({ isEncrypted }) => isEncrypted).map(vxlanIdOf);
   const members = memberRules(desired.networks, `${counted(counters.strangers)} drop`);
   const apart = keepsTasksApart(ingress)
-    ? separationRules(ingress, `${counted(counters.isolated)} drop`)
+    ? separationRules(ingress, `${counted(counters.isolated)} drop`, { lacksZones })
     : undefined;
-  const replies = ingress.length > 0 ? replyRules(ingress) : undefined;
+  const replies = ingress.length > 0 && !lacksZones ? replyRules(ingress) : undefined;
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),

@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict';
 import { probeDataPlane, probeKernelRules } from '../../../agent/network/capability-probe.ts';
 import { Kernel, type Tool } from '../../../agent/network/kernel/kernel.ts';
+import { rulesetCommands } from '../../../agent/network/nftables/nft-syntax.ts';
+import { buildRuleset } from '../../../agent/network/nftables/ruleset.ts';
 import { probeEncryption } from '../../../agent/network/overlay/wireguard-keys.ts';
 import { waitFor } from '../../lab/lab.ts';
+import { here, sample } from './desired-objects.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 
 describe('the probe of a host’s networking capabilities', function () {
@@ -75,7 +78,7 @@ describe('the probe for br_netfilter', () => {
       this.#canLoad = canLoad;
     }
 
-    override async nft(): Promise<void> {}
+    override async nft(_commands: readonly string[]): Promise<void> {}
 
     override async run(tool: Tool, parameters: readonly string[]): Promise<string> {
       assert.equal(tool, 'modprobe');
@@ -97,6 +100,17 @@ describe('the probe for br_netfilter', () => {
     assert.equal((await probeKernelRules(kernel)).lacksBridgeFilter, false);
     assert.equal((await probeKernelRules(kernel)).lacksBridgeFilter, false);
     assert.deepEqual(kernel.loaded, ['br_netfilter']);
+  });
+
+  it('names no conntrack zone in the rules of a kernel that refuses zones', async () => {
+    const kernel = new ModularKernel(true);
+    kernel.nft = async (commands) => {
+      if (commands.some((command) => / ct (original )?zone /.test(command)))
+        throw new Error('Operation not supported');
+    };
+    const options = { ...(await probeKernelRules(kernel)), nodeId: here };
+    assert.equal(options.lacksZones, true);
+    await kernel.nft(rulesetCommands(new Map(), buildRuleset(sample, options)));
   });
 
   it('reports that the bridge filter is missing when the module can’t be loaded', async () => {
