@@ -1,23 +1,32 @@
 /**
  * Exchanges lines over TCP and UDP between programs that the lab starts in a container's network or elsewhere. The functions in
  * this file run the file itself as that program (`node exchange.js serve|ask|records|hold …`). A server answers each line or
- * datagram with its name and the client's address.
+ * datagram with its name and the client's address, and so does a web server for each request.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { promises as dns } from 'node:dns';
+import { once } from 'node:events';
+import { createServer as createWebServer } from 'node:http';
 import { connect, createServer, isIP, isIPv6 } from 'node:net';
 import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
+import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { type Lab, type LabHost, waitFor } from '../lab.ts';
+import type { Lab, LabHost } from '../lab.ts';
 
 /** A request to a target, which is an address or a name. The container's own resolver looks up names. */
 export interface ExchangeRequest {
   readonly to: string;
   /** The IP version of the addresses to use when the target is a name. */
   readonly family?: 4 | 6;
-  readonly protocol?: 'tcp' | 'udp';
+  readonly protocol?: 'tcp' | 'udp' | 'http';
   readonly port?: number;
+  /** The header `Host` of an HTTP request. */
+  readonly hostName?: string;
+  /** The client's own address, if the kernel should not choose it. */
+  readonly from?: string;
+  readonly patienceMs?: number;
   /** Requests are repeated, at most forty times, until this many servers have answered. The default is 1, and 0 sends nothing. */
   readonly servers?: number;
 }
@@ -33,6 +42,13 @@ export interface ExchangeResult {
   readonly errors: readonly string[];
 }
 
+export interface ExchangeServer {
+  readonly name: string;
+  readonly port: number;
+  /** A web server names the client in `X-Forwarded-For`, if a proxy has set that header. Other servers listen on TCP and UDP. */
+  readonly isWeb?: boolean;
+}
+
 export const exchangePort = 7000;
 const patienceMs = 4_000;
 const mostTimes = 40;
@@ -44,6 +60,8 @@ const resolverAddress = '127.0.0.11';
 export async function enterTask(host: LabHost, service: string, slot?: number): Promise<string[]> {
   const name = slot === undefined ? [] : ['--filter', `name=^/?${service}\\.${slot}\\.`];
   const filter = ['--filter', `label=com.docker.swarm.service.name=${service}`, ...name];
+  // As a program, this file starts several times as fast without the lab's code.
+  const { waitFor } = await import('../lab.ts');
   const container = await waitFor(`a container of ${service} on ${host.name}`, 30_000, async () => {
     return (await host.engine('ps', '-q', ...filter)).stdout.split('\n')[0] || undefined;
   });
@@ -71,14 +89,23 @@ async function firstLine(child: ChildProcess, what: string): Promise<string> {
 }
 
 /** Starts a server with this name, and resolves when it listens. The server exits with the lab or its host. */
-export async function serve(
+export function serve(
   lab: Lab,
   enter: readonly string[],
   name: string,
   port = exchangePort,
 ): Promise<ChildProcess> {
-  const child = start(lab, enter, 'serve', name, String(port));
-  await firstLine(child, `the server ${name}`);
+  return serveAll(lab, enter, [{ name, port }]);
+}
+
+/** Like `serve`, for several servers in one process. The process also exits when its input is closed. */
+export async function serveAll(
+  lab: Lab,
+  enter: readonly string[],
+  servers: readonly ExchangeServer[],
+): Promise<ChildProcess> {
+  const child = start(lab, enter, 'serve', JSON.stringify(servers));
+  await firstLine(child, `the server ${servers[0]?.name}`);
   child.stdout?.resume();
   return child;
 }
@@ -135,7 +162,14 @@ export async function hold(
 
 // ---------------------------------------------------------------- when this file runs as a program
 
-function serveLines(name: string, port: number): void {
+async function serveWeb({ name, port }: ExchangeServer): Promise<void> {
+  const server = createWebServer(({ headers, socket }, response) =>
+    response.end(`${name} ${headers['x-forwarded-for'] ?? socket.remoteAddress}`),
+  );
+  await once(server.listen({ port, host: '::' }), 'listening');
+}
+
+async function serveLines({ name, port }: ExchangeServer): Promise<void> {
   const server = createServer((socket) => {
     socket.on('error', () => socket.destroy());
     createInterface({ input: socket })
@@ -146,35 +180,46 @@ function serveLines(name: string, port: number): void {
   for (const socket of datagrams) {
     socket.on('message', (_, { address, port: to }) => socket.send(`${name} ${address}\n`, to, address));
   }
-  let open = 0;
-  const onOpen = () => {
-    open += 1;
-    if (open === 3) process.stdout.write('listening\n');
-  };
-  server.listen({ port, host: '::' }, onOpen);
-  for (const socket of datagrams) socket.bind(port, onOpen);
+  const all = [server.listen({ port, host: '::' }), ...datagrams.map((socket) => socket.bind(port))];
+  await Promise.all(all.map((one) => once(one, 'listening')));
 }
 
-function overTcp(address: string, port: number): Promise<string> {
+type Attempt = ExchangeRequest & { readonly port: number; readonly patienceMs: number };
+
+function overTcp({ to, port, from, patienceMs, protocol, hostName = 'any' }: Attempt): Promise<string> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ host: address, port });
+    const socket = connect({ host: to, port, ...(from && { localAddress: from }) });
     socket.setTimeout(patienceMs, () => socket.destroy(new Error('silence')));
-    socket.once('connect', () => socket.write('hello\n'));
-    socket.once('error', reject);
-    createInterface({ input: socket })
-      .on('error', reject)
-      .once('line', (line) => {
-        socket.destroy();
-        resolve(line);
-      })
-      .once('close', () => reject(new Error('closed')));
+    socket.on('error', reject);
+    socket.once('connect', () => {
+      if (protocol === 'http') {
+        socket.write(`GET / HTTP/1.0\r\nHost: ${hostName}\r\n\r\n`);
+        text(socket).then(bodyOf).then(resolve, reject);
+        return;
+      }
+      socket.write('hello\n');
+      createInterface({ input: socket })
+        .on('error', reject)
+        .once('line', (line) => {
+          socket.destroy();
+          resolve(line);
+        })
+        .once('close', () => reject(new Error('closed')));
+    });
   });
 }
 
+function bodyOf(response: string): string {
+  const status = response.split(' ')[1];
+  if (status !== '200') throw new Error(status ? `status ${status}` : 'closed');
+  return response.split('\r\n\r\n')[1] ?? '';
+}
+
 /** Resends the datagram until an answer arrives, as UDP clients do. */
-function overUdp(address: string, port: number): Promise<string> {
+function overUdp({ to: address, port, from: own, patienceMs }: Attempt): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4');
+    if (own) socket.bind(0, own);
     const send = () => socket.send('hello\n', port, address);
     const again = setInterval(send, patienceMs / 4);
     const finish = (end: () => void) => {
@@ -194,15 +239,15 @@ function overUdp(address: string, port: number): Promise<string> {
   });
 }
 
-function containersResolver(): dns.Resolver {
-  const resolver = new dns.Resolver({ timeout: patienceMs, tries: 2 });
+function containersResolver(timeout = patienceMs): dns.Resolver {
+  const resolver = new dns.Resolver({ timeout, tries: 2 });
   resolver.setServers([resolverAddress]);
   return resolver;
 }
 
-async function addressesOf({ to, family = 4 }: ExchangeRequest): Promise<string[]> {
+async function addressesOf({ to, family = 4, patienceMs }: ExchangeRequest): Promise<string[]> {
   if (isIP(to) !== 0) return [to];
-  const resolver = containersResolver();
+  const resolver = containersResolver(patienceMs);
   const found = await (family === 4 ? resolver.resolve4(to) : resolver.resolve6(to));
   return found.sort();
 }
@@ -213,6 +258,7 @@ function plain(address: string): string {
 
 async function resultOf(asked: ExchangeRequest): Promise<ExchangeResult> {
   const { protocol = 'tcp', port = exchangePort, servers: wanted = 1 } = asked;
+  const over = protocol === 'udp' ? overUdp : overTcp;
   const errors = new Set<string>();
   const fail = (error: NodeJS.ErrnoException) => void errors.add(error.code ?? error.message);
   const addresses = await addressesOf(asked).catch((error) => {
@@ -225,7 +271,7 @@ async function resultOf(asked: ExchangeRequest): Promise<ExchangeResult> {
     const names = new Set<string>();
     for (let times = 0; times < mostTimes && names.size < wanted; times += 1) {
       try {
-        const line = await (protocol === 'tcp' ? overTcp : overUdp)(address, port);
+        const line = await over({ patienceMs, ...asked, to: address, port });
         const [name = '', seen = ''] = line.split(' ');
         names.add(name);
         clientAddresses.add(plain(seen));
@@ -241,7 +287,13 @@ async function resultOf(asked: ExchangeRequest): Promise<ExchangeResult> {
 }
 
 async function resultsOf(asked: readonly ExchangeRequest[]): Promise<ExchangeResult[]> {
-  const answers = await Promise.all(asked.map((one) => ((one.servers ?? 1) > 1 ? undefined : resultOf(one))));
+  const started: (Promise<ExchangeResult> | undefined)[] = [];
+  for (const one of asked) {
+    started.push((one.servers ?? 1) > 1 ? undefined : resultOf(one));
+    // Otherwise the first of many requests could run out of patience before this program reads their answers.
+    await setImmediate();
+  }
+  const answers = await Promise.all(started);
   const all: ExchangeResult[] = [];
   for (const [at, one] of asked.entries()) all.push(answers[at] ?? (await resultOf(one)));
   return all;
@@ -279,7 +331,13 @@ async function holdLines(address: string, port: number): Promise<void> {
 
 if (process.argv[1] === program) {
   const [mode, first = '', second = ''] = process.argv.slice(2);
-  if (mode === 'serve') serveLines(first, Number(second));
+  if (mode === 'serve') {
+    const servers = JSON.parse(first) as ExchangeServer[];
+    await Promise.all(servers.map((server) => (server.isWeb ? serveWeb : serveLines)(server)));
+    process.stdout.write('listening\n');
+    await readAll();
+    process.exit();
+  }
   if (mode === 'hold') await holdLines(first, Number(second));
   if (mode === 'records') {
     const resolver = containersResolver();
