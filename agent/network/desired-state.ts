@@ -117,6 +117,8 @@ export interface DesiredService {
   }[];
   readonly ports: readonly PublishedPort[];
   readonly endpoints: readonly Endpoint[];
+  /** The tasks' addresses on the ingress network that may answer, but not open connections. Absent if there are none. */
+  readonly confinedAddresses?: readonly string[];
   /** The service's `shoal.*` labels that concern the data plane. */
   readonly options: Readonly<Record<string, string>>;
   /** Why the service's tasks must not start. Set when no node can publish one of the service's new ports. */
@@ -249,6 +251,7 @@ function serviceOf(wire: OverlayService): DesiredService {
       ...(port.address ? { address: port.address } : {}),
     })),
     endpoints: (wire.endpoints ?? []).map(endpointOf),
+    ...(wire.confined_addresses?.length ? { confinedAddresses: wire.confined_addresses } : {}),
     options: wire.options ?? {},
     ...(wire.port_failure ? { portFailure: wire.port_failure } : {}),
   };

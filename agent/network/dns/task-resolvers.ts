@@ -88,6 +88,14 @@ export class TaskResolvers {
   }
 }
 
+/** Whether a route has added the ingress network to a task that has only internal networks. Outside names must not resolve for such a task. */
+function isConfined({ networks = [], endpoint }: WireTask): boolean {
+  const own = networks.filter(({ network }) => !network?.spec?.ingress);
+  const hasPorts = endpoint?.ports?.some((port) => port.publish_mode !== 'HOST');
+  const isInternal = own.length > 0 && own.every(({ network }) => network?.spec?.internal);
+  return own.length < networks.length && isInternal && !hasPorts;
+}
+
 function localContainerOf(task: WireTask, state: ContainerState | undefined): LocalContainer {
   const { dns_config, healthcheck } = task.spec?.container ?? {};
   const addresses = (task.networks ?? []).map(({ network, addresses = [] }) => [
@@ -100,7 +108,8 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
   return {
     ...(stack ? { stack } : {}),
     addresses: Object.fromEntries(addresses),
-    nameservers: dns_config?.nameservers ?? [],
+    // The DNS server forwards no queries for a container whose only server is on its own loopback address.
+    nameservers: isConfined(task) ? ['127.0.0.1'] : (dns_config?.nameservers ?? []),
     names: state?.network ? [state.name, state.id.slice(0, shortIdLength), state.network.hostname] : [],
     ...(isChecked ? { checkedServiceId: task.service_id ?? '' } : {}),
   };

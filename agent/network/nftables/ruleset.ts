@@ -29,6 +29,7 @@ import {
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
 import { replyRules, returningNodes } from './client-address-rules.ts';
+import { withConfinement } from './confinement-rules.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
 import { forgeryRules, keepsTasksApart, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
@@ -180,7 +181,7 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     }
   }
   return new Map([
-    [inetTable, inetRules(draft, desired, options)],
+    [inetTable, withConfinement(inetRules(draft, desired, options), desired, counted(counters.isolated))],
     [bridgeTable, bridgeRules(draft, desired)],
   ]);
 }

@@ -20,6 +20,7 @@ import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/object
 import { nodeName } from '../../../proto/objects/node.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -353,6 +354,7 @@ function isUnchangedEndpoint({ op, object, previous }: Extract<StoreEvent, { kin
     op === 'update' &&
     previous !== undefined &&
     (previous.Status.State === 'running') === (object.Status.State === 'running') &&
+    isTerminal(previous.Status.State) === isTerminal(object.Status.State) &&
     isDraining(previous) === isDraining(object) &&
     previous.Status.PortsChangedAt === object.Status.PortsChangedAt &&
     previous.Status.PortStatus === object.Status.PortStatus &&

@@ -41,6 +41,7 @@ import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import { mayStillWork } from '../../model/services/kept-tasks.ts';
 import type { View } from '../../model/view.ts';
+import { confinedAddressesOf } from './confined-addresses.ts';
 import { pathsTo } from './peer-paths.ts';
 import { portHandover } from './port-handover.ts';
 
@@ -192,6 +193,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
     }),
   );
   const isIdle = service.IsStopped || Spec.Mode.Replicated?.Replicas === 0;
+  const confined = tasks.flatMap((task) => confinedAddressesOf(view, service, task)).sort();
   const portFailure = whyNewPortFails(view, service);
   return {
     id,
@@ -207,6 +209,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
     })),
     ports: ports.filter(({ address }) => address === undefined),
     ...(bound.length > 0 ? { bound_ports: bound } : {}),
+    ...(confined.length > 0 ? { confined_addresses: confined } : {}),
     endpoints: withTrafficWeights(view, service, withRoutePorts(view, service, endpoints)).sort((a, b) =>
       (a.task_id ?? '') < (b.task_id ?? '') ? -1 : 1,
     ),

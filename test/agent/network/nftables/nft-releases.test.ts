@@ -45,6 +45,7 @@ const complete: DesiredDataPlane = {
     {
       ...sample.services[0]!,
       id: 'weighted',
+      confinedAddresses: ['10.60.1.10', 'fd00:60:1::10'],
       networks: [{ networkId: 'net4098', virtualAddresses: ['10.60.2.4', 'fd00:60:2::4'], aliases: [] }],
       ports: [
         { name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8082 },
