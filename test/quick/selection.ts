@@ -37,6 +37,7 @@ const quickFiles = [
   'agent/network/nftables/rule-sync',
   'cli/client/detach-keys',
   'cli/routes/flags',
+  'lab/compose/random-networks-parts',
   'lab/compose/random-parts',
   'lab/operator/forms',
   'lab/setup/trait-choice',

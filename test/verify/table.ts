@@ -67,6 +67,7 @@ export const table: readonly Row[] = [
   { checks: ['quick', 'workers'], covers: [...shared, 'test'] },
   { checks: ['deploy'], covers: [...product, '.ci', 'deploy/demo', 'deploy/reference'] },
   { checks: ['lab/compose/random-parts'], covers: [...shared, 'docs/compose.md'] },
+  { checks: ['lab/compose/random-networks-parts'], covers: [...shared, 'docs/networks.md'] },
   {
     checks: ['mutants', 'campaign/mutants'],
     covers: [...cluster, ...below('test', 'cli/clusters cli/daemon conformance/raft manager scenarios')],
@@ -107,7 +108,7 @@ export const table: readonly Row[] = [
   {
     checks: [
       ...below('lab', 'compose hosts maintenance nodes operator'),
-      ...below('campaign', 'compare-compose operator releases'),
+      ...below('campaign', 'compare-compose networks operator releases'),
       'bench/survival',
     ],
     covers: projects,
@@ -141,6 +142,7 @@ export const campaigns: readonly (readonly [
   ['faults', 'faults', 1_900, 'npm run faults -- --minutes 30'],
   ['operator', 'operator', 12_000, 'npm run operator -- --steps 500'],
   ['compare-compose', 'compare-compose', 3_000, 'npm run compare-compose -- --sequences 200 --continue'],
+  ['networks', 'compare-networks', 900, 'npm run compare-networks -- --pairs 50'],
   ['releases', 'releases', 2_200, 'npm run releases -- --count 200'],
   ['flags', 'lab/docker/docker-flags.test', 200, 'npm run flags'],
 ];

@@ -130,6 +130,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   },
   'lab/compose/life': { seconds: 200, isCampaign: true },
   'lab/compose/random': { seconds: 110 },
+  'lab/compose/random-networks': { seconds: 70 },
+  'lab/compose/random-networks-parts': { seconds: 1 },
   'lab/compose/random-parts': { seconds: 1 },
   'lab/compose/random-releases': { seconds: 210 },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },

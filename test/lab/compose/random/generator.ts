@@ -19,7 +19,7 @@ const projectNames = ['shop', 'my-app', 'my_app', '2nd'];
 const serviceNames = ['db', 'web', 'my-api', 'job_1', 'v1.2', 'cache'];
 const variables = ['WORD=second', 'WORD="two words"', "WORD='a$b'", 'WORD=red$fox', 'WORD=', 'OTHER=1'];
 
-class Choices {
+export class Choices {
   readonly #random: SeededRandom;
 
   constructor(seed: number) {

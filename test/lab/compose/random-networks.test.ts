@@ -1,0 +1,34 @@
+/** A few pairs of the comparison of networks with Compose. `npm run compare-networks` compares more pairs. */
+import assert from 'node:assert/strict';
+import type { Lab } from '../lab.ts';
+import { safety } from '../safety.ts';
+import { comparisonMissing } from './random/comparison.ts';
+import { compare, faultText, startNetworkLab } from './random-networks/comparison.ts';
+
+/** The seeds are fixed, so that a failure belongs to the change that is tested. */
+const seeds = {
+  'a route on an internal network, and a port on a private address': 4,
+  'public, private and host ports, and an external network': 3,
+};
+
+describe('lab: random pairs of projects are as private as under Compose', function () {
+  this.timeout(600_000);
+  let lab: Lab;
+
+  before(async function () {
+    if (comparisonMissing()) return this.skip();
+    lab = await startNetworkLab('shoal-random-networks');
+  });
+
+  after(() => lab?.down());
+
+  for (const [title, seed] of Object.entries(seeds)) {
+    it(`with ${title}`, async () => {
+      const compared = await compare(lab, seed);
+      const { faults, answered, probes } = compared;
+      safety.ok(!faults.some(({ kind }) => kind === 'leak'), faultText(compared));
+      assert.ok(faults.length === 0, faultText(compared));
+      assert.ok(answered > 0 && answered < probes, `${answered} of ${probes} probes were answered`);
+    });
+  }
+});

@@ -1,0 +1,58 @@
+/** The differences from Compose that are no faults. The judge never consults this list for a leak. */
+import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
+import type { Difference } from './judge.ts';
+import { idOf, type Pair, servicesOf } from './pairs.ts';
+
+interface Allowed {
+  /** A phrase of the manual. */
+  readonly reason: string;
+  applies(difference: Difference, pair: Pair): boolean;
+}
+
+function publisherOf({ shoal }: Difference, pair: Pair) {
+  return servicesOf(pair)
+    .flatMap((service) => service.ports.map((port) => ({ service, port })))
+    .find(({ port }) => port.published === shoal.request.port);
+}
+
+export const allowed: readonly Allowed[] = [
+  {
+    reason: "With `mode=host`, the port is open only on the nodes that run one of the service's tasks",
+    applies(difference, pair) {
+      const { service, port } = publisherOf(difference, pair) ?? {};
+      const hasTask = service?.nodes.includes(difference.shoal.targetHost ?? '');
+      return difference.kind === 'blocked' && port?.isHostMode === true && !hasTask;
+    },
+  },
+  {
+    reason: 'To reach the port at `::1`, [publish it on that address]',
+    applies(difference, pair) {
+      const { port } = publisherOf(difference, pair) ?? {};
+      const isOnAll = port?.address === 'any' && !port.isHostMode;
+      return difference.kind === 'blocked' && difference.shoal.request.to === '::1' && isOnAll;
+    },
+  },
+  {
+    // Docker's rules drop such connections too, but its proxy accepts those that come by IPv6 for a container without IPv6.
+    reason: "A container can't reach a published port through the gateway of an internal network",
+    applies(difference, pair) {
+      const { kind, shoal } = difference;
+      const own = servicesOf(pair).find((service) => idOf(service) === shoal.source.role);
+      const networks = pair.find(({ name }) => name === own?.project)?.networks ?? [];
+      const isInternal = networks.some(
+        ({ name, isInternal }) => isInternal && shoal.place === `${own?.project}_${name}`,
+      );
+      return (
+        kind === 'blocked' &&
+        isInternal &&
+        isIpv6(shoal.request.to) &&
+        publisherOf(difference, pair) !== undefined
+      );
+    },
+  },
+  {
+    reason: "Docker's proxy hides an IPv6 client from a container without IPv6",
+    applies: ({ kind, shoal: { request, clients } }) =>
+      kind === 'client' && isIpv6(request.to) && clients.every((client) => client === request.from),
+  },
+];
