@@ -7,7 +7,7 @@ import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
 import { engineImageName } from '../../proto/images/cluster-images.ts';
-import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
+import { ipv4OnlyTest, privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
 import {
   nodeIdLabel,
   serviceIdLabel,
@@ -295,7 +295,15 @@ function portBindings(task: WireTask, { hasProxy }: NodeForTasks) {
   const ports = withAddresses(spec, task.endpoint?.ports?.map(portConfigOf) ?? []);
   const onLoopback = privateTargets(ports);
   const bindings: Record<string, { HostIp: string; HostPort: string }[]> = {};
-  for (const { Protocol, TargetPort, PublishedPort, PublishMode, HostIP = '' } of ports) {
+  const isIpv4Only = ipv4OnlyTest(spec);
+  for (const port of ports) {
+    const {
+      Protocol,
+      TargetPort,
+      PublishedPort,
+      PublishMode,
+      HostIP = isIpv4Only(port) ? '0.0.0.0' : '',
+    } = port;
     if (PublishMode !== 'host' && !(hasProxy && Protocol === 'tcp')) continue;
     const key = `${TargetPort}/${Protocol}`;
     bindings[key] ??= [];

@@ -62,6 +62,7 @@ export interface PublishedPort {
   readonly publishedPort: number;
   /** The host address on which the port is published. Absent means all addresses. A port with several addresses has one entry for each. */
   readonly address?: string;
+  readonly isIpv4Only?: true;
 }
 
 /** The protocol, port and address that a published port occupies on the host. */
@@ -249,6 +250,7 @@ function serviceOf(wire: OverlayService): DesiredService {
       targetPort: port.target_port ?? 0,
       publishedPort: port.published_port ?? 0,
       ...(port.address ? { address: port.address } : {}),
+      ...(port.ipv4_only && { isIpv4Only: true as const }),
     })),
     endpoints: (wire.endpoints ?? []).map(endpointOf),
     ...(wire.confined_addresses?.length ? { confinedAddresses: wire.confined_addresses } : {}),

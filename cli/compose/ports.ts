@@ -1,6 +1,6 @@
 /** Compiles the published ports of a service. */
 
-import { portAddressesLabel, splitAddresses } from '../../proto/networks/port-addresses.ts';
+import { ipv4OnlyLabels, splitAddresses } from '../../proto/networks/port-addresses.ts';
 import { mostPorts } from '../../proto/networks/published-ports.ts';
 import type { EndpointSpec, Labels } from '../../proto/objects/objects.ts';
 import { type AddressedPort, parseHostIp, parsePorts } from '../../proto/syntax/port-syntax.ts';
@@ -16,8 +16,9 @@ export function endpointOf(
 ): { spec: EndpointSpec | undefined; labels: Labels } {
   const at = [...path, 'ports'];
   const requested = (service.ports ?? []).flatMap((port, index) => portsOf(scope, [...at, index], port));
-  const { Ports = [], Labels: labels = {} } = scope.attempt(at, () => splitAddresses(requested)) ?? {};
-  if (portAddressesLabel in labels) scope.checkLabel(at, service, portAddressesLabel);
+  const { Ports = [], Labels: addresses } = scope.attempt(at, () => splitAddresses(requested)) ?? {};
+  const labels = { ...addresses, ...ipv4OnlyLabels(requested) };
+  for (const label of Object.keys(labels)) scope.checkLabel(at, service, label);
   const Mode = service.deploy?.endpoint_mode;
   if (Mode === undefined && Ports.length === 0) return { spec: undefined, labels };
   const sorted = Ports.sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0));

@@ -32,7 +32,9 @@ import type { View } from '../model/view.ts';
 import { deploymentsOf } from './deployments.ts';
 
 /** These labels describe the ports and mounts, which a deploy replaces, so they are never kept as a whole. */
-const neverKept = (['publishAddresses', 'files.writable', 'files.userOwned'] as const).map(optionLabel);
+const neverKept = (['publishAddresses', 'publishIpv4Only', 'files.writable', 'files.userOwned'] as const).map(
+  optionLabel,
+);
 const copiesLabel = optionLabel('volume.copies');
 const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords', 'isPublic'] as const;
 /** Limits the settings that the files no longer have, because some projects have new host names for each branch. */

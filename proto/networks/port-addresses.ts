@@ -12,6 +12,8 @@ import { isIngressPort, mostPorts, portKey } from './published-ports.ts';
 
 export const portAddressesLabel = 'shoal.publish-addresses';
 
+export const ipv4OnlyLabel = 'shoal.publish-ipv4-only';
+
 type Spec = Pick<ServiceSpec, 'EndpointSpec'> & { readonly Labels?: Labels | undefined };
 
 export function isLoopback(address: string): boolean {
@@ -44,11 +46,11 @@ function targetKey({ TargetPort, Protocol = 'tcp' }: PortConfig): string {
 }
 
 /** Parses the entries of the port address label. Those with 0.0.0.0 occur only in requests. Throws 'invalid-argument'. */
-function entriesOf({ Labels }: Spec): AddressedPort[] {
+function entriesOf({ Labels }: Spec, label = portAddressesLabel): AddressedPort[] {
   const entries = new Map<string, AddressedPort>();
   let count = 0;
-  for (const text of Labels?.[portAddressesLabel]?.split(',') ?? []) {
-    const ports = parseEntry(text.trim());
+  for (const text of Labels?.[label]?.split(',') ?? []) {
+    const ports = parseEntry(text.trim(), label);
     count += ports.length;
     if (count > mostPorts) throw invalid(`a service can have at most ${mostPorts} ports with an address`);
     for (const port of ports) entries.set(addressedPortText(port), port);
@@ -56,10 +58,10 @@ function entriesOf({ Labels }: Spec): AddressedPort[] {
   return [...entries.values()];
 }
 
-function parseEntry(text: string): AddressedPort[] {
+function parseEntry(text: string, label: string): AddressedPort[] {
   const refusal = (why: string) =>
     invalid(
-      `the label ${portAddressesLabel} must be a comma-separated list of ADDRESS:[PUBLISHED]:TARGET[/PROTOCOL]: ${why}`,
+      `the label ${label} must be a comma-separated list of ADDRESS:[PUBLISHED]:TARGET[/PROTOCOL]: ${why}`,
     );
   let ports: AddressedPort[];
   try {
@@ -70,6 +72,20 @@ function parseEntry(text: string): AddressedPort[] {
   if ((ports[0]?.HostIP ?? '::') === '::')
     throw refusal(`${JSON.stringify(text)} does not name a single address, or 0.0.0.0 for all`);
   return ports;
+}
+
+/** Returns the label for the ports that have the address 0.0.0.0 but not [::], which Docker Compose doesn't publish on IPv6. */
+export function ipv4OnlyLabels(requested: readonly AddressedPort[]): Labels {
+  const onIpv6 = new Set(requested.filter(({ HostIP = '::' }) => HostIP === '::').map(entryKey));
+  const ports = requested.filter((port) => port.HostIP === '0.0.0.0' && !onIpv6.has(entryKey(port)));
+  return ports.length === 0 ? {} : { [ipv4OnlyLabel]: formatEntries(ports) };
+}
+
+/** Returns a test for the ports that must not answer on IPv6. An entry without a published port matches any number. */
+export function ipv4OnlyTest(spec: Spec): (port: AddressedPort) => boolean {
+  const keys = new Set(entriesOf(spec, ipv4OnlyLabel).map(entryKey));
+  return (port) =>
+    !port.HostIP && (keys.has(entryKey(port)) || keys.has(entryKey({ ...port, PublishedPort: 0 })));
 }
 
 export function hasPortAddresses({ Labels }: Spec): boolean {
@@ -123,6 +139,8 @@ export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): Addr
 
 /** Throws 'invalid-argument' for a malformed label, and for an entry that matches no port, since a typo would leave a port public. */
 export function checkPortAddresses(spec: Spec): void {
+  // This label may outlive its port, because no flag changes it.
+  entriesOf(spec, ipv4OnlyLabel);
   const keys = new Set(spec.EndpointSpec?.Ports?.map(entryKey));
   const stray = entriesOf(spec).find((entry) => !keys.has(entryKey(entry)));
   if (stray === undefined) return;

@@ -89,6 +89,12 @@ const table = {
     'published ports that answer only on certain addresses, such as 127.0.0.1:5432:5432/tcp; --publish sets this label, and 0.0.0.0 makes a port public again',
     null,
   ),
+  publishIpv4Only: optional(
+    '<list>',
+    String,
+    'published ports that don’t answer on IPv6, such as 0.0.0.0:8080:80/tcp; that address in a compose file sets this label',
+    null,
+  ),
   route: list(
     '<host[/path]=port>',
     values.parseRoutes,

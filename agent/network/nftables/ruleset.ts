@@ -249,6 +249,7 @@ function addPort(
   }
   const rules: string[] = [];
   for (const family of [0, 1] as const) {
+    if (family === 1 && port.isIpv4Only) continue;
     const addresses = backends(service, ingress, family, isLocalOnly ? nodeId : undefined);
     const match =
       port.address === undefined

@@ -11,6 +11,7 @@ import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNe
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { isAlone, isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy, returnsReplies } from '../../../proto/networks/data-plane.ts';
+import { ipv4OnlyTest } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import {
@@ -174,6 +175,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
   const tasks = view.find('task', 'service', id);
   const serving = tasks.filter((task) => isEndpoint(view, task) && !isDraining(task));
   const { published, idle } = portHandover(view, service, serving);
+  const isIpv4Only = ipv4OnlyTest(Spec);
   const ports = published
     // Agents support TCP and UDP only. The scheduler reports services that publish SCTP.
     .filter((port) => isIngressPort(port) && port.PublishedPort && port.Protocol !== 'sctp')
@@ -183,6 +185,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       target_port: port.TargetPort,
       published_port: port.PublishedPort!,
       ...(port.HostIP ? { address: port.HostIP } : {}),
+      ...(isIpv4Only(port) && { ipv4_only: true }),
     }));
   const bound = ports.filter(({ address }) => address !== undefined);
   const endpoints = preferringReported(

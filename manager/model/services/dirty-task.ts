@@ -12,7 +12,7 @@
  */
 
 import { fullImageName } from '../../../proto/images/references.ts';
-import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
+import { ipv4OnlyLabel, portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
 import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
@@ -97,6 +97,7 @@ function partsOf(spec: ServiceSpec): { endpoint: unknown; container: unknown; pl
   const endpoint = {
     EndpointSpec,
     addresses: spec.Labels?.[portAddressesLabel],
+    ipv4Only: spec.Labels?.[ipv4OnlyLabel],
     isOnIngress: needsIngress(spec),
   };
   return { endpoint, container: { ...rest, container, privileges }, placement: Placement };

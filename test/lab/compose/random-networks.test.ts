@@ -8,7 +8,7 @@ import { compare, faultText, startNetworkLab } from './random-networks/compariso
 /** The seeds are fixed, so that a failure belongs to the change that is tested. */
 const seeds = {
   'a route on an internal network, and a port on a private address': 4,
-  'public, private and host ports, and an external network': 3,
+  'ports on 0.0.0.0, which stay closed for IPv6': 448706170,
 };
 
 describe('lab: random pairs of projects are as private as under Compose', function () {

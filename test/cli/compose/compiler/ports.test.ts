@@ -1,5 +1,9 @@
 import assert from 'node:assert/strict';
-import { portAddressesLabel } from '../../../../proto/networks/port-addresses.ts';
+import {
+  ipv4OnlyLabel,
+  ipv4OnlyTest,
+  portAddressesLabel,
+} from '../../../../proto/networks/port-addresses.ts';
 import { compile, complaints, web } from './files.ts';
 
 describe('compose: addresses of ports', () => {
@@ -19,6 +23,15 @@ describe('compose: addresses of ports', () => {
       { Protocol: 'tcp', TargetPort: 80, PublishedPort: 81, PublishMode: 'ingress' },
       { Protocol: 'tcp', TargetPort: 80, PublishedPort: 82, PublishMode: 'ingress' },
     ]);
+  });
+
+  it('keep a port closed for IPv6 if they are 0.0.0.0 without [::]', () => {
+    const ports = '["0.0.0.0:81:80", "0.0.0.0:82:80", "[::]:82:80", "83:80", "0.0.0.0::53/udp"]';
+    const service = compile(web(`ports: ${ports}`)).services[0]!;
+    assert.equal(service.Labels[ipv4OnlyLabel], '0.0.0.0:81:80/tcp,0.0.0.0::53/udp');
+    const allocated = service.EndpointSpec!.Ports!.map((port) => ({ PublishedPort: 30_000, ...port }));
+    const closed = allocated.filter(ipv4OnlyTest(service)).map((port) => port.PublishedPort);
+    assert.deepEqual(closed, [30_000, 81]);
   });
 
   for (const [lines, error] of [
