@@ -50,6 +50,8 @@ export interface ExchangeServer {
 }
 
 export const exchangePort = 7000;
+/** The error of a datagram that has reached a server, whose answer has then taken another way. */
+export const strayAnswer = 'an answer from another port';
 const patienceMs = 4_000;
 const mostTimes = 40;
 const program = fileURLToPath(import.meta.url);
@@ -232,7 +234,7 @@ function overUdp({ to: address, port, from: own, patienceMs }: Attempt): Promise
     socket.once('error', (error) => finish(() => reject(error)));
     socket.once('message', (data, from) => {
       // Rejects an answer from another port, because real clients connect their sockets and would never receive it.
-      if (from.port !== port) finish(() => reject(new Error(`an answer from port ${from.port}`)));
+      if (from.port !== port) finish(() => reject(new Error(strayAnswer)));
       else finish(() => resolve(data.toString().trim()));
     });
     send();

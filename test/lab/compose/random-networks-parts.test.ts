@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { strayAnswer } from '../clients/exchange.ts';
 import { repositoryRoot } from '../lab.ts';
 import { allowed } from './random-networks/allowed.ts';
 import { differencesOf, type Finding } from './random-networks/judge.ts';
@@ -73,6 +74,12 @@ describe('the comparison of networks with Compose', () => {
     assert.deepEqual(judged([finding([])], [finding([]), finding(['db'])]), ['leak db']);
     assert.deepEqual(judged([finding(['db'])], [finding(['db']), finding([])]), ['blocked db']);
     assert.deepEqual(judged([finding(['db'])], [finding(['web'])]), ['leak web', 'blocked db']);
+  });
+
+  it('finds a datagram that arrives only under Shoal, although its answer goes astray', () => {
+    const stray = finding([], { errors: [strayAnswer] });
+    assert.deepEqual(judged([finding([])], [stray]), ['leak an unknown server']);
+    assert.deepEqual(judged([stray], [stray]), []);
   });
 
   it('finds a server that doesn’t see the outside client', () => {

@@ -1,5 +1,6 @@
 /** The differences from Compose that are no faults. The judge never consults this list for a leak. */
 import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
+import { strayAnswer } from '../../clients/exchange.ts';
 import type { Difference } from './judge.ts';
 import { idOf, type Pair, servicesOf } from './pairs.ts';
 
@@ -47,6 +48,22 @@ export const allowed: readonly Allowed[] = [
         isInternal &&
         isIpv6(shoal.request.to) &&
         publisherOf(difference, pair) !== undefined
+      );
+    },
+  },
+  {
+    // Docker's rules have the same limit, and again only its proxy differs.
+    reason: 'A UDP client on the host gets no answer at that address',
+    applies({ kind, shoal: { source, place, request, errors } }, pair) {
+      const isInternal = pair.some(({ name, networks }) =>
+        networks.some((one) => one.isInternal && place === `${name}_${one.name}`),
+      );
+      return (
+        kind === 'blocked' &&
+        source.role === 'host' &&
+        isInternal &&
+        isIpv6(request.to) &&
+        errors.includes(strayAnswer)
       );
     },
   },

@@ -115,7 +115,7 @@ async function attempt(lab: Lab, probes: Iterable<Tried>, patienceMs: number): P
       // A name that resolves has told something, even if its address doesn't answer.
       const resolver = probe.request.family && result.addresses.length > 0 ? [nameServer] : [];
       probe.servers = [...new Set([...probe.servers, ...resolver, ...Object.values(result.servers).flat()])];
-      probe.errors = result.errors;
+      probe.errors = [...new Set([...probe.errors, ...result.errors])];
       probe.clients = [...new Set([...probe.clients, ...result.clientAddresses])];
     }
   };

@@ -1,4 +1,5 @@
 /** Compares the answers to the probes under Compose and under Shoal. Pure. */
+import { strayAnswer } from '../../clients/exchange.ts';
 import { allowed } from './allowed.ts';
 import type { Pair } from './pairs.ts';
 import type { Probe } from './probes.ts';
@@ -23,6 +24,7 @@ export interface Difference<Found extends Finding = Finding> {
 }
 
 const keyOf = ({ source, target }: Probe) => `${source.role} to ${target}`;
+const hasArrived = ({ servers, errors }: Finding) => servers.length > 0 || errors.includes(strayAnswer);
 const seesVisitor = ({ clients, request }: Finding) => clients.every((client) => client === request.from);
 
 /** A probe without a counterpart needn't work. It may reach only servers that its source can reach in some way under Compose. */
@@ -40,7 +42,7 @@ export function differencesOf<Found extends Finding>(
   );
   if (lacking) throw new Error(`Shoal has no address for the probe from ${keyOf(lacking)}`);
   return underShoal.flatMap((shoal) => {
-    if (!shoal.target && shoal.servers.length === 0) return [];
+    if (!shoal.target && !hasArrived(shoal)) return [];
     const compose = (shoal.target ? byKey.get(keyOf(shoal)) : byRole.get(shoal.source.role)) ?? [];
     const open = [...new Set(compose.flatMap(({ servers }) => servers))];
     const required = shoal.target ? open : [];
@@ -55,13 +57,9 @@ export function differencesOf<Found extends Finding>(
       ),
       ...found('client', hasOtherClient ? required.filter((server) => shoal.servers.includes(server)) : []),
     ].map((one) => ({ ...one, reason: allowed.find(({ applies }) => applies(one, pair))?.reason }));
-    return [
-      ...found(
-        'leak',
-        shoal.servers.filter((server) => !open.includes(server)),
-      ),
-      ...excused,
-    ];
+    const leaks = shoal.servers.filter((server) => !open.includes(server));
+    if (leaks.length === 0 && hasArrived(shoal) && !compose.some(hasArrived)) leaks.push('an unknown server');
+    return [...found('leak', leaks), ...excused];
   });
 }
 
