@@ -2,7 +2,7 @@
 import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
 import { strayAnswer } from '../../clients/exchange.ts';
 import type { Difference } from './judge.ts';
-import { idOf, type Pair, servicesOf } from './pairs.ts';
+import { idOf, type Pair, servicesOf, sharedNetwork } from './pairs.ts';
 
 interface Allowed {
   /** A phrase of the manual. */
@@ -14,6 +14,16 @@ function publisherOf({ shoal }: Difference, pair: Pair) {
   return servicesOf(pair)
     .flatMap((service) => service.ports.map((port) => ({ service, port })))
     .find(({ port }) => port.published === shoal.request.port);
+}
+
+/** Returns the service that has asked for a name, and the service of that name in its own project. */
+function lookupOf({ shoal: { source, request } }: Difference, pair: Pair) {
+  const client = servicesOf(pair).find((service) => idOf(service) === source.role);
+  const named = servicesOf(pair).find(
+    ({ project, name, alias }) =>
+      project === client?.project && [name, alias, `${project}-${name}-1`].includes(request.to),
+  );
+  return client && named && { client, named };
 }
 
 export const allowed: readonly Allowed[] = [
@@ -64,6 +74,39 @@ export const allowed: readonly Allowed[] = [
         isInternal &&
         isIpv6(request.to) &&
         errors.includes(strayAnswer)
+      );
+    },
+  },
+  {
+    // For IPv6, Docker goes on to the next network. The name works by IPv4 under both.
+    reason: 'the network that is first in alphabetical order provides the answer',
+    applies(difference, pair) {
+      const lookup = lookupOf(difference, pair);
+      if (difference.kind !== 'blocked' || difference.shoal.request.family !== 6 || !lookup) return false;
+      const { client, named } = lookup;
+      const own = pair.find(({ name }) => name === client.project)!.networks;
+      const [first] = [
+        ...own.toSorted((one, other) => (one.name < other.name ? -1 : 1)),
+        { name: sharedNetwork, isInternal: false, hasIpv6: false },
+      ]
+        .filter(({ name }) => client.networks.includes(name) && named.networks.includes(name))
+        .sort((one, other) => Number(one.isInternal) - Number(other.isInternal));
+      return first?.hasIpv6 === false;
+    },
+  },
+  {
+    reason: '**Stacks that share a network** find their own services first',
+    applies(difference, pair) {
+      const { kind, server, shoal } = difference;
+      const named = lookupOf(difference, pair)?.named;
+      const isOfOtherProject = pair.some(
+        ({ name }) => name !== named?.project && server.startsWith(`${name}_`),
+      );
+      return (
+        kind === 'blocked' &&
+        isOfOtherProject &&
+        named !== undefined &&
+        shoal.servers.some((one) => one.startsWith(`${idOf(named)}:`))
       );
     },
   },
