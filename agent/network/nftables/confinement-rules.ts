@@ -2,29 +2,30 @@
 import { dnsServerPort } from '../../../proto/options/ports.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { DesiredDataPlane } from '../desired-state.ts';
-import { setOf, type Table } from './nft-objects.ts';
+import { type NftObject, setOf } from './nft-objects.ts';
 
-/** These chains come before the other filters of the table, so that a client gets a refusal instead of silence, and tries its next address at once. */
-const hookAt = (point: string) => `type filter hook ${point} priority -15; policy accept;`;
 const isNew = 'ct state 0x8 iifname "shoal*"';
 
-/** Adds the rules to the `inet` table, where `count` counts the rejected packets. Without such addresses, packets pass no further chain. */
-export function withConfinement(table: Table, { services }: DesiredDataPlane, count: string): Table {
+/**
+ * Returns the chain, the rules that lead to it from the hooks `input` and `forward`, and its sets. `count` counts the rejected packets. Only the sets'
+ * elements depend on the services, because a change of rules compares only the changed services.
+ */
+export function confinementRules({ services }: DesiredDataPlane, count: string) {
   const addresses = services.flatMap(({ confinedAddresses = [] }) => confinedAddresses);
-  if (addresses.length === 0) return table;
   const ipv4 = addresses.filter((address) => !isIpv6(address));
-  const rules = [
-    `${isNew} ip saddr @shoal_confined4 ${count} reject with icmp 3`,
-    `${isNew} ip6 saddr @shoal_confined6 ${count} reject with icmpv6 4`,
+  const sets: [string, NftObject][] = [
+    ['shoal_confined4', setOf('type ipv4_addr', ipv4)],
+    ['shoal_confined6', setOf('type ipv6_addr', addresses.filter(isIpv6))],
   ];
-  // A task may send its DNS queries over the ingress network.
-  const toHost = [`th dport ${dnsServerPort} accept`, ...rules];
   return {
-    collections: new Map(table.collections)
-      .set('shoal_confined4', setOf('type ipv4_addr', ipv4))
-      .set('shoal_confined6', setOf('type ipv6_addr', addresses.filter(isIpv6))),
-    chains: new Map(table.chains)
-      .set('shoal_confined_in', { hook: hookAt('input'), rules: toHost })
-      .set('shoal_confined_through', { hook: hookAt('forward'), rules }),
+    sets,
+    // A task may send its DNS queries over the ingress network.
+    input: `${isNew} th dport != ${dnsServerPort} jump shoal_confine`,
+    forward: `${isNew} jump shoal_confine`,
+    // A client that gets a refusal instead of silence tries its next address at once.
+    rules: [
+      `ip saddr @shoal_confined4 ${count} reject with icmp 3`,
+      `ip6 saddr @shoal_confined6 ${count} reject with icmpv6 4`,
+    ],
   };
 }

@@ -29,7 +29,7 @@ import {
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
 import { replyRules, returningNodes } from './client-address-rules.ts';
-import { withConfinement } from './confinement-rules.ts';
+import { confinementRules } from './confinement-rules.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
 import { forgeryRules, keepsTasksApart, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
@@ -181,7 +181,7 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     }
   }
   return new Map([
-    [inetTable, withConfinement(inetRules(draft, desired, options), desired, counted(counters.isolated))],
+    [inetTable, inetRules(draft, desired, options)],
     [bridgeTable, bridgeRules(draft, desired)],
   ]);
 }
@@ -305,6 +305,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ? separationRules(ingress, `${counted(counters.isolated)} drop`, { lacksZones })
     : undefined;
   const replies = ingress.length > 0 && !lacksZones ? replyRules(ingress) : undefined;
+  const confinement = confinementRules(desired, counted(counters.isolated));
   const ownPairs = bridges.map((bridge) => `${bridge} . ${bridge}`);
   const nameservers = desired.networks.flatMap((network) =>
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
@@ -333,6 +334,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ),
     ...timeouts.collections,
     ...members.sets,
+    ...confinement.sets,
     ...(apart?.sets ?? []),
   ]);
   // The counting rules come first, because a masquerade ends the chain.
@@ -352,19 +354,21 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
-  const through = [...(apart?.jumps ?? []), ...isolationRules(desired.networks)];
+  const arriving = [...tunnelled, confinement.input, ...refusalRules()];
+  const through = [confinement.forward, ...(apart?.jumps ?? []), ...isolationRules(desired.networks)];
   const leaving = [dropUnencrypted('oifname', port), contactRule, ...retried];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
     ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(port, probes.guard) }],
     ['shoal_members', { hook: '', rules: members.rules }],
+    ['shoal_confine', { hook: '', rules: confinement.rules }],
     ['shoal_leave', { hook: hook('filter', 'output', -300), rules: leaving }],
     ['shoal_pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
     ['shoal_pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
     ['shoal_out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
     ['shoal_out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
     ['shoal_post', { hook: hook('nat', 'postrouting', 90), rules: post }],
-    ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
+    ['shoal_in', { hook: hook('filter', 'input', -10), rules: arriving }],
     ['shoal_through', { hook: hook('filter', 'forward', -10), rules: through }],
     ...draft.chains,
     ...(replies?.zoneChains ?? []),

@@ -86,6 +86,15 @@ describe('changes of rules', () => {
     );
   });
 
+  it('leave one service confined when another one comes or goes', () => {
+    const [kept, other] = [1, 2].map((id) => service(`s${id}`, { confinedAddresses: [`10.60.1.${id}`] }));
+    const alone = desired(networks, [kept!]);
+    const both = { ...alone, services: [kept!, other!] };
+    const element = 'element inet shoal shoal_confined4 { 10.60.1.2 }';
+    assert.deepEqual(ruleChanges(alone, both, options), [`add ${element}`]);
+    assert.deepEqual(ruleChanges(both, alone, options), [`delete ${element}`]);
+  });
+
   it('cover the whole ruleset when networks change', () => {
     const first = desired(networks, [
       made({ id: 1, endpoints: [1], draining: 0, isPublished: true, isFar: false }),
