@@ -12,8 +12,8 @@
  */
 
 import { fullImageName } from '../../../proto/images/references.ts';
-import { ipv4OnlyLabel, portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
-import { needsIngress } from '../../../proto/networks/published-ports.ts';
+import { ipv4OnlyTest, portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
+import { isIngressPort, needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
@@ -94,10 +94,12 @@ function partsOf(spec: ServiceSpec): { endpoint: unknown; container: unknown; pl
   const { Placement, ContainerSpec, ...rest } = (TaskTemplate ?? {}) as Partial<ServiceSpec['TaskTemplate']>;
   const { PullOptions: _credentials, ...container } = (ContainerSpec ?? {}) as Partial<ContainerSpec>;
   const privileges = privilegesOf(spec.Labels ?? {});
+  // Only these ports belong to the container. The nodes' rules serve the others.
+  const hostPorts = EndpointSpec?.Ports?.filter((port) => !isIngressPort(port)) ?? [];
   const endpoint = {
     EndpointSpec,
     addresses: spec.Labels?.[portAddressesLabel],
-    ipv4Only: spec.Labels?.[ipv4OnlyLabel],
+    ipv4Only: hostPorts.filter(ipv4OnlyTest(spec)),
     isOnIngress: needsIngress(spec),
   };
   return { endpoint, container: { ...rest, container, privileges }, placement: Placement };

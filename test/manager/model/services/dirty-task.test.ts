@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { compareSpecs } from '../../../../manager/model/services/dirty-task.ts';
+import { ipv4OnlyLabel } from '../../../../proto/networks/port-addresses.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { makeSpec } from '../../orchestrator/world/objects.ts';
 
@@ -37,5 +38,20 @@ describe('the effect of a new spec on a task', () => {
   ];
   for (const [name, spec, expected] of cases) {
     it(`${name}: ${expected}`, () => assert.equal(compareSpecs(base, spec), expected));
+  }
+
+  for (const [PublishMode, expected] of [
+    ['ingress', 'none'],
+    ['host', 'container'],
+  ] as const) {
+    it(`closing a port in ${PublishMode} mode for IPv6: ${expected}`, () => {
+      const open = makeSpec({
+        EndpointSpec: { Ports: [{ PublishedPort: 81, TargetPort: 80, PublishMode }] },
+      });
+      assert.equal(
+        compareSpecs(open, { ...open, Labels: { [ipv4OnlyLabel]: '0.0.0.0:81:80/tcp' } }),
+        expected,
+      );
+    });
   }
 });
