@@ -50,6 +50,8 @@ export interface AttachedNetwork {
   readonly driverOptions: Readonly<Record<string, string>>;
   /** DNS servers for the network's names. Empty when the engine's embedded DNS server resolves them. */
   readonly nameservers: readonly string[];
+  /** Whether the network must have the default route. Engines before 28 ignore this. */
+  readonly isGateway?: true;
 }
 
 /** A resolv.conf that the agent mounts into a container. The engine gets `engineOptions` instead of the DNS options in that file. */
@@ -338,7 +340,7 @@ function nameservers(attachment: Attachment, own: readonly string[]): readonly s
 function endpoints(attachment: Attachment): Record<string, unknown> {
   if (attachment.kind === 'mode') return {};
   return Object.fromEntries(
-    attachment.networks.map(({ name, addresses, aliases, driverOptions }) => {
+    attachment.networks.map(({ name, addresses, aliases, driverOptions, isGateway }) => {
       const bare = addresses.map(hostOf);
       const v4 = bare.find((address) => !address.includes(':'));
       const v6 = bare.find((address) => address.includes(':'));
@@ -346,7 +348,15 @@ function endpoints(attachment: Attachment): Record<string, unknown> {
         ...(v4 === undefined ? {} : { IPv4Address: v4 }),
         ...(v6 === undefined ? {} : { IPv6Address: v6 }),
       };
-      return [name, { IPAMConfig: ipam, Aliases: [...aliases], DriverOpts: driverOptions }];
+      return [
+        name,
+        {
+          IPAMConfig: ipam,
+          Aliases: [...aliases],
+          DriverOpts: driverOptions,
+          ...(isGateway && { GwPriority: 1 }),
+        },
+      ];
     }),
   );
 }

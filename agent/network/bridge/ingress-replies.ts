@@ -19,6 +19,18 @@ export function replyAttachment(task: WireTask): WireAttachment | undefined {
   return networks.find(({ network }) => network?.spec?.ingress);
 }
 
+/**
+ * Whether a UDP port is published in both modes. All its replies then leave by the ingress network, so the host's port must lead there too. The engine
+ * forwards that port to the network with the default route.
+ */
+export function needsIngressAsGateway({ endpoint }: WireTask): boolean {
+  const udpPorts = (endpoint?.ports ?? []).filter(({ protocol }) => protocol === 'UDP');
+  const onHost = new Set(
+    udpPorts.filter((port) => port.publish_mode === 'HOST').map((port) => port.target_port),
+  );
+  return udpPorts.some((port) => port.publish_mode !== 'HOST' && onHost.has(port.target_port));
+}
+
 /** `gateways` are this node's addresses on the ingress network. It is safe to repeat the commands. */
 export function ingressReplyCommands(task: WireTask, gateways: readonly string[]): string[] {
   const udpPorts = new Set(

@@ -33,7 +33,7 @@ import {
   wantedAttachment,
   withoutFreeAddresses,
 } from './bridge-plan.ts';
-import { ingressReplyCommands, replyAttachment } from './ingress-replies.ts';
+import { ingressReplyCommands, needsIngressAsGateway, replyAttachment } from './ingress-replies.ts';
 
 /**
  * How long a network is kept after its last task is gone. The service's next task often follows within seconds, and creating a
@@ -115,10 +115,9 @@ export class TaskNetworks {
       wanted.attachments.map(async (attachment) => {
         const network = attachment.network!;
         if (this.#dataPlane !== undefined && isOverlay(network)) {
-          return overlayAttachment(
-            attachment,
-            await this.#dataPlane.network(network.id ?? '', task.service_id),
-          );
+          const ready = await this.#dataPlane.network(network.id ?? '', task.service_id);
+          const isGateway = network.spec?.ingress === true && needsIngressAsGateway(task);
+          return { ...overlayAttachment(attachment, ready), ...(isGateway && { isGateway }) };
         }
         const name = isClusterNetwork(network)
           ? await this.#ensure(network)
