@@ -153,9 +153,12 @@ async function callApi<T>(socketPath: string, method: string, path: string, body
  * Starts a lab with this number of hosts, and removes it when the bench is interrupted. The lab has no registry, so Docker Swarm
  * is configured to prefer the local image instead of querying a registry for each task.
  */
-export async function labUp(hosts: number): Promise<Lab> {
+export async function labUp(
+  hosts: number,
+  up: (hosts: number, name: string) => Promise<Lab> = Lab.up,
+): Promise<Lab> {
   process.env.DOCKER_SERVICE_PREFER_OFFLINE_IMAGE = '1';
-  const lab = await Lab.up(hosts, 'shoal-bench');
+  const lab = await up(hosts, 'shoal-bench');
   // Opens the port of Docker Swarm's managers.
   await lab.allow(2387);
   const end = (): void => {

@@ -214,6 +214,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     seconds: 100,
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
+  'lab/power/encrypted-upgrade': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/engine-crash': { seconds: 260, needsQuiet: true, needsKernel: true },
   'lab/power/power-cuts': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/replicated-operations': { seconds: 850, needsQuiet: true, isCampaign: true, needsKernel: true },

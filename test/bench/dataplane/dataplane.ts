@@ -25,7 +25,7 @@ import { labMissing, waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 import { dnsLookups } from './dns-lookups.ts';
-import { encryptedPath } from './encrypted.ts';
+import { encryptedPaths } from './encrypted.ts';
 import { type StreamResult, streamProgram } from './stream.ts';
 
 const defaultRuns = 11;
@@ -62,7 +62,7 @@ export const dataplane: Bench = {
       ...(await traffic(options)),
       ...(await programming(options)),
       await dnsLookups(options),
-      await encryptedPath(options),
+      ...(await encryptedPaths(options)),
     ];
   },
 };

@@ -4,9 +4,10 @@
  */
 import { enterTask } from '../../lab/clients/exchange.ts';
 import { formCluster } from '../../lab/cluster.ts';
-import { type LabHost, waitFor } from '../../lab/lab.ts';
+import { type Lab, type LabHost, waitFor } from '../../lab/lab.ts';
+import { labWithOwnKernels, ownKernelsMissing } from '../../lab/power/own-kernels.ts';
 import { create, idle } from '../../lab/requests.ts';
-import { type BenchOptions, sized } from '../bench-options.ts';
+import { type BenchOptions, isTiny, sized } from '../bench-options.ts';
 import { labUp } from '../measured-cluster.ts';
 import type { Metric } from '../report.ts';
 import { type StreamResult, streamProgram } from './stream.ts';
@@ -15,13 +16,24 @@ const defaultRuns = 11;
 const askMs = sized(200, 50);
 const tunnelPort = 51_900;
 
-export async function encryptedPath({ runs = defaultRuns, progress }: BenchOptions): Promise<Metric> {
-  const lab = await labUp(2);
+/** The usual hosts have the machine's kernel, and often only wireguard-go. User-mode Linux always has WireGuard. */
+export async function encryptedPaths(options: BenchOptions): Promise<Metric[]> {
+  const usual = await encryptedPath('wireguard', await labUp(2), options);
+  if (isTiny || ownKernelsMissing()) return [usual];
+  return [usual, await encryptedPath('kernel-wireguard', await labUp(2, labWithOwnKernels), options)];
+}
+
+async function encryptedPath(
+  peerName: string,
+  lab: Lab,
+  { runs = defaultRuns, progress }: BenchOptions,
+): Promise<Metric> {
   try {
     const [near, far] = [lab.host(1), lab.host(2)];
     await lab.allow(`${tunnelPort}/udp`);
+    near.encryptsByDefault = true;
     await formCluster(lab, 1);
-    await near.shoal('swarm', 'update', '--encrypt', '--dispatcher-heartbeat', '10s');
+    await near.shoal('swarm', 'update', '--dispatcher-heartbeat', '10s');
     await near.shoal('network', 'create', '-d', 'overlay', 'net');
     for (const { name } of lab.hosts)
       await create(near, name, '--network', 'net', '--constraint', `node.hostname==${name}`, ...idle);
@@ -56,11 +68,11 @@ export async function encryptedPath({ runs = defaultRuns, progress }: BenchOptio
       ours.push(await sides.ours());
       peer.push(await sides.peer());
       progress(
-        `encrypted: ${ours.at(-1)!.toFixed(0)} MB/s, plain WireGuard: ${peer.at(-1)!.toFixed(0)} MB/s`,
+        `encrypted: ${ours.at(-1)!.toFixed(0)} MB/s, plain ${peerName}: ${peer.at(-1)!.toFixed(0)} MB/s`,
       );
     }
     const limit = { kind: 'ratio-least', atLeast: 0.85 } as const;
-    return { name: 'encrypted-against-wireguard-megabytesPerSecond', unit: 'MB/s', ours, peer, limit };
+    return { name: `encrypted-against-${peerName}-megabytesPerSecond`, unit: 'MB/s', ours, peer, limit };
   } finally {
     await lab.down();
   }
