@@ -39,3 +39,7 @@ export const bridgeTable = 'bridge shoal';
 export function hasPrefix(name: string): boolean {
   return /^(?:shoal|vip[46]|port|tcp)_/.test(name);
 }
+
+export function hook(type: string, point: string, priority: number): string {
+  return `type ${type} hook ${point} priority ${priority}; policy accept;`;
+}

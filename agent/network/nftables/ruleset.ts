@@ -3,16 +3,14 @@
  * protection of vxlan. Pure.
  *
  * There are two tables. `inet shoal` rewrites destination addresses before the engine's own rules see the
- * packet; established connections keep their destination through conntrack. `bridge shoal` keeps ARP requests
- * and neighbour solicitations for virtual addresses on their own host, because every host answers for all of
- * them.
+ * packet; established connections keep their destination through conntrack. `bridge shoal` is in bridge-rules.ts.
  *
  * Rules are written as nft lists them (numbers instead of names), so that they can be compared with the
  * kernel's.
  */
 
 import { addressProbeBytes, addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
-import { formatHexadecimal, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   addressesOn,
   bridgeName,
@@ -23,19 +21,19 @@ import {
   nameserversOf,
   type PublishedPort,
   peersWithChoice,
-  vxlanName,
-  vxlanPattern,
 } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 import { isForOwnTasks, isProxied } from '../proxy/proxied-ports.ts';
+import { bridgeRules } from './bridge-rules.ts';
 import { replyRules, returningNodes } from './client-address-rules.ts';
 import { confinementRules } from './confinement-rules.ts';
 import { type TcpTimeouts, timeoutsOf } from './conntrack-timeouts.ts';
-import { forgeryRules, keepsTasksApart, separationRules } from './ingress-rules.ts';
+import { keepsTasksApart, separationRules } from './ingress-rules.ts';
 import { contactRule, memberRules, vxlanIdField, vxlanIdOf } from './member-rules.ts';
 import {
   bridgeTable,
   type Chain,
+  hook,
   inetTable,
   type NftObject,
   type Ruleset,
@@ -135,8 +133,8 @@ interface Draft {
   readonly boundTo: readonly [Map<string, string>, Map<string, string>];
   /** The addresses of this node's tasks that are behind a virtual address, as pairs of identical source and destination. */
   readonly self: readonly [Map<string, string>, Map<string, string>];
-  /** The ingress addresses of the tasks that see the client's address, because their replies pass this node. */
-  readonly direct: readonly [Map<string, string>, Map<string, string>];
+  /** The ingress addresses of the tasks whose node can't send replies back through this node. */
+  readonly masqueraded: readonly [Map<string, string>, Map<string, string>];
   readonly chains: Map<string, Chain>;
 }
 
@@ -157,7 +155,7 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     bound: new Map(),
     boundTo: [new Map(), new Map()],
     self: [new Map(), new Map()],
-    direct: [new Map(), new Map()],
+    masqueraded: [new Map(), new Map()],
     chains: new Map(),
   };
   const vxlanIds = new Map(desired.networks.map(({ id, vxlanId }) => [id, vxlanId]));
@@ -176,13 +174,19 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
     for (const port of ports) addPort(draft, service, ingress, port, options);
     for (const endpoint of ports.length > 0 ? service.endpoints : []) {
       const { nodeId } = endpoint;
-      const direct = ingress.filter((one) => nodeId === options.nodeId || returning.get(one)!.has(nodeId));
-      for (const address of addressesOn(endpoint, direct)) draft.direct[familyOf(address)].set(address, '');
+      const oneWay = ingress.filter((one) => nodeId !== options.nodeId && !returning.get(one)!.has(nodeId));
+      for (const one of addressesOn(endpoint, oneWay)) draft.masqueraded[familyOf(one)].set(one, '');
     }
   }
   return new Map([
     [inetTable, inetRules(draft, desired, options)],
-    [bridgeTable, bridgeRules(draft, desired)],
+    [
+      bridgeTable,
+      bridgeRules(
+        desired,
+        draft.allVips.map((addresses) => [...addresses.keys()]),
+      ),
+    ],
   ]);
 }
 
@@ -287,6 +291,25 @@ function rewrite(family: 0 | 1, all: readonly Backend[], port?: number): string 
   return `${verb} numgen ${isEven ? 'inc' : 'random'} mod ${next} map { ${list.join(', ')} }`;
 }
 
+/** The sets and maps whose elements come from the services. */
+function serviceCollections(draft: Draft): [string, NftObject][] {
+  return [
+    ['shoal_vips4', { kind: 'map', type: 'type ifname . ipv4_addr : verdict', elements: draft.vips[0] }],
+    ['shoal_vips6', { kind: 'map', type: 'type ifname . ipv6_addr : verdict', elements: draft.vips[1] }],
+    ['shoal_all4', { kind: 'set', type: 'type ipv4_addr', elements: draft.allVips[0] }],
+    ['shoal_all6', { kind: 'set', type: 'type ipv6_addr', elements: draft.allVips[1] }],
+    ['shoal_ports', { kind: 'map', type: `type ${portType} : verdict`, elements: draft.ports }],
+    ['shoal_published', { kind: 'set', type: `type ${portType}`, elements: draft.published }],
+    ['shoal_bound', { kind: 'set', type: `type ${portType}`, elements: draft.bound }],
+    ['shoal_bound4', { kind: 'set', type: `type ipv4_addr . ${portType}`, elements: draft.boundTo[0] }],
+    ['shoal_bound6', { kind: 'set', type: `type ipv6_addr . ${portType}`, elements: draft.boundTo[1] }],
+    ['shoal_self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
+    ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
+    ['shoal_masqueraded4', { kind: 'set', type: 'type ipv4_addr', elements: draft.masqueraded[0] }],
+    ['shoal_masqueraded6', { kind: 'set', type: 'type ipv6_addr', elements: draft.masqueraded[1] }],
+  ];
+}
+
 function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOptions): Table {
   const { lacksBridgeFilter, lacksZones = false, tcpTimeouts } = options;
   const timeouts = timeoutsOf(tcpTimeouts);
@@ -311,19 +334,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     nameserversOf(network).map((address) => `"${bridgeName(network)}" . ${address}`),
   );
   const collections = new Map<string, NftObject>([
-    ['shoal_vips4', { kind: 'map', type: 'type ifname . ipv4_addr : verdict', elements: draft.vips[0] }],
-    ['shoal_vips6', { kind: 'map', type: 'type ifname . ipv6_addr : verdict', elements: draft.vips[1] }],
-    ['shoal_all4', { kind: 'set', type: 'type ipv4_addr', elements: draft.allVips[0] }],
-    ['shoal_all6', { kind: 'set', type: 'type ipv6_addr', elements: draft.allVips[1] }],
-    ['shoal_ports', { kind: 'map', type: `type ${portType} : verdict`, elements: draft.ports }],
-    ['shoal_published', { kind: 'set', type: `type ${portType}`, elements: draft.published }],
-    ['shoal_bound', { kind: 'set', type: `type ${portType}`, elements: draft.bound }],
-    ['shoal_bound4', { kind: 'set', type: `type ipv4_addr . ${portType}`, elements: draft.boundTo[0] }],
-    ['shoal_bound6', { kind: 'set', type: `type ipv6_addr . ${portType}`, elements: draft.boundTo[1] }],
-    ['shoal_self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
-    ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
-    ['shoal_direct4', { kind: 'set', type: 'type ipv4_addr', elements: draft.direct[0] }],
-    ['shoal_direct6', { kind: 'set', type: 'type ipv6_addr', elements: draft.direct[1] }],
+    ...serviceCollections(draft),
     ['shoal_peers4', setOf('type ipv4_addr', peersOf(0))],
     ['shoal_peers6', setOf('type ipv6_addr', peersOf(1))],
     ['shoal_secret', setOf(`typeof ${vxlanIdField}`, encryptedIds)],
@@ -382,10 +393,6 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   return { collections, chains };
 }
 
-export function hook(type: string, point: string, priority: number): string {
-  return `type ${type} hook ${point} priority ${priority}; policy accept;`;
-}
-
 /** Returns the rules for the probes of overlay/peer-addresses.ts. A peer also tries paths on which its address is unknown, so those drops are not counted. */
 function addressProbeRules(desired: DesiredDataPlane): { guard: string[]; redirect: string[] } {
   if (peersWithChoice(desired).length === 0) return { guard: [], redirect: [] };
@@ -437,8 +444,8 @@ function sourceRules(ingress: readonly DesiredNetwork[]): string[] {
     `${isRewritten} ip saddr . ip daddr @shoal_self4 masquerade`,
     `${isRewritten} ip6 saddr . ip6 daddr @shoal_self6 masquerade`,
     ...toTasks.flatMap((toTask) => [
-      `${toTask} ip daddr != @shoal_direct4 masquerade`,
-      `${toTask} ip6 daddr != @shoal_direct6 masquerade`,
+      `${toTask} ip daddr @shoal_masqueraded4 masquerade`,
+      `${toTask} ip6 daddr @shoal_masqueraded6 masquerade`,
       ...inside.map((subnet) => `${toTask} ${isIpv6(subnet) ? 'ip6' : 'ip'} saddr ${subnet} masquerade`),
     ]),
   ];
@@ -482,34 +489,4 @@ function refusalRules(): string[] {
     `${toPublished} meta l4proto 6 ${refused} reject with tcp reset`,
     `${toPublished} ${refused} reject`,
   ];
-}
-
-function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
-  const all = (family: 0 | 1) => [...draft.allVips[family].keys()];
-  const rules = ['iifname', 'oifname'].flatMap((side) => [
-    `${side} "${vxlanPattern}" arp daddr ip @shoal_vips4 drop`,
-    `${side} "${vxlanPattern}" ${solicitation} @th,64,128 @shoal_vips6 drop`,
-  ]);
-  const chains = new Map([['shoal_forward', { hook: hook('filter', 'forward', -200), rules }]]);
-  // Larger packets pass too, but as fragments. The kernel only ever lowers the size that a SYN announces.
-  const clamps = networks.flatMap((one) =>
-    one.maxSegment ? [`oifname "${vxlanName(one)}" tcp option maxseg size set ${one.maxSegment}`] : [],
-  );
-  if (clamps.length > 0)
-    chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
-  const ingress = ingressNetworks({ networks });
-  const forgery = keepsTasksApart(ingress) ? forgeryRules(ingress) : undefined;
-  if (forgery) chains.set('shoal_forged', { hook: hook('filter', 'prerouting', -300), rules: forgery.rules });
-  const collections = new Map([
-    ...(forgery?.sets ?? []),
-    ['shoal_vips4', setOf('type ipv4_addr', all(0))],
-    ['shoal_vips6', setOf('typeof @th,64,128', all(1).map(formatHexadecimal))],
-  ]);
-  if (ingress.length > 0) {
-    const { entries, readdress } = replyRules(ingress);
-    collections.set('shoal_entries', entries);
-    // br_netfilter runs the IP rules at priority 0.
-    chains.set('shoal_back', { hook: hook('filter', 'prerouting', 10), rules: readdress });
-  }
-  return { collections, chains };
 }

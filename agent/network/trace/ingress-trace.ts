@@ -218,8 +218,9 @@ function throughRules(
     return { steps: [sentOn, brokenStep(text)], targets: [] };
   }
   const targets = destinations.map((address) => {
-    const direct = table?.collections.get(isIpv6(address) ? 'shoal_direct6' : 'shoal_direct4')?.elements;
-    const visibleAddress = direct?.has(address) && !isLoopback(hostAddress) ? seesClient : seesNode;
+    const masqueraded = table?.collections.get(isIpv6(address) ? 'shoal_masqueraded6' : 'shoal_masqueraded4');
+    const visibleAddress =
+      masqueraded?.elements.has(address) || isLoopback(hostAddress) ? seesNode : seesClient;
     const network = networkWith(address, networks);
     return targetOf(address, network, endpointAt(desired.services, network.id, address), (endpoint) =>
       followedBy(stepsToNode(endpoint, network, context), visibleAddress),

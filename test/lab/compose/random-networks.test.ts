@@ -7,6 +7,7 @@ import { compare, faultText, startNetworkLab } from './random-networks/compariso
 
 /** The seeds are fixed, so that a failure belongs to the change that is tested. */
 const seeds = {
+  'a route beside ports in host mode': 648273142,
   'a route on an internal network, and a UDP port in both modes': 679843818,
   'ports on 0.0.0.0, which stay closed for IPv6': 448706170,
 };
