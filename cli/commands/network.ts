@@ -237,6 +237,9 @@ function addGrow(network: Command, context: Context): void {
         .post<NetworkGrowth>(`/networks/${encodeURIComponent(name)}/grow`, body);
       print(`New tasks with published ports or routes get their addresses from ${Subnets.join(' and ')}.`);
       print(`Running tasks keep theirs on the network ${RetiredName}, which is removed with its last task.`);
+      print(
+        'If applications behind routes trust the old subnet as their proxy, let them trust the new one too.',
+      );
     });
 }
 

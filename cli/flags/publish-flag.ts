@@ -2,6 +2,7 @@
 import {
   checkPortAddresses,
   isWildcard,
+  keptAddresses,
   portAddressesLabel,
   splitAddresses,
   withAddresses,
@@ -14,17 +15,20 @@ const keyOf = (port: PortConfig): string =>
   `${port.TargetPort}/${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? ''}`;
 
 /**
- * Adds ports, replacing any port with the same numbers. As with the docker CLI, a port without an address keeps its current addresses. To make the port
- * public, give 0.0.0.0.
+ * Adds ports, replacing any port with the same numbers. As with the docker CLI, a port without an address keeps its current addresses, or gets those
+ * of the port in `before` that it succeeds. To make the port public, give 0.0.0.0.
  */
-export function withPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
+export function withPublished(spec: ServiceSpec, values: readonly string[], before = spec): ServiceSpec {
   const given = Map.groupBy(values.flatMap(parsePublish), keyOf);
   const kept = (spec.EndpointSpec?.Ports ?? []).filter((port) => !given.has(keyOf(port)));
   const isPlain = (group: readonly AddressedPort[]) => group.every(({ HostIP }) => HostIP === undefined);
   const last = [...given.values()].map((group) => group.at(-1)!);
   const next = { ...spec, EndpointSpec: { Ports: [...kept, ...last] } };
   checkPortAddresses(next);
-  const inherited = Map.groupBy(withAddresses(next, last), keyOf);
+  const inherited = new Map([
+    ...Map.groupBy(withAddresses(next, last), keyOf),
+    ...Map.groupBy(keptAddresses(next, before), keyOf),
+  ]);
   const added = [...given].flatMap(([key, group]) => (isPlain(group) ? inherited.get(key)! : group));
   return withPorts(spec, [...withAddresses(next, kept), ...added]);
 }

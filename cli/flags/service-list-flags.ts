@@ -25,6 +25,8 @@ type Change = (
   spec: ServiceSpec,
   values: readonly string[],
   client: () => ApiClient,
+  /** The service before the update. */
+  before?: ServiceSpec,
 ) => ServiceSpec | Promise<ServiceSpec>;
 
 /** A flag that may be given several times. */
@@ -217,7 +219,7 @@ const attachmentFlags: ListFlag[] = [
     argument: '<port>',
     description: 'published ports, e.g. 8080:80, 127.0.0.1:8080:80 or mode=host,target=80,published=8080',
     removes: 'target port',
-    add: withPublished,
+    add: (spec, values, _client, before) => withPublished(spec, values, before),
     remove: withoutPublished,
   },
   {

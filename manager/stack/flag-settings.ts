@@ -13,7 +13,7 @@ import {
 import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel, optionPrefix } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
-import { isBelow } from '../../proto/routes/protection.ts';
+import { isBelow, protections } from '../../proto/routes/protection.ts';
 import {
   formatRoutes,
   isRestricted,
@@ -123,6 +123,34 @@ export function withFlagAddresses(
   const ofFlags = addressSettings(deployed?.Labels ?? {}).filter((entry) => !fileSettings.has(entry));
   const before = { ...deployed, Labels: { [portAddressesLabel]: ofFlags.join() } };
   return withStoredAddresses(spec, ofFlags.length > 0 ? keptAddresses(spec, before) : []);
+}
+
+/**
+ * Keeps `allow` and `passwords` in an update from one of Docker's clients, which replace the whole label without knowing of the flags. The option `public`
+ * ends the protection. Returns the spec, and a warning for each route that has kept something.
+ */
+export function withKeptProtection(
+  spec: ServiceSpec,
+  deployed: Labels,
+): { spec: ServiceSpec; warnings: string[] } {
+  const asked = new Map(routesOf(spec.Labels).map((route) => [routeName(route), route]));
+  const losing = routesOf(deployed).flatMap((route) => {
+    const next = asked.get(routeName(route));
+    if (!next) return isRestricted(route) ? [route] : [];
+    const lost = protections.filter((option) => route[option] && !next[option] && !next.isPublic);
+    return lost.length > 0 ? [{ ...next, ...Object.fromEntries(lost.map((one) => [one, route[one]])) }] : [];
+  });
+  const names = new Set(losing.map(routeName));
+  const routes = withFlagRoutes(spec.Labels, losing, names, [spec]);
+  if (!routes) return { spec, warnings: [] };
+  const warnings = routes
+    .map(routeName)
+    .filter((name) => names.has(name))
+    .map(
+      (name) =>
+        `service ${spec.Name}: route ${name} keeps its protection. To end it, give that route the option public in the label ${routeLabel}`,
+    );
+  return { spec: { ...spec, Labels: { ...spec.Labels, [routeLabel]: formatRoutes(routes) } }, warnings };
 }
 
 /** Returns undefined if the label stays as the files have it. */

@@ -256,7 +256,7 @@ export async function updateSpec(
       spec = left;
     }
     const added = list(flags, `${flag.name}-add`);
-    if (added.length > 0) spec = await flag.add(spec, added, client);
+    if (added.length > 0) spec = await flag.add(spec, added, client, before);
   }
   return withCertificates(before, spec, list(flags, 'route-certificate'));
 }

@@ -22,6 +22,7 @@ import {
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { keepsData } from '../../model/volumes/rules.ts';
+import { withKeptProtection } from '../../stack/flag-settings.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { serviceForVersion } from '../http/api-versions.ts';
 import {
@@ -233,9 +234,11 @@ async function planUpdate(host: ApiHost, request: Request) {
   const current = lookup(cluster.store, 'service', pathParameter(request, 'id'));
   if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
   const ofLimits = rollback === 'previous' ? [] : limitWarnings(request, cluster, read);
-  const asked = keepsData(current) ? withNamedVolumes(read, current.Spec) : read;
-  // `docker stack deploy` ignores the addresses in a compose file, so only `shoal` means to remove those that it leaves out.
-  const kept = rollback === 'previous' || isFromShoal(request) ? [] : keptAddresses(read, current.Spec);
+  // `docker stack deploy` knows neither the addresses in a compose file nor the flags, so only `shoal` means to remove what it leaves out.
+  const isExact = rollback === 'previous' || isFromShoal(request);
+  const kept = isExact ? [] : keptAddresses(read, current.Spec);
+  const routed = isExact ? { spec: read, warnings: [] } : withKeptProtection(read, current.Spec.Labels);
+  const asked = keepsData(current) ? withNamedVolumes(routed.spec, current.Spec) : routed.spec;
   const update: ServiceUpdate =
     rollback === 'previous'
       ? { rollback: 'previous' }
@@ -255,7 +258,7 @@ async function planUpdate(host: ApiHost, request: Request) {
   );
   const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
   const warnings = [...ignored, ...ofLimits, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
-  warnings.push(...keptAddressWarnings(read, kept));
+  warnings.push(...keptAddressWarnings(read, kept), ...routed.warnings);
   if (registryAuthOf(request)) warnings.push(...expiringLoginWarnings(specs));
   return { cluster, changes: await withOrigin(host, cluster, request, changes), warnings };
 }

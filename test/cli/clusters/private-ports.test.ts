@@ -58,6 +58,28 @@ describe('a port on 127.0.0.1', function () {
     assert.equal(await ports(), '*:5432->5432/tcp');
   });
 
+  it('stays private when --publish-rm and --publish-add change its number', async () => {
+    await update('--publish-rm', '5432', '--publish-add', '5441:5432');
+    assert.equal(await ports(), '127.0.0.1:5441->5432/tcp');
+    await update('--publish-rm', '5432', '--publish-add', '0.0.0.0:5442:5432');
+    assert.equal(await ports(), '*:5442->5432/tcp');
+  });
+
+  it('is like the protection of a route, which `docker stack deploy` keeps until the route is called public', async () => {
+    const deploy = (routes: string) =>
+      docker(...deployWords('127.0.0.1:5432:5432', `deploy: {labels: {shoal.route: "${routes}"}}`));
+    const routes = () =>
+      daemon.out('service', 'inspect', '--format', '{{index .Spec.Labels "shoal.route"}}', 'shop_db');
+    await deploy('a.test=80');
+    await update('--route-add', 'a.test/admin=80 allow=192.0.2.1/32');
+    for (const inFile of ['a.test=80', 'a.test=80,a.test/admin=80']) {
+      assert.match((await deploy(inFile)).stderr, /route a\.test\/admin keeps its protection.*option public/);
+      assert.equal(await routes(), 'a.test=80,a.test/admin=80 allow=192.0.2.1/32');
+    }
+    await deploy('a.test=80,a.test/admin=80 public');
+    assert.equal(await routes(), 'a.test=80,a.test/admin=80 public');
+  });
+
   it('follows the file that `shoal` deploys, as under Compose', async () => {
     await daemon.out(...deployWords('5432:5432'));
     assert.equal(await ports(), '*:5432->5432/tcp');

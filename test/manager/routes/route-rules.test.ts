@@ -6,10 +6,12 @@ import { buildServiceState } from '../../../manager/dispatcher/endpoints/endpoin
 import { previousFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { whyCannotServeRoutes } from '../../../manager/model/routes/route-servers.ts';
 import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
+import { clientHeader } from '../../../proto/api/client-header.ts';
 import { type RouteList, targetText } from '../../../proto/api/routes.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { type Answer, type TestApi, testNode, testTask } from '../api/host.ts';
 import { certificateFor, type PemFiles } from './test-certificates.ts';
@@ -51,7 +53,9 @@ describe('api: routes of services', () => {
 
   const create = (spec: object, client = api) => client.post('/services/create', spec);
   const update = (spec: { Name: string }, client = api) =>
-    client.post(`/services/${spec.Name}/update?version=${cluster.service(spec.Name).Version.Index}`, spec);
+    client.post(`/services/${spec.Name}/update?version=${cluster.service(spec.Name).Version.Index}`, spec, {
+      [clientHeader]: packageVersion(),
+    });
   const secret = (Name: string, text: string, stack?: string) =>
     succeeds(api.post('/secrets/create', { Name, Data: base64(text), Labels: labelsOf(stack) }));
   const deploy = (stack: string, Services: object[], Secrets: object[] = [], client = api) =>
