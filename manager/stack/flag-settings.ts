@@ -25,7 +25,7 @@ import {
   routesOf,
 } from '../../proto/routes/route.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { shoal } from '../../proto/syntax/recommended-commands.ts';
+import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { deployedStack } from '../model/images/project-images.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
 import type { View } from '../model/view.ts';
@@ -114,6 +114,31 @@ export function withFlagSettings(
   return { ...spec, Labels };
 }
 
+/** Gives `spec` the protection that flags have added to `removed` services, for the routes whose requests it takes over, as after a renaming. */
+export function withProtectionOf(
+  view: View,
+  removed: readonly Service[],
+  spec: ServiceSpec,
+  specs: readonly ServiceSpec[],
+): ServiceSpec {
+  let { Labels } = spec;
+  const own = new Set(routesOf(Labels).map(routeName));
+  let successorOf: ReturnType<typeof routeFinder> | undefined;
+  for (const service of removed) {
+    const taken = routesOf(service.Spec.Labels)
+      .filter(isRestricted)
+      .filter((route) => {
+        successorOf ??= routeFinder(specs.flatMap((one) => routesOf(one.Labels)));
+        const successor = successorOf(routeName(route));
+        return successor !== undefined && own.has(routeName(successor));
+      });
+    const routes =
+      taken.length > 0 && withFlagRoutes(Labels, taken, new Set(fileSettingsOf(view, service)), specs);
+    if (routes) Labels = { ...Labels, [routeLabel]: formatRoutes(routes) };
+  }
+  return { ...spec, Labels };
+}
+
 /** Gives the ports of `spec` those of their `deployed` addresses that are not among the `fileSettings`. Throws 'invalid-argument'. */
 export function withFlagAddresses(
   spec: ServiceSpec,
@@ -126,8 +151,8 @@ export function withFlagAddresses(
 }
 
 /**
- * Keeps `allow` and `passwords` in an update from one of Docker's clients, which replace the whole label without knowing of the flags. The option `public`
- * ends the protection. Returns the spec, and a warning for each route that has kept something.
+ * Keeps `allow` and `passwords` in an update from one of Docker's clients, which replace the whole label without knowing of the flags. Adding the option
+ * `public` ends the protection. Returns the spec, and a warning for each route that has kept something.
  */
 export function withKeptProtection(
   spec: ServiceSpec,
@@ -137,7 +162,8 @@ export function withKeptProtection(
   const losing = routesOf(deployed).flatMap((route) => {
     const next = asked.get(routeName(route));
     if (!next) return isRestricted(route) ? [route] : [];
-    const lost = protections.filter((option) => route[option] && !next[option] && !next.isPublic);
+    if (next.isPublic && !route.isPublic) return [];
+    const lost = protections.filter((option) => route[option] && !next[option]);
     return lost.length > 0 ? [{ ...next, ...Object.fromEntries(lost.map((one) => [one, route[one]])) }] : [];
   });
   const names = new Set(losing.map(routeName));
@@ -148,7 +174,7 @@ export function withKeptProtection(
     .filter((name) => names.has(name))
     .map(
       (name) =>
-        `service ${spec.Name}: route ${name} keeps its protection. To end it, give that route the option public in the label ${routeLabel}`,
+        `service ${spec.Name}: route ${name} keeps its protection. To end it, add the option public to that route in the label ${routeLabel}, or run "${plainShoal} service update --route-rm ${name} ${spec.Name}"`,
     );
   return { spec: { ...spec, Labels: { ...spec.Labels, [routeLabel]: formatRoutes(routes) } }, warnings };
 }

@@ -58,6 +58,7 @@ import {
   fileSettingsOf,
   withFlagAddresses,
   withFlagSettings,
+  withProtectionOf,
   withSettingsOf,
 } from './flag-settings.ts';
 import { dataIdsOf, dataKinds, engineNetworks, type ReferenceKind, withIds } from './references.ts';
@@ -116,7 +117,7 @@ export function planStack(
   for (const spec of compiled.configs) plan.data('config', spec);
   for (const spec of compiled.services) plan.service(spec);
   plan.checkDependencies(compiled.services);
-  if (options.prune) plan.prune();
+  plan.prune();
   plan.rotateOthers(compiled.services);
   plan.stack(source);
   plan.recordInputs();
@@ -146,12 +147,17 @@ class Plan {
   readonly #revisions: RevisionId[] = [];
   /** The new `FileSettings` of each service, by its name. */
   readonly #fileSettings = new Map<string, string[]>();
+  /** The stack's services that this deploy removes. */
+  readonly #pruned: readonly Service[];
 
   constructor(view: View, stackName: string, compiled: CompiledStack, options: PlanOptions) {
     this.#view = view;
     this.#stackName = stackName;
     this.#compiled = compiled;
     this.#options = options;
+    const kept = new Set(compiled.services.map((spec) => spec.Name));
+    const deployed = options.prune ? view.find('service', 'stack', stackName) : [];
+    this.#pruned = deployed.filter(({ Spec }) => !kept.has(Spec.Name));
     this.#summary.warnings = [...compiled.warnings];
   }
 
@@ -268,9 +274,11 @@ class Plan {
     this.#attempt('service', spec.Name, () => {
       addressed = withFlagAddresses(spec, existing?.Spec, new Set(settings));
     });
-    return existing && isFromFiles && !hasFlagSettings
-      ? withFlagSettings(addressed, existing.Spec.Labels, new Set(settings), services)
-      : addressed;
+    const merged =
+      existing && isFromFiles && !hasFlagSettings
+        ? withFlagSettings(addressed, existing.Spec.Labels, new Set(settings), services)
+        : addressed;
+    return withProtectionOf(this.#view, this.#pruned, merged, services);
   }
 
   /** Reports dependency cycles, whose services would never start. */
@@ -281,9 +289,7 @@ class Plan {
 
   /** Removes the stack's services that are no longer in the files. */
   prune(): void {
-    const kept = new Set(this.#compiled.services.map((spec) => spec.Name));
-    for (const service of this.#view.find('service', 'stack', this.#stackName)) {
-      if (kept.has(service.Spec.Name)) continue;
+    for (const service of this.#pruned) {
       this.#changes.push({ op: 'remove', kind: 'service', id: service.ID });
       this.#summary.removed.push({ kind: 'service', name: service.Spec.Name });
     }

@@ -44,6 +44,13 @@ class Cluster {
     return changes.length;
   }
 
+  /** Deploys the service under another name, and removes the old one. */
+  rename(labels: Labels): void {
+    const compiled = compile(web(`deploy: {labels: ${JSON.stringify(labels)}}`).replace('web:', 'site:'));
+    const options = { prune: true, now: this.#now, newId: this.#newId };
+    this.#apply(planStack(this.#store, 'app', compiled, compiled.source, options).changes);
+  }
+
   /** Sends the service back as it is, as a deploy of other services does. */
   deployOthers(list: 'keepVersions' | 'asDeployed'): void {
     const services = [{ ...compile(web()).services[0]!, Labels: this.service.Spec.Labels }];
@@ -76,6 +83,22 @@ describe('stack: settings made with flags', () => {
   beforeEach(() => {
     cluster = new Cluster();
   });
+
+  for (const [what, before, byFlags, after, expected] of [
+    ['a protected path', [site], [site, admin], [site], [site, admin]],
+    ['the password of a route', [site], [`${site} passwords=staff`], [site], [`${site} passwords=staff`]],
+    ['no password that the files had set', [site, admin], [site, admin], [site], [site]],
+    ['no route of another host name', [site], [site, admin], ['b.example=80'], ['b.example=80']],
+  ] as const) {
+    it(`gives a renamed service ${what}`, () => {
+      cluster.deploy(routes(...before));
+      cluster.setWithFlags(routes(...byFlags));
+      for (const _ of ['renamed', 'deployed again']) {
+        cluster.rename(routes(...after));
+        assert.deepEqual([cluster.service.Spec.Name, cluster.settings], ['app_site', routes(...expected)]);
+      }
+    });
+  }
 
   it('outlast deploys, unlike other labels', () => {
     cluster.deploy(routes(site));
