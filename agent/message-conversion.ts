@@ -10,6 +10,7 @@ import type { SubscriptionMessage__Output } from '../proto/generated/docker/swar
 import type { Task__Output } from '../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { TaskStatus, TaskStatus__Output } from '../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
 import {
+  compareProgress,
   type TaskState,
   taskStateOfWire,
   taskStateRank,
@@ -48,16 +49,43 @@ export interface AgentStatus {
   readonly pullWarning?: string | undefined;
   /** Set when the task failed before its program was executed. */
   readonly isStartFailure?: true;
-  /** Set while the container keeps running although it has failed its health check without ever passing it. */
+  /** Set while the container keeps running although it has failed its health check. */
   readonly isUnhealthy?: true;
   readonly hasHealthCheck?: true;
   readonly isCleanExit?: true;
+  /** Set when the task has failed because its engine or host was stopped. */
+  readonly isInterrupted?: true;
+  /** How often the managers have resumed the task. */
+  readonly round?: number;
+  /** How often the task has gone back to `starting` in this round. */
+  readonly setbacks?: number;
+  readonly restartCount?: number;
+  /** The exit that the last restart has followed. */
+  readonly lastExit?: Exit;
+  /** Set while the container's exit is dealt with, and its next start is due. Only the node stores this field. */
+  readonly awaitsStart?: true;
   /** Only for a task with routes. */
   readonly listening?: Listening;
   /** How many values `listening` has had. Only the node stores this field. */
   readonly listeningReports?: number;
   /** Only in reports: the default isolation limit that the agent has received for the task. */
   readonly isolationLimitMs?: number;
+}
+
+/** The status with which a task would have ended, had its container not been started again. */
+export interface Exit extends Pick<AgentStatus, 'state' | 'err' | 'isCleanExit'> {
+  /** How long the task had been running. */
+  readonly ranMs: number;
+}
+
+/** Negative when the status `a` comes before `b`. */
+export function compareStatuses(a: AgentStatus, b: AgentStatus): number {
+  const progress = ({ state, round, setbacks }: AgentStatus) => ({
+    State: state,
+    Round: round,
+    Setbacks: setbacks,
+  });
+  return compareProgress(progress(a), progress(b));
 }
 
 /** The managers' desired state of a task. `shutdown` stands for all states that stop the task. */
@@ -71,8 +99,10 @@ export function desiredTaskState(task: WireTask): Desired {
 
 /** Converts the task status that the managers last stored. */
 export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatus {
+  const state = taskStateOfWire(status?.state);
+  const isResumed = Boolean(status?.round) && taskStateRank[state] < taskStateRank.starting;
   return {
-    state: taskStateOfWire(status?.state),
+    state,
     message: status?.message ?? '',
     err: status?.err ?? '',
     atMs: millisecondsOf(status?.timestamp),
@@ -89,12 +119,29 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     ...(status?.is_unhealthy && { isUnhealthy: true }),
     ...(status?.has_health_check && { hasHealthCheck: true }),
     ...(status?.is_clean_exit && { isCleanExit: true }),
+    ...(status?.is_interrupted && { isInterrupted: true }),
+    ...(status?.round && { round: status.round }),
+    ...(status?.setbacks && { setbacks: status.setbacks }),
+    ...(status?.restart_count && { restartCount: status.restart_count }),
+    ...(isResumed && { awaitsStart: true }),
     ...(status?.listening && {
       listening: {
         ports: status.listening.ports ?? [],
         loopbackPorts: status.listening.loopback_ports ?? [],
       },
     }),
+  };
+}
+
+/** The largest number that the message's field holds. */
+const longestRunMs = 2 ** 32 - 1;
+
+function exitToWire({ state, err, isCleanExit, ranMs }: Exit): NonNullable<WireStatus['last_exit']> {
+  return {
+    state: wireTaskState(state),
+    err,
+    ...(isCleanExit && { is_clean_exit: true }),
+    ran_ms: Math.min(Math.round(ranMs), longestRunMs),
   };
 }
 
@@ -119,6 +166,11 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.isUnhealthy) wire.is_unhealthy = true;
   if (status.hasHealthCheck) wire.has_health_check = true;
   if (status.isCleanExit) wire.is_clean_exit = true;
+  if (status.isInterrupted) wire.is_interrupted = true;
+  if (status.round) wire.round = status.round;
+  if (status.setbacks) wire.setbacks = status.setbacks;
+  if (status.restartCount) wire.restart_count = status.restartCount;
+  if (status.lastExit) wire.last_exit = exitToWire(status.lastExit);
   if (status.listening !== undefined) {
     const { ports, loopbackPorts } = status.listening;
     wire.listening = { ports: [...ports], loopback_ports: [...loopbackPorts] };

@@ -23,6 +23,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
   --volumes          services with volumes in every run instead of every eighth
   --restores         managers return from older snapshots of their disks
+  --projects         services in every run, which restart in place as those of Compose projects do
   --scarce           too few addresses, ports and memory in every run instead of every twelfth
   --replicated       only a database on volumes with two copies, with failed disks and restored backups
   --what-if          only compares the answer of "node what-if" with the loss of that node, in random clusters
@@ -46,6 +47,7 @@ const subjects = [
   'overload',
   'volumes',
   'scarce',
+  'projects',
   'restores',
   'replicated',
   'what-if',
@@ -88,6 +90,7 @@ async function main(): Promise<number> {
       volumes: { type: 'boolean', default: false },
       replicated: { type: 'boolean', default: false },
       restores: { type: 'boolean', default: false },
+      projects: { type: 'boolean', default: false },
       scarce: { type: 'boolean', default: false },
       'what-if': { type: 'boolean', default: false },
     },

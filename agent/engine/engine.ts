@@ -352,6 +352,11 @@ export interface Engine {
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
   imageVolumes(image: string): Promise<readonly string[] | undefined>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
+  /**
+   * Gives an exited container the networks and addresses of `request`, which also undoes `volumes.preventStart`. Resolves with false, and changes
+   * nothing, if the request has other mounts or name servers, which no container can change.
+   */
+  reconnect(containerId: string, request: ContainerRequest): Promise<boolean>;
   /** The ids with which a container's program runs; undefined if the image lacks the user's name. Absent on engines without images. */
   userOf?(containerId: string): Promise<FileOwner | undefined>;
   start(containerId: string): Promise<void>;

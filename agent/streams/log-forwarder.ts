@@ -47,6 +47,14 @@ export function logStream(sources: LogSources): AgentStream {
   });
 }
 
+/** How far a container's log has been read. The engine ends a followed log at each exit, so each run needs another request. */
+interface Cursor {
+  run: string | undefined;
+  isOpen: boolean;
+  /** The time stamp of the last line. */
+  last?: string;
+}
+
 /** Sends the logs for one active subscription. */
 class Publication {
   readonly done: Promise<void>;
@@ -55,7 +63,8 @@ class Publication {
   readonly #upload: LogUpload;
   readonly #options: LogOptions;
   readonly #abort = new AbortController();
-  readonly #read = new Set<string>();
+  readonly #cursors = new Map<string, Cursor>();
+  readonly #startedAt: string;
   readonly #reading = new Set<Promise<void>>();
 
   constructor(sources: LogSources, subscription: WireSubscription, upload: LogUpload) {
@@ -63,6 +72,7 @@ class Publication {
     this.#subscription = subscription;
     this.#upload = upload;
     this.#options = logOptions(subscription);
+    this.#startedAt = new Date(sources.clock.now()).toISOString();
     this.done = this.#run();
   }
 
@@ -90,17 +100,25 @@ class Publication {
   /** `areNew` means that the tasks started after the subscription, so all of their log lines are sent. */
   #readTasks(areNew: boolean): void {
     const { tail: _, ...whole } = this.#options;
-    const options = areNew ? whole : this.#options;
-    for (const { task, containerId } of this.#sources.tasks()) {
-      if (containerId === undefined || this.#read.has(containerId)) continue;
+    for (const { task, containerId, run } of this.#sources.tasks()) {
+      if (containerId === undefined) continue;
+      const before = this.#cursors.get(containerId);
+      if (before && (before.isOpen || before.run === run)) continue;
       if (!isSelected(this.#subscription, task, this.#sources.nodeId())) continue;
-      this.#read.add(containerId);
-      const reading = this.#readTask(task, containerId, options).finally(() => this.#reading.delete(reading));
+      const cursor: Cursor = { ...before, run, isOpen: true };
+      this.#cursors.set(containerId, cursor);
+      const first = areNew ? whole : this.#options;
+      const options = before ? { ...whole, since: timeAfter(before.last ?? this.#startedAt) } : first;
+      const reading = this.#readTask(task, containerId, options, cursor).finally(() => {
+        this.#reading.delete(reading);
+        cursor.isOpen = false;
+        if (this.#options.follow && !this.#abort.signal.aborted) this.#readTasks(true);
+      });
       this.#reading.add(reading);
     }
   }
 
-  async #readTask(task: WireTask, containerId: string, options: LogOptions): Promise<void> {
+  async #readTask(task: WireTask, containerId: string, options: LogOptions, cursor: Cursor): Promise<void> {
     const context = { service_id: task.service_id, node_id: this.#sources.nodeId(), task_id: task.id };
     let batch: LogMessage[] = [];
     let batchBytes = 0;
@@ -118,6 +136,7 @@ class Publication {
     try {
       for await (const line of this.#sources.engine.logs(containerId, options, this.#abort.signal)) {
         batch.push({ context, ...logMessage(line) });
+        cursor.last = line.timestamp;
         batchBytes += line.data.length;
         if (sending === undefined) {
           sending = send();
@@ -162,7 +181,16 @@ function logOptions({ options }: WireSubscription): LogOptions {
     stderr: streams.length === 0 || streams.includes('LOG_STREAM_STDERR'),
     follow: options?.follow === true,
     ...(tail < 0 ? { tail: -tail - 1 } : {}),
-    // The time is passed as text, because a number of milliseconds would lose the nanoseconds.
-    ...(since ? { since: `${since.seconds ?? 0}.${String(since.nanos ?? 0).padStart(9, '0')}` } : {}),
+    ...(since ? { since: engineTime(since.seconds ?? 0, since.nanos ?? 0) } : {}),
   };
+}
+
+/** The time is passed as text, because a number of milliseconds would lose the nanoseconds. */
+function engineTime(seconds: string | number, nanos: number): string {
+  return `${seconds}.${String(nanos).padStart(9, '0')}`;
+}
+
+function timeAfter(timestamp: string): string {
+  const { seconds = 0, nanos = 0 } = wireTimestamp(timestamp) ?? {};
+  return nanos === 999_999_999 ? engineTime(Number(seconds) + 1, 0) : engineTime(seconds, nanos + 1);
 }

@@ -8,5 +8,7 @@ export interface TaskSource extends ClockAndLog {
     readonly task: WireTask;
     readonly containerId: string | undefined;
     readonly createdId?: string | undefined;
+    /** Changes whenever the container is started again. */
+    readonly run?: string;
   }[];
 }

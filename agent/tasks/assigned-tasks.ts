@@ -12,6 +12,7 @@ import type { Log, Timer } from '../../proto/runtime/runtime.ts';
 import type { ContainerState, EngineEvent } from '../engine/engine.ts';
 import {
   type AgentStatus,
+  compareStatuses,
   statusOfWire,
   type WireAssignments,
   type WireConfig,
@@ -20,6 +21,7 @@ import {
 } from '../message-conversion.ts';
 import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
+import type { TaskSource } from '../streams/task-source.ts';
 import type { LocalVolumes } from '../volumes/local-volumes.ts';
 import { StartGuard } from '../volumes/start-guard.ts';
 import { IsolatedTasks } from './isolated-tasks.ts';
@@ -160,11 +162,12 @@ export class Worker {
   }
 
   /** Returns this node's tasks, as TaskSource describes them. */
-  tasks(): { task: WireTask; containerId: string | undefined; createdId: string | undefined }[] {
-    return [...this.#tasks.values()].map(({ task, startedContainerId, containerId }) => ({
+  tasks(): ReturnType<TaskSource['tasks']> {
+    return [...this.#tasks.values()].map(({ task, status, startedContainerId, containerId }) => ({
       createdId: containerId,
       task,
       containerId: startedContainerId,
+      run: [status.round, status.setbacks, status.awaitsStart].join(),
     }));
   }
 
@@ -267,6 +270,11 @@ export class Worker {
 
   #assign(task: WireTask): void {
     const controller = this.#tasks.get(task.id ?? '');
+    const reported = statusOfWire(task.status);
+    if (controller !== undefined && (reported.round ?? 0) > (controller.status.round ?? 0)) {
+      this.#resume(controller, task, reported);
+      return;
+    }
     if (controller !== undefined) {
       const hasNewGoal = controller.task.desired_state !== task.desired_state;
       const hasNewLimit = controller.task.isolation_limit_ms !== task.isolation_limit_ms;
@@ -280,11 +288,18 @@ export class Worker {
       return;
     }
     const stored = this.#storedStatuses.get(task.id ?? '');
-    const reported = statusOfWire(task.status);
-    const isFurther = stored !== undefined && taskStateRank[stored.state] > taskStateRank[reported.state];
+    const isFurther = stored !== undefined && compareStatuses(stored, reported) > 0;
     // Report the stored status now. Otherwise the managers would never receive it unless the task changes again.
     if (isFurther) this.#options.reporter.report(task.id ?? '', stored);
     this.#startController(task, isFurther ? stored : reported);
+  }
+
+  /** A task that the managers have resumed begins anew, apart from its container. */
+  #resume(ended: TaskController, task: WireTask, status: AgentStatus): void {
+    ended.abandon();
+    this.#isolation.forget(ended.id);
+    this.#options.reporter.forget(ended.id);
+    this.#startController(task, status);
   }
 
   #startController(task: WireTask, status: AgentStatus): void {
@@ -292,12 +307,13 @@ export class Worker {
     const { taskStore, reporter, dockerSocket } = this.#options;
     // A task that never reached `preparing` is known to have no container, even before the engine answers.
     const mayHaveOne = taskStateRank[status.state] >= taskStateRank.preparing;
-    const view =
+    const listed =
       this.#containers?.get(id) ?? (this.#containers === undefined && mayHaveOne ? 'unknown' : 'absent');
+    const view = status.awaitsStart ? 'unknown' : listed;
     if (status.container !== undefined) this.#taskOf.set(status.container.id, id);
     const controller: TaskController = new TaskController(task, status, view, this.#controllerOptions, {
       onStatus: (changed) => {
-        if (this.#stopped.signal.aborted) return;
+        if (this.#stopped.signal.aborted || this.#tasks.get(id) !== controller) return;
         taskStore.put({ task: controller.task, status: changed });
         reporter.report(id, withLimit(controller.task, changed));
         if (isTerminal(changed.state)) this.#watchIsolation(controller);

@@ -4,7 +4,7 @@
  */
 import { clusterDigestOf, engineImageName } from '../../proto/images/cluster-images.ts';
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
-import { isShoalError } from '../../proto/runtime/errors.ts';
+import { ignoring, isShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 import { cleanPath, maxImageVolumes } from '../../proto/volumes/kept-volumes.ts';
 import type { DockerSocket } from '../docker-socket/docker-socket.ts';
@@ -56,6 +56,8 @@ interface Preparing {
   readonly signal: AbortSignal;
   /** Reports the paths that the image declares with `VOLUME`. Absent for a container that the managers don't know as a task. */
   readonly onImageVolumes?: (paths: readonly string[]) => void;
+  /** Set for a container that exists, and so has its image. */
+  readonly isKept?: boolean;
 }
 
 /** `currentTask` is a function, because the managers may send the task again while its image is pulled. */
@@ -75,13 +77,15 @@ export async function prepareContainer(
     return [...planned, ...networkFiles(task, attachment), ...(hosts ? [hosts] : [])];
   };
   const attached = progress.during('joining its networks', networks.attach(task));
-  const pulling = progress.during(
-    `pulling image ${containerOf(task).image}`,
-    pullImage(task, options, progress, preparing.signal),
-  );
+  const pulling: Promise<PullResult> = preparing.isKept
+    ? Promise.resolve({})
+    : progress.during(
+        `pulling image ${containerOf(task).image}`,
+        pullImage(task, options, progress, preparing.signal),
+      );
   const withMounts = async () => {
     await pulling;
-    await awaitImageVolumes(currentTask, options, progress, preparing);
+    if (!preparing.isKept) await awaitImageVolumes(currentTask, options, progress, preparing);
     return dockerSocket?.attach(currentTask());
   };
   const work = [
@@ -147,6 +151,20 @@ async function pullImage(
   }
   const occasion = { revision: task.spec_version?.index, isUpdate: task.is_update };
   return engine.pull(image, pull?.registry_auth || undefined, signal, occasion);
+}
+
+/** Makes the exited container of a resumed task ready for its next start. Resolves with false if it doesn't fit the request. */
+export async function reuseContainer(
+  task: WireTask,
+  containerId: string,
+  { request, onCreated }: PreparedContainer,
+  { engine, volumeGuard }: PreparationOptions,
+  waiting: Pick<GuardedStart, 'signal' | 'onWait'>,
+): Promise<boolean> {
+  await volumeGuard.beforeCreate(task, waiting);
+  const fits = await engine.reconnect(containerId, request).catch(ignoring('not-found'));
+  if (fits) await onCreated(containerId);
+  return fits === true;
 }
 
 /**

@@ -94,7 +94,8 @@ export class HealthMonitor {
   /** Schedules the next inspection of a starting container, and the next health check that the agent itself runs. */
   watch(view: ContainerState, config: HealthConfig__Output | undefined, isAwaited: boolean): void {
     if (view.health === 'starting') this.inspectLater();
-    if (this.#isStopped || this.#checkTimer !== undefined || this.#isChecking) return;
+    if (this.#isStopped || this.#hasEnginePassed || this.#checkTimer !== undefined || this.#isChecking)
+      return;
     this.#isAwaited = isAwaited;
     const now = this.#clock.monotonicMs();
     this.#startedAtMs ??= now;

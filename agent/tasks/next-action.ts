@@ -6,7 +6,7 @@ import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/t
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { quotedOutput } from '../../proto/syntax/program-output.ts';
 import type { ContainerState } from '../engine/engine.ts';
-import type { AgentStatus, Desired } from '../message-conversion.ts';
+import type { AgentStatus, Desired, Exit } from '../message-conversion.ts';
 
 /** `unknown` means that the engine does not answer. `absent` means that it has no container for this task. */
 export type ContainerView = ContainerState | 'absent' | 'unknown';
@@ -27,7 +27,12 @@ export type Action =
       readonly message: string;
       readonly err?: string;
       readonly isCleanExit?: true;
+      readonly isInterrupted?: true;
     }
+  /** Go back to `starting`, and start the exited container again. */
+  | { readonly kind: 'restart'; readonly exit: Omit<Exit, 'ranMs'> }
+  /** Go back to `starting`, which takes the running container out of the traffic. */
+  | { readonly kind: 'withdraw' }
   /** Pull the image, and create the networks, files and container. The task is then ready. */
   | { readonly kind: 'prepare' }
   | { readonly kind: 'start' }
@@ -144,7 +149,8 @@ function ended(container: ContainerState): Action {
   if (container.exitCode === 0 && !isUnhealthy && !container.endedWithEngine) {
     return { kind: 'advance', state: 'complete', message: 'finished' };
   }
-  return { kind: 'advance', state: 'failed', message: 'started', err: reasonOf(container) };
+  const failure = { kind: 'advance', state: 'failed', message: 'started', err: reasonOf(container) } as const;
+  return container.endedWithEngine ? { ...failure, isInterrupted: true } : failure;
 }
 
 /** Returns Docker's error message for a failed container, with the reason if there is one. */

@@ -85,8 +85,13 @@ export class PortMonitor {
     });
   }
 
+  /** Forgets what was read, because a container that starts again opens its ports anew. */
   stop(): void {
     this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#readings = 0;
+    this.#hasRead = false;
+    this.#areAllOpen = false;
   }
 
   #wanted(): Set<number> {

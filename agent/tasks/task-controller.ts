@@ -2,52 +2,39 @@
  * Controls one task by executing the actions from next-action.ts, one at a time. In: the desired state, and the container's events. Out: the container,
  * and a status for every change. The controller waits while the engine does not answer, so a task never fails because the engine is unavailable.
  */
-import type { LimitFunction } from 'p-limit';
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
-import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import { isTerminal, powerCutExitCode, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
 import { quotedOutput } from '../../proto/syntax/program-output.ts';
 import { containerOf, namedVolumes, stopGraceMs } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
-import { isMissingNetwork } from '../engine/network-refusals.ts';
-import { type AgentStatus, desiredTaskState, type WireTask } from '../message-conversion.ts';
+import {
+  type AgentStatus,
+  desiredTaskState,
+  type Exit,
+  statusOfWire,
+  type WireTask,
+} from '../message-conversion.ts';
 import type { Mirrors } from '../volumes/mirrors/mirrors.ts';
-import {
-  createContainer,
-  type PreparationOptions,
-  type PreparedContainer,
-  prepareContainer,
-} from './container-preparation.ts';
+import { ContainerStarter, type StarterOptions } from './container-starter.ts';
 import { HealthMonitor } from './health-monitor.ts';
-import {
-  type Action,
-  type ContainerView,
-  type DesiredTask,
-  nextAction,
-  unhealthyReason,
-} from './next-action.ts';
+import { type Action, type ContainerView, type DesiredTask, unhealthyReason } from './next-action.ts';
 import { PortMonitor } from './port-monitor.ts';
-import { ProgressReporter } from './progress-reporter.ts';
+import { nextActionInPlace, Restarts } from './restarts.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
 import { TaskStatus } from './task-status.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
-/** How often a container start may be retried after restoring iptables chains. A container with published ports needs several retries. */
-const maxRestoredStarts = 4;
 
 /** Options that all tasks of a node share. */
-export interface TaskControllerOptions extends PreparationOptions, ClockAndLog {
-  /** Limits how many containers are created and started at once. */
-  readonly semaphore: LimitFunction;
+export interface TaskControllerOptions extends StarterOptions {
   /** Absent when the node can't have copies of replicated volumes. */
   readonly mirrors?: Pick<Mirrors, 'has'> | undefined;
-  /** Called with the container's image when the engine couldn't start a container. */
-  readonly onStartFailure?: (imageId: string | undefined) => void;
 }
 
 export interface TaskListener {
@@ -73,15 +60,10 @@ export class TaskController {
   /** The next retry while the engine does not answer; no action runs until then. */
   #retry: Timer | undefined;
   #retries = 0;
-  readonly #health: HealthMonitor;
+  #health: HealthMonitor;
   readonly #ports: PortMonitor;
-  readonly #progress: ProgressReporter;
-  /** Cancels the task's preparation, or its wait before the start, when the task is no longer needed. */
-  #preparing: AbortController | undefined;
-  /** Whether the task was prepared a second time because its network was gone. There is no third attempt. */
-  #wasPreparedAgain = false;
-  /** How often the start was retried after restoring iptables chains. */
-  #restoredStarts = 0;
+  readonly #starter: ContainerStarter;
+  readonly #restarts: Restarts;
   /** Whether the task's secrets or configs have changed since their files were written. */
   #isRotated = false;
   #hasContainerEnded = false;
@@ -105,8 +87,20 @@ export class TaskController {
     if (taskStateRank[status.state] >= taskStateRank.starting) this.#absent = 'daemon';
     this.#options = options;
     this.#listener = listener;
-    this.#progress = new ProgressReporter(options.clock, (message) => this.#reportProgress(message));
-    this.#health = new HealthMonitor(options.engine.execs, options.clock, () => this.#inspectAgain());
+    this.#restarts = new Restarts(options.clock, status);
+    this.#starter = new ContainerStarter(options, this.#status, {
+      task: () => this.#task,
+      view: () => this.#view,
+      setView: (container) => this.#setView(container),
+      inspect: () => this.#inspect(),
+      inspectLater: () => this.#inspectAgain(),
+      removeContainer: () => this.#removeContainer(),
+      advance: (state, message, err) => this.#advance(state, message, err),
+      reportProgress: (message) => this.#reportProgress(message),
+    });
+    this.#health = this.#newHealthMonitor();
+    // No listing has the container of a task that is resumed.
+    this.#isStale = status.awaitsStart === true;
     this.#ports = new PortMonitor(options, this.#status, () =>
       this.isWanted && !this.#isForgotten ? { task: this.#task, view: this.#view } : undefined,
     );
@@ -126,7 +120,8 @@ export class TaskController {
   get startedContainerId(): string | undefined {
     const view = this.#view;
     if (typeof view === 'object') return view.phase === 'created' ? undefined : view.id;
-    return taskStateRank[this.status.state] >= taskStateRank.running ? this.status.container?.id : undefined;
+    const { state, round, setbacks, container } = this.status;
+    return taskStateRank[state] >= taskStateRank.running || round || setbacks ? container?.id : undefined;
   }
 
   /** The id of the task's container; undefined while it has none. */
@@ -151,7 +146,9 @@ export class TaskController {
   /** To be called when the managers sent the task again. */
   update(task: WireTask): void {
     if (filesNamedBy(task) !== filesNamedBy(this.#task)) this.#isRotated = true;
+    if (this.#task.restarts_in_place && !task.restarts_in_place) this.#starter.cancel('a user has killed it');
     this.#task = task;
+    this.#status.catchUp(statusOfWire(task.status));
     const desired = desiredTaskState(task);
     // The desired state never moves backwards. A new leader may still be draining a task that the old leader already stopped.
     const isBehind = this.#desired === 'gone' || (this.#desired === 'shutdown' && desired !== 'shutdown');
@@ -208,7 +205,7 @@ export class TaskController {
     this.#retry?.cancel();
     this.#health.stop();
     this.#ports.stop();
-    this.#preparing?.abort(new Error('the daemon is stopping'));
+    this.#starter.cancel('the daemon is stopping');
   }
 
   #setDesired(desired: DesiredTask): void {
@@ -216,7 +213,7 @@ export class TaskController {
     if (this.#desired === 'isolated' && (desired === 'ready' || desired === 'running')) return;
     this.#desired = desired;
     if (desired === 'shutdown' || desired === 'gone' || desired === 'isolated') {
-      this.#preparing?.abort(new Error('the task should no longer run'));
+      this.#starter.cancel('the task should no longer run');
     }
     this.#wake();
   }
@@ -235,7 +232,7 @@ export class TaskController {
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         if (this.#isEndUnexplained()) await this.#explainEnd();
-        const action = nextAction(this.status, this.#desired, this.#view, this.#isOfProject());
+        const action = this.#nextAction();
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
       }
@@ -249,6 +246,14 @@ export class TaskController {
     }
   }
 
+  #nextAction(): Action {
+    return nextActionInPlace(this.status, this.#desired, this.#view, {
+      isOfProject: this.#isOfProject(),
+      policy: this.#restarts.policyOf(this.#task, this.status),
+      isEndUnseen: this.#absent !== undefined,
+    });
+  }
+
   /** Runs an action. It throws only retryable errors: the engine did not answer, or it rejected a stop or a removal. */
   async #execute(action: Action): Promise<void> {
     switch (action.kind) {
@@ -257,12 +262,19 @@ export class TaskController {
       case 'advance':
         if (action.state === 'running')
           await Promise.all([this.#ports.read(), this.#options.networks.whenRouted(this.id)]);
-        if (action.isCleanExit) this.#status.markCleanExit();
+        if (action.isCleanExit) this.#status.markEnd('isCleanExit');
+        if (action.isInterrupted) this.#status.markEnd('isInterrupted');
         return this.#advance(action.state, action.message, action.err ?? '');
+      case 'restart':
+        return this.#restart(action.exit);
+      case 'withdraw':
+        this.#ports.stop();
+        return this.#status.goBack({ message: 'waiting for the health check to pass again' });
       case 'prepare':
-        return await this.#prepare();
+        return await this.#starter.prepare();
       case 'start':
-        return await this.#start();
+        this.#hasContainerEnded = false;
+        return await this.#starter.start(this.#restarts.takeDelayMs());
       case 'stop':
         return await this.#stop();
       case 'remove':
@@ -270,6 +282,17 @@ export class TaskController {
       case 'forget':
         return await this.#forget();
     }
+  }
+
+  #restart(exit: Omit<Exit, 'ranMs'>): void {
+    this.#health.stop();
+    this.#health = this.#newHealthMonitor();
+    this.#ports.stop();
+    this.#status.goBack(this.#restarts.begin(this.#task, this.status, exit));
+  }
+
+  #newHealthMonitor(): HealthMonitor {
+    return new HealthMonitor(this.#options.engine.execs, this.#options.clock, () => this.#inspectAgain());
   }
 
   /** Stops the container. A graceful stop first lets the task accept its pending connections, which would otherwise be reset. */
@@ -282,26 +305,6 @@ export class TaskController {
     if (this.containerId !== undefined)
       await this.#options.engine.stop(this.containerId, stopGraceMs(this.#task)).catch(ignoring('not-found'));
     await this.#inspect();
-  }
-
-  async #prepare(): Promise<void> {
-    const abort = new AbortController();
-    this.#preparing = abort;
-    try {
-      const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, {
-        signal: abort.signal,
-        onImageVolumes: (imageVolumes) => this.#status.update({ imageVolumes }),
-      });
-      if (abort.signal.aborted) return;
-      this.#status.setPullWarning(prepared.pullWarning);
-      const made = this.#options.semaphore(() => this.#create(prepared, abort.signal));
-      await this.#progress.during('waiting for the engine to create its container', made);
-    } catch (error) {
-      if (isShoalError(error, 'unavailable')) throw error;
-      if (!abort.signal.aborted) this.#advance('rejected', this.status.message, messageOf(error));
-    } finally {
-      this.#preparing = undefined;
-    }
   }
 
   #reportProgress(message: string): void {
@@ -332,71 +335,14 @@ export class TaskController {
     return namedVolumes(this.#task, node()).some(({ name }) => mirrors?.has(name));
   }
 
-  async #create(prepared: PreparedContainer, signal: AbortSignal): Promise<void> {
-    const onContainer = (container: ContainerState) => this.#setView(container);
-    const waiting = { signal, onWait: (message: string) => this.#reportProgress(message) };
-    const isNew = await createContainer(() => this.#task, prepared, this.#options, onContainer, waiting);
-    if (isNew) this.#advance('ready', 'prepared', '');
-  }
-
-  async #start(): Promise<void> {
-    const view = this.#view;
-    if (typeof view !== 'object') return;
-    const abort = new AbortController();
-    try {
-      const refusal = await this.#startGuarded(view.id, abort);
-      if (refusal === undefined) await this.#inspect();
-      else this.#advance('rejected', 'starting', refusal);
-    } catch (error) {
-      if (isShoalError(error, 'unavailable')) throw error;
-      if (abort.signal.aborted) {
-        this.#isStale = true;
-        return;
-      }
-      if (isMissingNetwork(error) && !this.#wasPreparedAgain) {
-        this.#wasPreparedAgain = true;
-        this.#options.networks.forget();
-        await this.#removeContainer();
-        await this.#prepare();
-        return;
-      }
-      const mayRestore = this.#restoredStarts < maxRestoredStarts;
-      if (mayRestore && (await this.#options.networks.restoreMissing(messageOf(error)))) {
-        this.#restoredStarts += 1;
-        return;
-      }
-      // Inspect the container to get the exit code of the failed start, such as 127 for an unknown program.
-      await this.#inspect();
-      this.#status.setStartFailure();
-      if (typeof this.#view === 'object') this.#options.onStartFailure?.(this.#view.imageId);
-      this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
-    }
-  }
-
-  /** Starts the container. If the task's volumes don't allow the start, resolves with the reason instead. */
-  async #startGuarded(containerId: string, abort: AbortController): Promise<string | undefined> {
-    const { engine, semaphore, volumeGuard } = this.#options;
-    this.#preparing = abort;
-    try {
-      return await volumeGuard.start({
-        task: () => this.#task,
-        containerId,
-        signal: abort.signal,
-        onWait: (message) => this.#reportProgress(message),
-        withEngine: (work) => this.#progress.during('waiting for the engine to start its container', work),
-        start: () => semaphore(() => engine.start(containerId)),
-      });
-    } finally {
-      this.#preparing = undefined;
-    }
-  }
-
   /** Writes the new versions of secrets and configs into the container's files, and sends the signal that the service has configured. */
   async #rotate(): Promise<void> {
     const view = this.#view;
     if (view === 'unknown') return;
     this.#isRotated = false;
-    if (view === 'absent' || (view.phase !== 'created' && view.phase !== 'running')) return;
+    if (view === 'absent') return;
+    const isDue = this.status.awaitsStart && taskStateRank[this.status.state] >= taskStateRank.ready;
+    if (view.phase !== 'created' && view.phase !== 'running' && !isDue) return;
     const { engine, files, node, payloads } = this.#options;
     const rotation = parseRotation(this.#task.service_annotations?.labels?.[rotateLabel] ?? '');
     try {
@@ -445,6 +391,7 @@ export class TaskController {
   #isEndUnexplained(): boolean {
     const view = this.#view;
     if (this.#absent === undefined || !this.isWanted || typeof view !== 'object') return false;
+    if (this.status.awaitsStart) return false;
     return view.phase === 'exited' && view.endedWithEngine === undefined;
   }
 
@@ -452,7 +399,8 @@ export class TaskController {
   async #explainEnd(): Promise<void> {
     const view = this.#view as ContainerState;
     const answer = await this.#options.engine.endedWithEngine(view.id);
-    this.#view = { ...view, endedWithEngine: answer ?? this.#absent === 'engine' };
+    const endedWithEngine = (answer ?? this.#absent === 'engine') || view.exitCode === powerCutExitCode;
+    this.#view = { ...view, endedWithEngine };
   }
 
   /** Returns the container's image id if the image's digests must still be looked up. Digests are needed only when the task refers to the image by tag. */
@@ -479,6 +427,8 @@ export class TaskController {
   }
 
   #advance(state: AgentStatus['state'], message: string, err: string): void {
+    if (state === 'starting' && this.status.awaitsStart) this.#absent = undefined;
+    if (state === 'running') this.#restarts.onRunning();
     this.#status.advance(state, message, err, this.#view === 'unknown');
     const view = this.#view;
     if (isTerminal(state) && typeof view === 'object')

@@ -1,4 +1,4 @@
-/** Tracks the status of one task. The state never moves backwards. The error field is also used to say what the task is waiting for. */
+/** Tracks the status of one task. The state moves backwards only through `goBack`. The error field is also used to say what the task is waiting for. */
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { ContainerState, Listening } from '../engine/engine.ts';
@@ -35,8 +35,29 @@ export class TaskStatus {
     this.update({ state, message, err: keepsReason ? err || this.#current.err : err });
   }
 
+  /** Returns to `starting`. Each run has its own ports. */
+  goBack(fields: Partial<AgentStatus>): void {
+    const { listening: _ports, listeningReports: _reports, isUnhealthy: _health, ...kept } = this.#current;
+    this.#current = kept;
+    this.update({ state: 'starting', err: '', setbacks: (kept.setbacks ?? 0) + 1, ...fields });
+  }
+
+  /** Takes the managers' counts where the node has lost its last writes. They would otherwise ignore its reports. */
+  catchUp({ round, setbacks = 0, restartCount = 0 }: AgentStatus): void {
+    const own = this.#current;
+    if (round !== own.round || setbacks <= (own.setbacks ?? 0)) return;
+    this.update({ setbacks: setbacks + 1, restartCount: Math.max(restartCount, own.restartCount ?? 0) });
+  }
+
+  /** To be called once the container has been started. Sends no report. */
+  clearAwaitedStart(): void {
+    const { awaitsStart: _, ...kept } = this.#current;
+    this.#current = kept;
+  }
+
   /** Records the container without sending a report. The next status change includes it. */
   setContainer({ id, pid, exitCode, ports, phase, healthCheck }: ContainerState): void {
+    if (phase === 'running') this.clearAwaitedStart();
     // Adding the field to a task that already runs would cause a log entry for each task after an upgrade.
     const isStarting = taskStateRank[this.#current.state] < taskStateRank.running;
     this.#current = {
@@ -46,7 +67,8 @@ export class TaskStatus {
       ...(healthCheck && isStarting && { hasHealthCheck: true }),
     };
     // If the container has been started, the task is at least `starting`, regardless of the last saved status.
-    if (phase !== 'created' && taskStateRank[this.#current.state] < taskStateRank.starting) {
+    const hasStarted = phase !== 'created' && !this.#current.awaitsStart;
+    if (hasStarted && taskStateRank[this.#current.state] < taskStateRank.starting) {
       this.#current = { ...this.#current, state: 'starting', message: 'starting', err: '' };
     }
   }
@@ -68,8 +90,8 @@ export class TaskStatus {
   }
 
   /** Sends no report. The change to `failed` includes the mark. */
-  markCleanExit(): void {
-    this.#current = { ...this.#current, isCleanExit: true };
+  markEnd(mark: 'isCleanExit' | 'isInterrupted'): void {
+    this.#current = { ...this.#current, [mark]: true };
   }
 
   /** Keeps the timestamp too. Before the task runs, no report is sent, because the change to `running` includes the ports. */

@@ -7,7 +7,7 @@ import type { NetworkId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, TaskSpec, TaskStatus } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
-import { capital } from '../../proto/syntax/wording.ts';
+import { capital, counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { type Context, collect, filterQuery, listOptions } from '../client/command-context.ts';
 import { type Column, type ListOptions, printList } from './output.ts';
@@ -26,6 +26,11 @@ export interface ListedTask {
   CreatedAt: string;
   Version: { Index: number };
   NetworksAttachments?: { Network: { ID: NetworkId } }[];
+}
+
+function stateText({ State, Timestamp, RestartCount }: TaskStatus, nowMs: number): string {
+  const restarts = RestartCount ? ` (${counted(RestartCount, 'restart')})` : '';
+  return `${capital(State)} ${ago(Timestamp, nowMs).toLowerCase()}${restarts}`;
 }
 
 export interface TaskListFlags extends ListOptions {
@@ -102,7 +107,7 @@ function columns(isCut: boolean, nowMs: number): Column<Row>[] {
     {
       heading: 'CURRENT STATE',
       field: 'CurrentState',
-      value: ({ task }) => `${capital(task.Status.State)} ${ago(task.Status.Timestamp, nowMs).toLowerCase()}`,
+      value: ({ task }) => stateText(task.Status, nowMs),
     },
     {
       heading: 'ERROR',

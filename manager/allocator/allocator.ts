@@ -34,6 +34,7 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
+import { keepsContainer } from '../model/services/kept-containers.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { Kind } from '../model/tables.ts';
@@ -366,7 +367,9 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
     if (task.Status.State === 'pending') continue;
     const hasEnded = isTerminal(task.Status.State);
     const { EndedAt = 0 } = task.Private;
-    const restUntil = isRecent(EndedAt, addressCooldownMs, now) ? EndedAt + addressCooldownMs : 0;
+    const cooldownEnd = isRecent(EndedAt, addressCooldownMs, now) ? EndedAt + addressCooldownMs : 0;
+    // A container has its node's address as its name server, and can't get another one when its task is resumed.
+    const restUntil = hasEnded && keepsContainer(view, task) ? Number.POSITIVE_INFINITY : cooldownEnd;
     for (const { NetworkID } of task.NetworksAttachments ?? []) {
       const until = hasEnded ? (isFull(view, NetworkID) ? 0 : restUntil) : Number.POSITIVE_INFINITY;
       needed.set(NetworkID, Math.max(until, needed.get(NetworkID) ?? 0));

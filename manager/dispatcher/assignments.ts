@@ -14,6 +14,7 @@ import type { ClusterNode, ContainerSpec, Task } from '../../proto/objects/objec
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
+import { restartsInPlace, taskToResume } from '../model/services/kept-containers.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
 import { newMirrorOn } from '../model/volumes/pairs.ts';
@@ -104,6 +105,8 @@ export class AssignmentSet {
     }
     // Holds the change back. This method is called again once the endpoint is drained.
     if (before !== undefined && this.#isWithheld(id)) return;
+    // The node would prepare a second container in vain.
+    if (before === undefined && taskToResume(view, task)) return;
     const revision = view.get('revision', task.RevisionID);
     if (revision === undefined) return;
     const dependencies = isTerminal(task.Status.State)
@@ -121,6 +124,7 @@ export class AssignmentSet {
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
       volumes: node && runsShoald(node) ? volumesToCheck(view, task, node) : [],
+      restartsInPlace: restartsInPlace(view, task),
     });
     const sent = node !== undefined && !runsShoald(node) ? forStockEngine(message) : message;
     changes.tasks.push({ assignment: { task: sent, item: 'task' }, action: 'UPDATE' });
@@ -200,6 +204,8 @@ function matters(before: Task, after: Task): boolean {
   return (
     before.DesiredState !== after.DesiredState ||
     before.RevisionID !== after.RevisionID ||
+    before.Status.Round !== after.Status.Round ||
+    before.Private.IsKilled !== after.Private.IsKilled ||
     before.Private.HasImageVolumes !== after.Private.HasImageVolumes ||
     before.NetworksAttachments !== after.NetworksAttachments ||
     before.AssignedGenericResources !== after.AssignedGenericResources ||

@@ -8,9 +8,14 @@
  */
 import type { TaskStatus__Output as WireTaskStatus } from '../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
-import type { TaskStatus } from '../../proto/objects/objects.ts';
+import type { Task, TaskStatus } from '../../proto/objects/objects.ts';
 import { withoutValuesOf } from '../../proto/objects/secret-values.ts';
-import { compareTaskStates, taskStateOfWire, taskStateRank } from '../../proto/objects/task-state.ts';
+import {
+  compareProgress,
+  mayFollow,
+  taskStateOfWire,
+  taskStateRank,
+} from '../../proto/objects/task-state.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change, ChangeOf, Propose } from '../model/change.ts';
 import type { View } from '../model/view.ts';
@@ -73,7 +78,7 @@ export class StatusBatch {
 function mergeChanges(first: StatusChange, second: StatusChange): StatusChange {
   if (first.kind === 'task' && second.kind === 'task') {
     const [before, after] = [first.fields.Status, second.fields.Status];
-    if (before && after && compareTaskStates(after.State, before.State) < 0) return first;
+    if (before && after && !mayFollow(before, after)) return first;
     return { ...second, fields: { ...first.fields, ...second.fields } };
   }
   if (first.kind === 'node' && second.kind === 'node') {
@@ -109,17 +114,23 @@ export function changeForReport(
   }
   const state = taskStateOfWire(report.status.state);
   if (taskStateRank[state] >= taskStateRank.remove) return undefined;
-  if (compareTaskStates(state, task.Status.State) < 0) return undefined;
-  const { err } = report.status;
-  const spec = err && view.get('revision', task.RevisionID)?.Spec;
-  const status = dockerTaskStatus(
-    spec ? { ...report.status, err: withoutValuesOf(spec, err) } : report.status,
-    now,
-  );
-  if (isSameReport(task.Status, status)) return undefined;
-  const keepsRunning = state === 'running' && task.Status.State === 'running';
+  const status = dockerTaskStatus(withoutValues(view, task, report.status), now);
+  if (!mayFollow(task.Status, status) || isSameReport(task.Status, status)) return undefined;
+  const keepsRunning = state === 'running' && compareProgress(status, task.Status) === 0;
   const Status = keepsRunning ? whileRunning(task.Status, status, now) : status;
   return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
+}
+
+/** An engine's errors may quote the task's variables and arguments. */
+function withoutValues(view: View, task: Task, status: WireTaskStatus): WireTaskStatus {
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  const { err, last_exit: exit } = status;
+  if (!spec) return status;
+  return {
+    ...status,
+    ...(err && { err: withoutValuesOf(spec, err) }),
+    ...(exit?.err && { last_exit: { ...exit, err: withoutValuesOf(spec, exit.err) } }),
+  };
 }
 
 /** Clients show the time stamp as the start of the state, so a new message must not look like a restart. */

@@ -7,7 +7,7 @@ import { Packr } from 'msgpackr';
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { RevisionId, TaskId } from '../../proto/objects/ids.ts';
 import type { Meta, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, type DesiredState } from '../../proto/objects/task-state.ts';
+import { type DesiredState, mayFollow } from '../../proto/objects/task-state.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
 /**
@@ -101,7 +101,7 @@ export function monotonicTaskFields(
   fields: Partial<ObjectOf['task']>,
 ): Partial<ObjectOf['task']> {
   const { Status, DesiredState } = fields;
-  const isLate = Status !== undefined && compareTaskStates(Status.State, task.Status.State) < 0;
+  const isLate = Status !== undefined && !mayFollow(task.Status, Status);
   const isUndone = DesiredState !== undefined && !mayBecomeDesired(task.DesiredState, DesiredState);
   if (!isLate && !isUndone) return fields;
   const kept = { ...fields };

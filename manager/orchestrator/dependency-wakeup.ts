@@ -21,6 +21,7 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
       const { object, previous } = event;
       const hasChanged =
         object.Status.State !== previous?.Status.State ||
+        object.Status.Setbacks !== previous.Status.Setbacks ||
         object.Status.ContainerStatus?.PID !== previous.Status.ContainerStatus?.PID;
       const counts = ['starting', 'running', 'complete'].includes(object.Status.State);
       const mayUnblock = (hasChanged && counts) || willNotRun(event);

@@ -25,13 +25,13 @@ import {
   reconciliation,
 } from '../model/reconciler-interface.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
+import { begunAtMs } from '../model/services/failures.ts';
 import { engineWaitMs, lookAgainMs, mayStillWork } from '../model/services/kept-tasks.ts';
 import { mayRunUnseen } from '../model/services/never-twice.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import { volumeOnNodeOf } from '../model/volumes/location.ts';
-import { createdAtMs } from './slot/slot.ts';
 
 /** This is longer than an engine restart or upgrade takes. If the agent is gone too, the node is marked down within seconds. */
 export const engineLostAfterMs = 30_000;
@@ -127,7 +127,7 @@ function tasksOn(view: View, node: ClusterNode): Task[] {
   return view
     .find('task', 'node', node.ID)
     .filter((task) => isLive(task) && isAssigned(task) && !task.Private.Eviction)
-    .sort((left, right) => createdAtMs(left) - createdAtMs(right));
+    .sort((left, right) => begunAtMs(left) - begunAtMs(right));
 }
 
 /** The node's resources that remain after subtracting the tasks counted so far. */

@@ -9,6 +9,7 @@ import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts'
 import { isActive, startupStates } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciler, reconciliation } from '../model/reconciler-interface.ts';
+import { begunAtMs } from '../model/services/failures.ts';
 import { lookAgainMs } from '../model/services/kept-tasks.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
@@ -16,7 +17,6 @@ import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { isLostWith, lossReason } from './slot/disruption.ts';
 import { makeContext } from './slot/service-context.ts';
-import { createdAtMs } from './slot/slot.ts';
 import { repairSlot } from './slot/slot-repair.ts';
 
 /** Up to this many lost tasks are replaced without throttling. */
@@ -146,6 +146,6 @@ function limitReplacements(view: View, now: number): (service: ServiceId) => boo
 /** Whether a task replaces a lost task and is expected to run soon. */
 function isStarting(view: View, task: Task, now: number): boolean {
   if (task.Private.Cause !== 'node' || !isActive(task) || task.Status.Err) return false;
-  if (!isRecent(createdAtMs(task), startingTimeoutMs, now)) return false;
+  if (!isRecent(begunAtMs(task), startingTimeoutMs, now)) return false;
   return view.get('node', task.NodeID)?.Status.State !== 'down';
 }

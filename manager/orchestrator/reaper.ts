@@ -13,6 +13,7 @@ import { currentTask, isActive, isAssigned, isStopping, isTerminal } from '../..
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
+import { keptTask } from '../model/services/kept-containers.ts';
 import { isFenced } from '../model/services/kept-tasks.ts';
 import { mayRunUnseen } from '../model/services/never-twice.ts';
 import { isAttempt } from '../model/services/update-progress.ts';
@@ -152,7 +153,7 @@ function cleanSlot(view: View, key: string): Change[] {
   }
   if (!service) return changes;
   const dropped = new Set([
-    ...surplus(kept, service, historyLimit(view.cluster())),
+    ...surplus(view, kept, service, historyLimit(view.cluster())),
     ...lostSurplus(view, kept, service),
   ]);
   return [...changes, ...[...dropped].flatMap((task) => drop(view, task))];
@@ -198,14 +199,18 @@ function hasStopped(view: View, task: Task): boolean {
  * Returns the oldest tasks that exceed a slot's history limit. As in SwarmKit, the limit includes the running task. The limit is
  * raised if the restart policy needs more tasks to count its attempts.
  */
-function surplus(tasks: readonly Task[], service: Service, limit: number): Task[] {
+function surplus(view: View, tasks: readonly Task[], service: Service, limit: number): Task[] {
   if (limit < 0) return [];
   const attempts = service.Spec.TaskTemplate.RestartPolicy?.MaxAttempts ?? 0;
   const keep = attempts > 0 ? Math.max(limit, attempts + 1) : limit;
   const excess = tasks.length - keep;
   if (excess <= 0) return [];
   const isNeeded = neededForDecisions(tasks, service);
-  return tasks.filter((task) => isHistory(task, service) && !isNeeded(task)).slice(0, excess);
+  const next = tasks.at(-1)!;
+  const kept = next.DesiredState === 'ready' ? keptTask(view, next) : undefined;
+  return tasks
+    .filter((task) => isHistory(task, service) && !isNeeded(task) && task !== kept)
+    .slice(0, excess);
 }
 
 function isHistory(task: Task, service: Service): boolean {

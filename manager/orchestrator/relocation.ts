@@ -12,11 +12,11 @@ import { pendingReboot } from '../../proto/options/reboot.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
-import { endedByItself } from '../model/services/failures.ts';
+import { begunAtMs, endedByItself } from '../model/services/failures.ts';
 import { slotsAtATime } from './batching.ts';
 import { drainReason, isToMove, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isServing } from './slot/slot.ts';
+import { isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 /**
@@ -67,7 +67,7 @@ function waitOf(context: ServiceContext, plan: SlotRepair): Wait | undefined {
   const serving = active.find((task) => drainReason(context, task) !== undefined);
   if (next === undefined || plan.changes.length > 0) return undefined;
   const isForMove = next.Private.Cause === 'move' || serving !== undefined;
-  return { plan, serving, next, isForMove, endsAt: createdAtMs(next) + drainPatienceMs };
+  return { plan, serving, next, isForMove, endsAt: begunAtMs(next) + drainPatienceMs };
 }
 
 /** Stops waiting for an unschedulable replacement. The old task is stopped if its node is drained, and kept if the move was only for rebalancing. */

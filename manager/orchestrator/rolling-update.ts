@@ -23,7 +23,7 @@ import { earlier, nothing, type Reconciliation, reconciliation } from '../model/
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { endedByItself, isIntendedExit } from '../model/services/failures.ts';
+import { begunAtMs, endedByItself, isIntendedExit, runsOf } from '../model/services/failures.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { nextLookMs, readyAtMs } from '../model/services/readiness.ts';
@@ -46,7 +46,7 @@ import { beganAt, timestamp } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isServing } from './slot/slot.ts';
+import { isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {
@@ -193,7 +193,7 @@ function holdsUp(
   recent: readonly Task[],
   outdated: readonly Task[],
 ): boolean {
-  if (recent.some((task) => isIntendedExit(context.service, task))) return false;
+  if (recent.flatMap(runsOf).some((task) => isIntendedExit(context.service, task))) return false;
   // A task that was lost with its node, and is not replaced, says nothing about the release.
   if (!isActive(newest)) return endedByItself(newest);
   if (stillWaits(newest)) return false;
@@ -278,7 +278,9 @@ function pauseStalled(context: Rollout, slots: readonly SlotProgress[]): Reconci
 /** Returns the task whose failure exceeds the allowed failure ratio, if any. */
 function failureToActOn(context: Rollout, slots: readonly SlotProgress[]): Task | undefined {
   if (context.failureAction === 'continue' || context.failureAction === 'judge') return undefined;
-  const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(context, task)));
+  const failed = slots.flatMap((progress) =>
+    progress.attempts.flatMap((task) => runsOf(task).find((run) => hasFailed(context, run)) ?? []),
+  );
   // The failure ratio ignores slots that are only waiting. Counting them could keep the ratio low even if every attempted slot has failed.
   const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
   if (failed.length === 0 || failed.length / tried.length <= context.maxFailureRatio) return undefined;
@@ -289,7 +291,7 @@ function failureToActOn(context: Rollout, slots: readonly SlotProgress[]): Task 
 
 /** Whether a task is unhealthy, or ended by itself before it ran or within the monitoring period afterwards. */
 function hasFailed(context: Rollout, task: Task): boolean {
-  if (task.Status.IsUnhealthy) return true;
+  if (task.Status.IsUnhealthy && task.Private.RunningSince === undefined) return true;
   const { RunningSince, EndedAt } = task.Private;
   if (!endedByItself(task) || EndedAt === undefined) return false;
   return RunningSince === undefined || EndedAt - RunningSince <= context.monitorMs;
@@ -362,7 +364,7 @@ function postpone(context: Rollout, slots: readonly SlotProgress[]): Reconciliat
     .filter(({ plan }) => plan.changes.length === 0)
     .flatMap(({ attempts }) => attempts)
     .filter((task) => isActive(task) && isUnschedulable(task) && !isBlockedByReplaced(task));
-  const dueAt = (task: Task) => beganAt(createdAtMs(task), context) + context.monitorMs;
+  const dueAt = (task: Task) => beganAt(begunAtMs(task), context) + context.monitorMs;
   const changes = waiting
     .filter((task) => dueAt(task) <= context.now)
     .slice(0, slotsAtATime)

@@ -1,4 +1,5 @@
 /** The forms of what nodes send in SwarmKit's protocol: their descriptions, their tasks' states and logs, and requests for certificates. Pure. */
+import type { ContainerExit__Output as ContainerExit } from '../../proto/generated/docker/swarmkit/v1/ContainerExit.ts';
 import type { ContainerStatus } from '../../proto/generated/docker/swarmkit/v1/ContainerStatus.ts';
 import type { DiscreteGenericResource } from '../../proto/generated/docker/swarmkit/v1/DiscreteGenericResource.ts';
 import type { EngineDescription } from '../../proto/generated/docker/swarmkit/v1/EngineDescription.ts';
@@ -121,6 +122,16 @@ const taskStatus = message<TaskStatus>({
     loopback_ports: list(maxListeningPorts, port),
   }),
   isolation_limit_ms: anyValue,
+  is_interrupted: anyValue,
+  round: anyValue,
+  setbacks: anyValue,
+  restart_count: anyValue,
+  last_exit: message<ContainerExit>({
+    state: knownName,
+    err: text(1_024),
+    is_clean_exit: anyValue,
+    ran_ms: anyValue,
+  }),
 });
 
 export const updateTaskStatusRequest = message<UpdateTaskStatusRequest>({

@@ -12,6 +12,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { pathSettleMs } from '../../proto/objects/self-tests.ts';
 import { isActive, isAssigned, isLive, isStopping } from '../../proto/objects/task-state.ts';
+import { runsOnlyOnce } from '../../proto/options/restarts.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { type Change, markTask } from '../model/change.ts';
 import { hasFullDisk } from '../model/full-disk.ts';
@@ -144,9 +145,9 @@ function earlierNodesExcludedUntil({ Private }: Task, { sinceMs }: Isolation, no
   return sinceMs - startedAt < foundWithinMs ? startedAt + excludedMs : 0;
 }
 
-/** A task with the restart condition `none` would not be replaced. */
+/** A task that must run only once would not be replaced. */
 function mayLeave(view: View, { Spec }: Service, task: Task): boolean {
-  if (!Spec.Mode.Replicated || Spec.TaskTemplate.RestartPolicy?.Condition === 'none') return false;
+  if (!Spec.Mode.Replicated || runsOnlyOnce(Spec)) return false;
   return (isStopping(task) || (isLive(task) && isAssigned(task))) && !hasDataOnNode(view, task);
 }
 

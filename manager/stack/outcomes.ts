@@ -22,7 +22,10 @@ export const deploymentOutcomes: Reconciler = {
     if (event.kind === 'stack') return isPending(event.object) ? [event.object.Spec.Name] : [];
     if (event.kind === 'service')
       return isPaused(event.object) ? [stackByLabel(event.object) ?? []].flat() : [];
-    if (event.kind !== 'task' || !(endedByItself(event.object) || event.object.Status.IsUnhealthy)) return [];
+    if (event.kind !== 'task') return [];
+    const { IsUnhealthy, RestartCount } = event.object.Status;
+    const hasRestarted = RestartCount !== event.previous?.Status.RestartCount;
+    if (!(endedByItself(event.object) || IsUnhealthy || hasRestarted)) return [];
     const service = view.get('service', event.object.ServiceID);
     return [(service && stackByLabel(service)) ?? []].flat();
   },

@@ -43,7 +43,7 @@ import {
   resumed,
   updateServiceChanges,
 } from '../model/services/service-changes.ts';
-import { carefulAfter, isRunAgain } from '../model/services/update-style.ts';
+import { carefulAfter } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
 import { withDataRules } from './data-rules.ts';
 import {
@@ -379,7 +379,7 @@ class Plan {
     const ofFiles = this.#isAsDeployed(name) ? undefined : this.#options.careful?.get(name);
     const marked = (change: Change, service: Service) => {
       // An update that Docker's API has begun goes on as it was.
-      const isRelease = service !== existing && !(existing && isRunAgain(this.#view, existing, service.Spec));
+      const isRelease = service !== existing;
       const Careful = isRelease && carefulAfter(this.#view, existing, service.Spec, ofFiles);
       const object = {
         ...service,

@@ -4,6 +4,7 @@
  */
 import type { Task, TaskMoment } from '../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { afterRestarts } from '../model/services/failures.ts';
 
 /** The maximum length of a task's history. The earliest and the latest entries are kept. */
 const keptMoments = 24;
@@ -19,7 +20,8 @@ export function withMoment(
   now: number,
   because: string | undefined,
 ): Task['Private'] {
-  const { Status, Private } = task;
+  const { Status } = task;
+  const Private = previous ? afterSetbacks(previous, task, now) : task.Private;
   const begins = Status.State === 'running' && Private.RunningSince === undefined;
   const ends = isTerminal(Status.State) && Private.EndedAt === undefined;
   const retires = !isActive(task) && Private.RetiredAt === undefined;
@@ -34,6 +36,15 @@ export function withMoment(
     next.History = bounded((previous?.Private.History ?? []).concat(momentOf(previous, task, now, because)));
   }
   return next;
+}
+
+function afterSetbacks({ Status: before }: Task, task: Task, now: number): Task['Private'] {
+  const { Round, RestartCount = 0, LastExit, State } = task.Status;
+  if (Round !== before.Round) return task.Private;
+  const restarts = RestartCount - (before.RestartCount ?? 0);
+  if (LastExit && restarts > 0) return afterRestarts(task, LastExit, restarts, now);
+  const isWithdrawn = before.State === 'running' && State === 'starting';
+  return isWithdrawn ? { ...task.Private, EmptySince: now } : task.Private;
 }
 
 function momentOf(
@@ -54,6 +65,7 @@ function isVisibleChange(previous: Task, task: Task): boolean {
   if (task.DesiredState !== previous.DesiredState) return true;
   // The state 'accepted' is not recorded, because an agent accepts a task just before it prepares it.
   if (task.Status.State === 'accepted') return false;
+  if (task.Status.RestartCount !== previous.Status.RestartCount) return true;
   if (task.Status.Output !== previous.Status.Output) return true;
   return task.Status.State !== previous.Status.State || textOf(task) !== textOf(previous);
 }

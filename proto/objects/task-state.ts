@@ -1,6 +1,6 @@
 /**
- * The states of a task, in SwarmKit's order and with Docker's names. A task's observed state never goes back;
- * its desired state is what the managers want.
+ * The states of a task, in SwarmKit's order and with Docker's names. A task's observed state goes back only if its
+ * container is kept (see `mayFollow`). Its desired state is what the managers want.
  */
 
 /** Observed states from first to last, with SwarmKit's numbers (its TaskState enumeration). */
@@ -28,6 +28,9 @@ export type DesiredState = 'ready' | 'running' | 'complete' | 'shutdown' | 'remo
 
 export const taskStates = Object.keys(taskStateRank) as TaskState[];
 
+/** The exit code that an engine gives the containers that ran when its host lost power. */
+export const powerCutExitCode = 255;
+
 /** The states before `running`, in order. */
 export const startupStates: readonly TaskState[] = [
   'pending',
@@ -43,9 +46,26 @@ export function compareTaskStates(a: TaskState, b: TaskState): number {
   return taskStateRank[a] - taskStateRank[b];
 }
 
-/** Whether the task has ended: its container neither runs nor will run. */
+/** Whether the task has ended: its container neither runs nor starts without a new decision of the leader. */
 export function isTerminal(state: TaskState): boolean {
   return taskStateRank[state] > taskStateRank.running;
+}
+
+interface Progress {
+  readonly State: TaskState;
+  readonly Round?: number | undefined;
+  readonly Setbacks?: number | undefined;
+}
+
+/** Negative when the status `a` comes before `b`. Within a round, an end comes after everything else. */
+export function compareProgress(a: Progress, b: Progress): number {
+  const setbacks = isTerminal(a.State) || isTerminal(b.State) ? 0 : (a.Setbacks ?? 0) - (b.Setbacks ?? 0);
+  return (a.Round ?? 0) - (b.Round ?? 0) || setbacks || compareTaskStates(a.State, b.State);
+}
+
+/** Whether `next` may replace a task's status. No report undoes an end: only the leader resumes a task, with a whole update. */
+export function mayFollow(status: Progress, next: Progress): boolean {
+  return compareProgress(next, status) >= 0 && (isTerminal(next.State) || !isTerminal(status.State));
 }
 
 /** Whether the task's container runs. That includes a task that is still `starting` because its health check hasn't passed. */

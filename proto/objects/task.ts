@@ -34,7 +34,7 @@ export interface TaskStatus {
   PullWarning?: string;
   /** Set when the task failed before its program was executed, and so wrote nothing. The API does not return this field. */
   IsStartFailure?: true;
-  /** Set while a project's container keeps running although it has failed its health check without ever passing it. */
+  /** Set while a project's container keeps running although it has failed its health check. */
   IsUnhealthy?: true;
   /** Set if a rollback has completed a job's task without running it. */
   IsSkipped?: true;
@@ -48,8 +48,24 @@ export interface TaskStatus {
   PortsChangedAt?: number;
   /** The limit of Private.Isolation that the agent has received. The API does not return it. */
   IsolationLimitMs?: number;
+  /** Set if the task has failed because its engine or host was stopped. The API does not return it. */
+  IsInterrupted?: true;
+  /** How often the leader has resumed the ended task (manager/model/services/kept-containers.ts). The API does not return it. */
+  Round?: number;
+  /** How often the task has gone back to `starting` in this round, after an exit or a failed health check. The API does not return it. */
+  Setbacks?: number;
+  /** How often the restart policy has started the container again since a user last started it. */
+  RestartCount?: number;
+  /** The exit before the last of those restarts. The API does not return it. */
+  LastExit?: ContainerExit;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
+}
+
+/** The status with which a task would have ended, had its container not been started again. */
+export interface ContainerExit extends Pick<TaskStatus, 'State' | 'Err' | 'IsCleanExit'> {
+  /** How long the task had been running. */
+  RanMs: number;
 }
 
 export interface NetworkAttachment {
@@ -73,7 +89,7 @@ export interface TaskMoment {
   Output?: string;
 }
 
-/** A series of consecutive tasks in one slot that exited on their own. Times are in ms since the epoch. */
+/** A series of consecutive runs in one slot that ended on their own. Times are in ms since the epoch. */
 export interface Failures {
   Count: number;
   /** When the first of these tasks exited. */
@@ -154,11 +170,17 @@ export interface Task extends Meta<TaskId> {
     IsWithdrawn?: true;
     /** Why the task is moved to another node. Its replacement starts while this task still runs. `Avoids` is set if the task can't be reached. */
     Move?: { Reason: string; Avoids?: readonly NodeId[] };
-    /** Set when the task has exited and a user has requested a new task in its slot, regardless of the restart policy. */
+    /** Set when a user has asked for the replica to start again, regardless of the restart policy. A task that has not ended is stopped first. */
     IsRestartRequested?: true;
+    /** Set on such a task and on its successor if the start doesn't wait for the service's dependencies. */
+    SkipsDependencies?: true;
+    /** When the leader last resumed the task, in ms since the epoch. */
+    ResumedAt?: number;
+    /** The container's last exits that a restart has followed, oldest first, with the time of their report. The store maintains this field. */
+    Exits?: readonly (ContainerExit & { At: number })[];
     /** Set before `compose kill` ends the container. That end is not a failure, and the restart policy doesn't apply to it. */
     IsKilled?: true;
-    /** When the task's Status first reached running, in ms since the epoch. The store maintains this field. */
+    /** When the task's Status first reached running since its container's last start, in ms since the epoch. The store maintains this field. */
     RunningSince?: number;
     /** When the task's Status first became terminal, in ms since the epoch. The store maintains this field. */
     EndedAt?: number;

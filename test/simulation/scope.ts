@@ -43,6 +43,8 @@ export interface Scope {
   readonly hasVolumes: boolean;
   /** An action that the simulated volume users choose half of the time. It is set when the run's planted bug needs that action. */
   readonly frequentAction?: FrequentAction | undefined;
+  /** Whether the services belong to a Compose project, and users also stop, start and restart them. */
+  readonly isProject?: true;
   /** Whether the only service is a database with replicated volumes. */
   readonly isReplicated?: true;
   /** Whether the only fault is the loss of a node, after `node what-if` was asked about it. */
@@ -94,6 +96,8 @@ export interface ScopeOptions {
   /** Whether all runs are about replicated volumes. */
   readonly replicated?: boolean | undefined;
   readonly story?: string | undefined;
+  /** Whether all runs have services, and these keep their containers. */
+  readonly projects?: boolean | undefined;
   /** Whether managers return from older snapshots of their disks in all runs. */
   readonly restores?: boolean | undefined;
   /** Whether all runs compare `node what-if` with a real loss. */
@@ -129,6 +133,11 @@ const lastFixedSeed = 400;
 
 /** The scope for a seed. */
 export function scopeOf(options: ScopeOptions): Scope {
+  if (options.projects) {
+    const scope = scopeOf({ ...options, projects: false });
+    const whole = scope.hasServices ? scope : scopeOf({ ...options, projects: false, whole: true });
+    return { ...whole, isProject: true };
+  }
   if (options.whatIf) return whatIf(draw({ ...options, whole: true }), options);
   if (options.shared) return sharedStorage(draw({ ...options, whole: true }), options);
   if (options.replicated) return replicated(draw({ ...options, whole: true }), options);

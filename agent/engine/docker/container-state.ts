@@ -40,6 +40,8 @@ export interface InspectAnswer {
     LogConfig?: LogConfig;
     Memory?: number;
     NetworkMode?: string;
+    Dns?: string[] | null;
+    Mounts?: { Source?: string; Target: string; ReadOnly?: boolean }[] | null;
     Runtime?: string;
     Privileged?: boolean;
     CapAdd?: string[] | null;

@@ -31,6 +31,7 @@ import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, isUnhealthyAfterTimeout, parseContainerState } from './container-state.ts';
 import { containerUser } from './container-user.ts';
 import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
+import { connect, endpointsIn, reconnect } from './docker-endpoints.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerHost, findEngineDirectories, type StorageInfo } from './docker-host.ts';
@@ -176,10 +177,7 @@ export class DockerEngine implements Engine {
    * the incomplete container is removed.
    */
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {
-    const networking = request.config.NetworkingConfig as
-      | { EndpointsConfig?: Record<string, unknown> }
-      | undefined;
-    const [first, ...others] = Object.entries(networking?.EndpointsConfig ?? {});
+    const [first, ...others] = endpointsIn(request);
     // A probe may fail because of its own request's image, so the next request probes again.
     const probe = () => this.#probeLogDefaults(request);
     this.#logDefaults = this.#logDefaults?.catch(probe) ?? probe();
@@ -197,10 +195,7 @@ export class DockerEngine implements Engine {
       { name: request.name },
     );
     try {
-      for (const [network, endpoint] of others) {
-        const path = `/networks/${encodeURIComponent(network)}/connect`;
-        await this.#api.post(path, { Container: id, EndpointConfig: endpoint });
-      }
+      await connect(this.#api, id, others);
     } catch (error) {
       await this.remove(id).catch((removal: unknown) =>
         this.#log.warn(
@@ -225,6 +220,10 @@ export class DockerEngine implements Engine {
 
   userOf(containerId: string): Promise<FileOwner | undefined> {
     return containerUser(this.#api, containerPath(containerId));
+  }
+
+  async reconnect(containerId: string, request: ContainerRequest): Promise<boolean> {
+    return reconnect(this.#api, await this.#inspect(containerId), request);
   }
 
   async start(containerId: string): Promise<void> {

@@ -199,6 +199,13 @@ export class SimulatedEngine implements Engine {
     return { id };
   }
 
+  async reconnect(containerId: string, request: ContainerRequest): Promise<boolean> {
+    this.#requireRunning();
+    Object.assign(this.container(containerId), { networks: networksOf(request), isStartPrevented: false });
+    this.#saveState();
+    return true;
+  }
+
   async start(containerId: string): Promise<void> {
     this.#requireRunning();
     this.calls.start += 1;
@@ -217,6 +224,7 @@ export class SimulatedEngine implements Engine {
     }
     this.#nextPid += 1;
     container.run += 1;
+    container.endedWithEngine = false;
     container.state = {
       ...container.state,
       phase: 'running',

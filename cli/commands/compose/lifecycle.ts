@@ -1,23 +1,18 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
-import {
-  dependencyNames,
-  namesOfDependency,
-  optionLabel,
-  serviceOption,
-} from '../../../proto/options/service-options.ts';
+import { dependencyNames, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { type Project, scaleOf } from '../../compose/project/project.ts';
-import { withForcedUpdate } from '../../flags/service-flags.ts';
 import { print } from '../../output/output.ts';
 import { fetchServices } from '../service/service.ts';
-import { changeService, printWarnings } from '../service/service-edit.ts';
+import { printWarnings } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout } from './down.ts';
+import { restartServices, runJobAgain, withRestartingDependents } from './restart.ts';
 import {
   needsNewRun,
   replicasOf,
@@ -63,11 +58,9 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
     start(context, selection, wait ? 'healthy' : 'started'),
   ).option('--wait', 'exit when the services are running and healthy');
   refuseTimeout(
-    add(
-      'restart',
-      "replace the containers of services, following each service's update_config",
-      (selection) => restart(context, selection),
-    ).option('--no-deps', 'do not restart the services that depend on these, which is also the default'),
+    add<{ deps: boolean }>('restart', 'restart the containers of services', (selection, { deps }) =>
+      restart(context, selection, deps),
+    ).option('--no-deps', 'do not restart the services that depend on these with "restart: true"'),
   );
   add<{ signal: string }>('kill', 'send a signal to the containers of services', ({ named }, { signal }) =>
     kill(context, named, signal),
@@ -88,8 +81,8 @@ async function stop(context: Context, services: readonly ServiceState[]): Promis
   }
 }
 
-function start(context: Context, selection: Selection, goal: ProjectGoal): Promise<void> {
-  const { project, stack, named } = selection;
+async function start(context: Context, selection: Selection, goal: ProjectGoal): Promise<void> {
+  const { readFiles, project, stack, named } = selection;
   const nothing = `stack ${stack.name} has no such service to start: deploy it with \`${shoal} compose up\``;
   // Compose fails only if the project has no container at all.
   if (stack.services.length === 0) throw new ShoalError('not-found', nothing);
@@ -109,39 +102,12 @@ function start(context: Context, selection: Selection, goal: ProjectGoal): Promi
     Object.hasOwn(project.services, one.name) ||
     one.progress.Done < one.progress.Total;
   const renewed = started.filter((one) => one.progress.IsJob && needsNewRun(one) && isWanted(one));
-  return startServices(context, selection, { started, renewed, goal });
-}
-
-function restart(context: Context, selection: Selection): Promise<void> {
-  const { stack, named } = selection;
-  // A task would wait forever for a stopped dependency.
-  const started = withDependencies(stack, named).filter(
-    (one) => named.includes(one) || one.service.IsStopped,
-  );
-  return startServices(context, selection, { started, renewed: named, goal: 'started' });
-}
-
-interface Start {
-  readonly started: readonly ServiceState[];
-  /** The services among them that get new tasks even if they run or have completed. */
-  readonly renewed: readonly ServiceState[];
-  readonly goal: ProjectGoal;
-}
-
-async function startServices(
-  context: Context,
-  { readFiles, stack }: Selection,
-  { started, renewed, goal }: Start,
-): Promise<void> {
   await requireDependencies(context, started);
   // Dependencies come first, because their dependents would otherwise not wait for their new tasks.
   for (const state of stopOrder(started).reverse().flat()) {
     const { ID, Spec, IsStopped } = state.service;
-    // A scheduled job waits for its next run.
-    if (renewed.includes(state) && !(optionLabel('cron') in Spec.Labels)) {
-      print(`Restarting service ${Spec.Name}`);
-      await changeService(context, ID, { change: withForcedUpdate });
-    } else if (IsStopped) print(`Starting service ${Spec.Name}`);
+    if (renewed.includes(state)) await runJobAgain(context, state);
+    else if (IsStopped) print(`Starting service ${Spec.Name}`);
     await startService(context, ID);
   }
   const isNew = (one: ServiceState) =>
@@ -151,6 +117,13 @@ async function startServices(
   const unready = stack.services.filter(({ progress }) => progress.Done === 0);
   const selected = withDependencies({ ...stack, services: unready }, started).map(({ name }) => name);
   await waitUntil(context, goal, { before: stack, selected });
+}
+
+async function restart(context: Context, selection: Selection, hasDependents: boolean): Promise<void> {
+  const { readFiles, project, stack, named } = selection;
+  const services = project && hasDependents ? withRestartingDependents(project, stack, named) : named;
+  await warnOfChangedFiles(context, readFiles, stack, services);
+  await restartServices(context, stack, services);
 }
 
 /** The services would wait forever for a dependency that `down` has removed. */

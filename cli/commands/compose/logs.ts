@@ -33,7 +33,8 @@ interface LogFlags extends DisplayFlags {
 }
 
 interface LogOptions extends LogFlags {
-  readonly shows: (task: ListedTask) => boolean;
+  /** `atMs` is the line's time by its node's clock. */
+  readonly shows: (task: ListedTask, atMs: number) => boolean;
   /** Whether a replica's ended containers come first. The running container's lines then wait for them. */
   readonly isOrdered?: boolean;
   /** Aborting this signal ends the output without an error. */
@@ -89,7 +90,7 @@ export async function printLogs(
     const color = options.color ? palette[at % palette.length]! : String;
     const tasks = new Map(state.tasks.map((task): [string, ListedTask | undefined] => [task.ID, task]));
     for await (const data of messagesOf(context, state, options)) {
-      const line = readLine(data, options.timestamps === true);
+      const line = readLine(data, true);
       const taskId = line?.details.get(`${swarmDetail}task.id`) ?? '';
       // The line's task may be newer than the fetched task list, or may be removed already.
       if (line && !tasks.has(taskId)) {
@@ -102,12 +103,16 @@ export async function printLogs(
         );
       }
       const task = tasks.get(taskId);
-      if (task && !options.shows(task)) continue;
+      if (task && !options.shows(task, Date.parse(line!.time.trim()))) continue;
       const node = stack.nodes.find(({ ID }) => ID === task?.NodeID)?.Description.Hostname;
       const replica = (task && indexOf(state.service, task)) ?? node;
       const source = oneLine(replica === undefined ? state.name : `${state.name}-${replica}`);
       const prefix = options.logPrefix ? color(`${source.padEnd(width)}  | `) : '';
-      writer.write({ taskId, prefix: prefix + (line?.time ?? ''), text: line?.text ?? data });
+      writer.write({
+        taskId,
+        prefix: prefix + ((options.timestamps && line?.time) || ''),
+        text: line?.text ?? data,
+      });
       await writer.drained();
     }
   };
@@ -128,7 +133,7 @@ async function* messagesOf(
     stderr: 'true',
     details: 'true',
     follow: String(options.follow === true),
-    timestamps: String(options.timestamps === true),
+    timestamps: 'true',
     tail: options.tail ?? 'all',
     ...(options.isOrdered && { ordered: 'true', 'replica-tail': 'true' }),
     since: options.since === undefined ? undefined : parseTime(options.since, '--since', context.clock.now()),

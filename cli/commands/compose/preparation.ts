@@ -7,6 +7,7 @@ import type { CompiledStack, DeployRecord } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -31,7 +32,7 @@ import { type ImportConsent, type ImportFlags, importConsent, runImports } from 
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
 import { checkProjectInputs, type Extent } from './project-inputs.ts';
-import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
+import { fetchStack, hasEnded, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 const copiesLabel = optionLabel('volume.copies');
 
@@ -180,7 +181,7 @@ function unappliedOf(
 /** As under Compose, a container that `up` starts gets the edited files, also with --no-recreate. */
 function startingServices(stack: StackState, selected: readonly string[]): string[] {
   return stack.services
-    .filter((one) => one.service.IsStopped || needsNewRun(one))
+    .filter((one) => one.service.IsStopped || hasEnded(one))
     .map(({ name }) => name)
     .filter((name) => selected.includes(name));
 }
@@ -268,7 +269,7 @@ function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): Serv
       'invalid-argument',
       `--volume-copies ${volumeCopies} contradicts the label ${copiesLabel} of service ${spec.Name} or of its volume: change the label, or leave out the flag`,
     );
-  if (volumeCopies === '2' && spec.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none')
+  if (volumeCopies === '2' && spec.Mode.Replicated && runsOnlyOnce(spec))
     printWarnings([
       `service ${spec.Name} stays stopped when its node fails. Unless it is to run only once, give it "restart: unless-stopped"`,
     ]);
@@ -330,13 +331,15 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
   const networks = await context.client().get<{ Id: string; Name: string }[]>('/networks');
   const nameOf = (target: string) => networks.find(({ Id }) => Id === target)?.Name ?? target;
   return new Map(
-    stack.services.map(({ service: { Spec, IsStopped }, progress, tasks }) => {
+    stack.services.map((state) => {
+      const { service, progress, tasks } = state;
+      const { Spec, IsStopped } = service;
       const Networks = (Spec.TaskTemplate.Networks ?? []).map((one) => ({
         ...one,
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
-      const hasExited = needsNewRun({ progress }) && (progress.IsJob || !IsStopped);
+      const hasExited = needsNewRun(state) && (progress.IsJob || !IsStopped);
       const isUnready = IsStopped === true || progress.Done === 0;
       const isRunningJob = progress.IsJob && tasks.some(hasRunningContainer);
       return [Spec.Name, { spec, hasExited, isUnready, isRunningJob }];

@@ -94,6 +94,12 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
       raw: exitCodeOf,
       hidden: true,
     },
+    {
+      heading: 'RESTARTS',
+      field: 'RestartCount',
+      value: ({ task }) => String(task.Status.RestartCount ?? 0),
+      raw: ({ task }) => task.Status.RestartCount ?? 0,
+    },
     { heading: 'STATUS', field: 'Status', value: (row) => shorten(statusOf(row, nowMs), 100) },
     {
       heading: 'PORTS',
@@ -118,6 +124,8 @@ function statusOf(row: Row, nowMs: number): string {
     const health = healthOf(row);
     return `Up ${since.replace(/ ago$/, '')}${health && ` (${health})`}`;
   }
+  if (row.state === 'restarting' && State === 'starting' && row.task.Status.RestartCount)
+    return `Restarting (${ContainerStatus?.ExitCode ?? 0}) ${since}`;
   if (row.state === 'unknown') return `Unknown: ${lostReason(row.task, row.of.nodes)}`;
   if (row.state === 'exited' && State !== 'rejected')
     return `Exited (${ContainerStatus?.ExitCode ?? 0}) ${since}`;

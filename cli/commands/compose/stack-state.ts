@@ -4,6 +4,7 @@ import type { ServiceProgress } from '../../../proto/api/progress.ts';
 import { nameInStack } from '../../../proto/api/stacks.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
+import { isPaused } from '../../../proto/objects/service.ts';
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -112,9 +113,14 @@ export function hasExited(task: ListedTask | undefined): boolean {
   return task !== undefined && isTerminal(task.Status.State);
 }
 
-/** Whether exited replicas can only be started by rerunning the whole service. That applies to jobs, and when all replicas have exited. */
-export function needsNewRun({ progress: { Exited, Total, IsJob } }: Pick<ServiceState, 'progress'>): boolean {
+/** Whether a job has ended, or all replicas of another service have exited. */
+export function hasEnded({ progress: { Exited, Total, IsJob } }: ServiceState): boolean {
   return Exited > 0 && (IsJob || Exited === Total);
+}
+
+/** Whether only a forced update starts the service again. That applies to jobs, and to a release that has never worked. */
+export function needsNewRun(state: ServiceState): boolean {
+  return hasEnded(state) && (state.progress.IsJob || isPaused(state.service));
 }
 
 /** Returns a note if the task's node is down, which the task's last known state doesn't show. */
@@ -158,7 +164,8 @@ export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
       const running = all.findLast(
         (task) => hasRunningContainer(task) && lostReason(task, nodes) === undefined,
       );
-      const waiting = lostReason(current, nodes) ? 'unknown' : hasExited(before) ? 'restarting' : 'created';
+      const hasRun = hasExited(before) || current.Status.RestartCount !== undefined;
+      const waiting = lostReason(current, nodes) ? 'unknown' : hasRun ? 'restarting' : 'created';
       const state = running ? 'running' : hasExited(current) ? 'exited' : waiting;
       return { index: typeof key === 'number' ? key : at + 1, task: running ?? current, state };
     });

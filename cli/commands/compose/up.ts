@@ -7,6 +7,7 @@ import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, collect } from '../../client/command-context.ts';
+import type { Project } from '../../compose/project/project.ts';
 import { safeguardsOf } from '../../compose/safeguards.ts';
 import { printNote } from '../../output/output.ts';
 import { showValuesOption } from '../../output/plan-summary.ts';
@@ -25,6 +26,7 @@ import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { removeNextImages } from './project-images.ts';
+import { restartDependents } from './restart.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 import { type ProjectGoal, type Waiting, waitUntil } from './waiting.ts';
 
@@ -195,7 +197,8 @@ async function up(
     interrupt.abort();
   };
   process.once('SIGINT', onInterrupt);
-  const waiting = { before, selected, routes, deployment, isGuarded, signal: interrupt.signal };
+  const { project } = prepared;
+  const waiting = { project, before, selected, routes, deployment, isGuarded, signal: interrupt.signal };
   try {
     if (isDetached) {
       await waitForDeploy(
@@ -231,6 +234,7 @@ export async function waitForRemoved(context: Context, before: StackState): Prom
 }
 
 interface Deploy extends Waiting {
+  readonly project: Project;
   /** The names of the new routes. */
   readonly routes: readonly string[];
   /** Whether the command waits for the deployment's outcome. */
@@ -250,6 +254,7 @@ async function waitForDeploy(
     await explainingFailure(context, before.name, deployment, { signal }, (observe) =>
       waitUntil(context, goal, { ...deploy, observe }, timeoutSeconds),
     );
+  if (!signal?.aborted) await restartDependents(context, deploy.project, before, deploy.selected);
   if (!signal?.aborted) await printNewRoutes(context, routes, { signal });
 }
 
@@ -269,8 +274,10 @@ async function follow(
     const services = attached.length > 0 ? attached : selected;
     await waitFor(context, { stack: before.name, services, goal: 'exited' }, { signal });
   };
-  const skipped = new Set(
-    before.services.flatMap(({ tasks }) => tasks.filter(hasExited).map(({ ID }) => ID)),
+  const exits = new Map(
+    before.services
+      .flatMap(({ tasks }) => tasks.filter(hasExited))
+      .map(({ ID, Status }) => [ID, Date.parse(Status.Timestamp)]),
   );
   const logs = printLogs(
     context,
@@ -279,7 +286,7 @@ async function follow(
     {
       ...flags,
       follow: true,
-      shows: (task) => !skipped.has(task.ID),
+      shows: ({ ID }, atMs) => atMs > (exits.get(ID) ?? 0),
       signal: ended.signal,
     },
   );

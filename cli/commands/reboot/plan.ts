@@ -7,6 +7,7 @@ import type { Service, Task, TaskSpec } from '../../../proto/objects/objects.ts'
 import { compareTaskStates, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { absentManagers, bootIdOf, pendingReboot } from '../../../proto/options/reboot.ts';
+import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 
@@ -56,7 +57,7 @@ function serviceWarning(
   const name = nodeName(scene.node);
   if (service.JobStatus) return `the reboot of ${name} waits until job ${Name} has finished there`;
   if (!Mode.Replicated) return undefined;
-  if (tasksOnNode(scene, service).some(runsOnce))
+  if (tasksOnNode(scene, service).some((task) => runsOnce(service, task)))
     return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "${shoal} service update --force ${Name}"`;
   if (bound.has(service.ID)) return undefined;
   const constraints = parseConstraints(TaskTemplate.Placement?.Constraints);
@@ -131,7 +132,8 @@ function lackingServices(before: Scene, now: Scene): CountedService[] {
       const { RunningTasks, DesiredTasks } = service.ServiceStatus;
       return [
         service.ID,
-        Math.min(RunningTasks, DesiredTasks) - tasksOnNode(before, service).filter(runsOnce).length,
+        Math.min(RunningTasks, DesiredTasks) -
+          tasksOnNode(before, service).filter((task) => runsOnce(service, task)).length,
       ];
     }),
   );
@@ -161,6 +163,6 @@ function tasksOnNode({ node, tasks }: Scene, { ID }: CountedService): ListedTask
   );
 }
 
-function runsOnce({ Spec }: ListedTask): boolean {
-  return Spec.RestartPolicy?.Condition === 'none';
+function runsOnce({ Spec }: CountedService, task: ListedTask): boolean {
+  return runsOnlyOnce({ ...Spec, TaskTemplate: task.Spec });
 }

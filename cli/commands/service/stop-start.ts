@@ -59,6 +59,11 @@ export async function stopServices(context: Context, names: readonly string[]): 
   );
 }
 
+/** A task that keeps its container may have run again. */
+function isSameRun(one: ListedTask, other: ListedTask): boolean {
+  return one.ID === other.ID && one.Status.Timestamp === other.Status.Timestamp;
+}
+
 /** Returns when the service has a task again. Until then, a caller that waits for the service would take the stopped tasks as its final state. */
 export async function startService(context: Context, name: string): Promise<Service> {
   const { clock } = context;
@@ -66,7 +71,7 @@ export async function startService(context: Context, name: string): Promise<Serv
   const service = await context.client().get<Service>(servicePath(name));
   const before = await tasksOf(context, [name]);
   const hasTask = (tasks: readonly ListedTask[]) =>
-    tasks.some((task) => isLive(task) || !before.some(({ ID }) => ID === task.ID));
+    tasks.some((task) => isLive(task) || !before.some((old) => isSameRun(old, task)));
   if (service.JobStatus || before.length === 0 || hasTask(before)) return service;
   await poll({ clock, everyMs: pollMs, timeoutMs: patienceMs }, () => tasksOf(context, [name]), hasTask);
   return service;

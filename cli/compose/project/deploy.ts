@@ -1,4 +1,5 @@
 /** Translates a service's replicas, placement, dependencies and restart policy. */
+import { interruptionLabel } from '../../../proto/options/restarts.ts';
 import {
   type DependencyCondition,
   formatDependencies,
@@ -32,7 +33,12 @@ export function translateDeploy(translation: Translation, name: string, service:
     ...deploy,
     mode,
     replicas: mode.startsWith('global') ? undefined : scaleOf(service),
-    labels: { ...deploy.labels, ...dependencyLabel(translation, name, service), [projectServiceLabel]: name },
+    labels: {
+      ...deploy.labels,
+      ...dependencyLabel(translation, service),
+      ...(!isJob && needsInterruptionLabel(service, condition) && { [interruptionLabel]: 'true' }),
+      [projectServiceLabel]: name,
+    },
     placement: placementOf(translation, name, service),
     resources: resourcesOf(service),
     restart_policy: { ...restart, condition },
@@ -81,21 +87,20 @@ function restartOf({ deploy, restart = 'no' }: ProjectService): Section & { cond
   return { ...rest, condition: conditions[condition] ?? condition };
 }
 
+/** A service that always restarts needs no label, and one whose file forbids restarts must not get it. */
+function needsInterruptionLabel({ deploy, restart }: ProjectService, condition: string): boolean {
+  if (condition === 'none') return restart === undefined && deploy?.restart_policy === undefined;
+  return condition === 'on-failure';
+}
+
 /** Builds the dependency label. The compiler can't build it, because it doesn't know the services of earlier deploys. */
-function dependencyLabel(translation: Translation, name: string, service: ProjectService): Section {
+function dependencyLabel(translation: Translation, service: ProjectService): Section {
   const { project, allServices, deployed } = translation;
-  const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
+  const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition }]) => {
     // With --no-deps, a service starts even if a dependency is missing, stopped or broken.
     const stored = deployed.get(serviceName(project.name, other));
     const isThere = Object.hasOwn(project.services, other) || (stored && !stored.isUnready);
     if (!isThere || scaleOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
-    // Compose sets `restart` implicitly for links. Links need no restart here, because their names keep working.
-    if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {
-      translation.warn(
-        ['services', name, 'depends_on', other, 'restart'],
-        `ignored: ${name} is not restarted when ${other} is updated; it has to reconnect itself`,
-      );
-    }
     return [
       {
         service: serviceKey(project.name, other),

@@ -9,7 +9,7 @@ import { optionLabel } from '../../../proto/options/service-options.ts';
 export interface DeployedService {
   /** The deployed spec. Like compiled specs, it refers to networks by name. */
   readonly spec: ServiceSpec;
-  /** Whether all replicas have exited without being replaced. For a job, one such replica is enough. */
+  /** Whether the service has exited, and only a forced update starts it again. */
   readonly hasExited: boolean;
   /** Whether it is stopped, or has no replica that is healthy or has completed. */
   readonly isUnready?: boolean;

@@ -4,10 +4,11 @@ import type { Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
+import { taskStates } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { docker } from '../../../proto/syntax/recommended-commands.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
+import { restartRequest } from '../../model/services/stop-start.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import {
@@ -23,7 +24,7 @@ import {
 } from '../http/filters.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
-import { commit, managedCluster, pathParameter } from '../http/request.ts';
+import { commit, managedCluster, pathParameter, strictFlag } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 
 export function addTaskHandlers(router: Router, host: ApiHost): void {
@@ -39,25 +40,32 @@ export function addTaskHandlers(router: Router, host: ApiHost): void {
     const { store } = await managedCluster(host, request);
     response.json(taskResponse(store, lookup(store, 'task', pathParameter(request, 'id')), host.clock.now()));
   });
-  // Not part of Docker's API. The orchestrator creates the new task.
+  // Not part of Docker's API. The orchestrator stops the task if it runs, and starts its replica again.
   router.post('/tasks/:id/restart', async (request, response) => {
     await retryOnConflict(async () =>
-      requestRestart(await managedCluster(host, request), pathParameter(request, 'id')),
+      requestRestart(
+        await managedCluster(host, request),
+        pathParameter(request, 'id'),
+        strictFlag(request, 'no-deps'),
+      ),
     );
     response.json({});
   });
 }
 
-async function requestRestart(cluster: ManagedCluster, id: string): Promise<void> {
+async function requestRestart(
+  cluster: ManagedCluster,
+  id: string,
+  skipsDependencies: boolean,
+): Promise<void> {
   const task = lookup(cluster.store, 'task', id);
-  if (task.JobIteration || !isTerminal(task.Status.State)) {
+  if (task.JobIteration) {
     throw new ShoalError(
       'failed-precondition',
-      `task ${task.ID} ${task.JobIteration ? 'belongs to a job' : 'has not ended'}: use "${docker} service update --force" to replace the service's tasks`,
+      `task ${task.ID} belongs to a job: use "${docker} service update --force" to run the job again`,
     );
   }
-  const Private = { ...task.Private, IsRestartRequested: true as const };
-  await commit(cluster, [{ op: 'update', kind: 'task', object: { ...task, Private } }]);
+  await commit(cluster, [restartRequest(task, skipsDependencies)]);
 }
 
 function listTasks(cluster: ManagedCluster, filters: Filters): Task[] {

@@ -204,6 +204,10 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
       Listening: _listening,
       PortsChangedAt: _portsChangedAt,
       IsolationLimitMs: _limit,
+      IsInterrupted: _isInterrupted,
+      Round: _round,
+      Setbacks: _setbacks,
+      LastExit: _lastExit,
       ...Status
     },
     Slot,

@@ -5,16 +5,13 @@
 import type { LostAddress } from '../../../proto/generated/shoal/v1/LostAddress.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Task } from '../../../proto/objects/objects.ts';
-import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal, powerCutExitCode } from '../../../proto/objects/task-state.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { isIngressNetwork } from '../../model/networks/network-attachment.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { addressCooldownMs, type View } from '../../model/view.ts';
 import { volumesOfTask } from '../../model/volumes/claims.ts';
-
-/** The exit code that an engine gives the containers that ran when its host lost power. */
-const powerCutExitCode = 255;
 
 interface Loss {
   /** The task, or the node that was removed. */

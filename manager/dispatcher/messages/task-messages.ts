@@ -40,6 +40,7 @@ export interface TaskParts {
   readonly cluster: Cluster | undefined;
   readonly network: NetworkOf;
   readonly volumes?: readonly TaskVolume[];
+  readonly restartsInPlace?: boolean;
 }
 
 /** Converts a task to the message for its node, including the last stored status. */
@@ -78,6 +79,7 @@ export function wireTask(parts: TaskParts): WireTask {
     job_iteration: task.JobIteration && { index: String(task.JobIteration.Index) },
     assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
     ...(task.Private.Cause === 'update' && { is_update: true }),
+    ...(parts.restartsInPlace && { restarts_in_place: true }),
     ...(task.Private.Isolation && { isolation_limit_ms: task.Private.Isolation.LimitMs }),
     ...(service && keepsData(service) && !task.Private.HasImageVolumes && { awaits_image_volumes: true }),
   };
@@ -205,6 +207,10 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     ...(status.IsUnhealthy && { is_unhealthy: true }),
     ...(status.HasHealthCheck && { has_health_check: true }),
     ...(status.IsCleanExit && { is_clean_exit: true }),
+    ...(status.IsInterrupted && { is_interrupted: true }),
+    ...(status.Round && { round: status.Round }),
+    ...(status.Setbacks && { setbacks: status.Setbacks }),
+    ...(status.RestartCount && { restart_count: status.RestartCount }),
     ...(status.Listening && {
       listening: { ports: [...status.Listening.Ports], loopback_ports: [...status.Listening.LoopbackPorts] },
     }),
@@ -241,5 +247,21 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
       Listening: { Ports: listening.ports ?? [], LoopbackPorts: listening.loopback_ports ?? [] },
     }),
     ...(status.isolation_limit_ms && { IsolationLimitMs: status.isolation_limit_ms }),
+    ...(status.is_interrupted && { IsInterrupted: true }),
+    ...(status.round && { Round: status.round }),
+    ...(status.setbacks && { Setbacks: status.setbacks }),
+    ...(status.restart_count && { RestartCount: status.restart_count }),
+    ...(status.last_exit && { LastExit: dockerExit(status.last_exit) }),
+  };
+}
+
+/** Leaves out what a health check has printed, because problems and deployments quote an exit. */
+function dockerExit(exit: NonNullable<WireTaskStatus['last_exit']>): NonNullable<TaskStatus['LastExit']> {
+  const { sentence } = splitOutput(exit.err ?? '');
+  return {
+    State: exit.state === 'COMPLETE' ? 'complete' : 'failed',
+    ...(sentence && { Err: sentence }),
+    ...(exit.is_clean_exit && { IsCleanExit: true }),
+    RanMs: exit.ran_ms ?? 0,
   };
 }

@@ -16,10 +16,12 @@ import { stackByLabel } from '../kinds/kind.ts';
 import { dependentsOf } from '../services/dependencies.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
 import {
+  begunAtMs,
   endedByItself,
   failuresWith,
   isIntendedExit,
   lostSince,
+  neverRan,
   runsPeriodically,
 } from '../services/failures.ts';
 import { hasClosedPort, routePortsOf, unservedPorts } from '../services/readiness.ts';
@@ -32,7 +34,6 @@ import {
   downNodeOf,
   hasExited,
   isDone,
-  neverRan,
   type Replica,
   type Scene,
   whyMissing,
@@ -224,7 +225,7 @@ function cannotStart(scene: Scene): Fault | undefined {
   const { view, service, replicas, sinceMs } = scene;
   if (willRollItselfBack(service)) return undefined;
   const task = firstOf(replicas, (replica) => {
-    const failed = replica.tasks.findLast((task) => neverRan(task) && Date.parse(task.CreatedAt) >= sinceMs);
+    const failed = replica.tasks.findLast((task) => neverRan(task) && begunAtMs(task) >= sinceMs);
     if (!failed || isDone(scene, replica) || replica.tasks.some(hasRunningContainer)) return undefined;
     const isSecondTry = failed.Private.Avoids !== undefined || failed.Private.Failures !== undefined;
     return isSecondTry || refusingPolicy(view, replica.slot!) ? failed : undefined;
@@ -270,6 +271,9 @@ export function isLooping(
   if (isFinished || !failures || failures.Count < exitsOfLoop || failures.Last.State === 'rejected')
     return false;
   if (failures.Last.State === 'complete' && runsPeriodically(service)) return false;
+  // A node's first restarts follow each other within a second, as they do while a database starts.
+  if (task.Private.Exits && isRecent(failures.Since, loopMarginMs, task.Private.Exits.at(-1)!.At))
+    return false;
   if (task.DesiredState === 'complete' && task.Status.State === 'complete') return false;
   if (runs(view, task))
     return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + loopMarginMs, now);

@@ -5,7 +5,14 @@ import { hasRunningContainer, isActive, isLive, isTerminal } from '../../../prot
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { outdatedTest } from '../services/dirty-task.ts';
-import { endedByItself, isIntendedExit, runsPeriodically } from '../services/failures.ts';
+import {
+  begunAtMs,
+  endedByItself,
+  isIntendedExit,
+  neverRan,
+  runsOf,
+  runsPeriodically,
+} from '../services/failures.ts';
 import { readyAtMs } from '../services/readiness.ts';
 import { allSlotStates, runs, type SlotState } from '../services/slot-states.ts';
 import { reasonForList } from '../task-reason.ts';
@@ -19,7 +26,7 @@ export interface Replica {
   readonly place: number | ClusterNode;
   /** Undefined while the replica has had no task. */
   readonly slot: SlotState | undefined;
-  /** The slot's tasks that have the service's present spec, oldest first. */
+  /** The slot's tasks that have the service's present spec, with their earlier runs, oldest first. */
   readonly tasks: readonly Task[];
   /** The slot's current task, if it is one of those and no user has asked for its successor. */
   readonly task: Task | undefined;
@@ -55,7 +62,7 @@ export function sceneOf(
     .filter(({ place }) => onlySlot === undefined || place === onlySlot)
     .map(({ place, slot }): Replica => {
       const isCurrent = slot !== undefined && !isDirty(slot.task) && !slot.task.Private.IsRestartRequested;
-      const tasks = slot?.tasks.filter((task) => !isDirty(task)) ?? [];
+      const tasks = slot?.tasks.filter((task) => !isDirty(task)).flatMap(runsOf) ?? [];
       return { place, slot, tasks, task: isCurrent ? slot.task : undefined };
     });
   const live = slots.filter(({ task }) => isLive(task));
@@ -121,11 +128,6 @@ function numberedPlaces(view: View, { Spec }: Service, slots: readonly SlotState
   return [...byNumber].sort(([left], [right]) => left - right).map(([place, slot]) => ({ place, slot }));
 }
 
-/** Whether the task ended before its program was executed, for example because its image can't be pulled. */
-export function neverRan({ Status }: Task): boolean {
-  return Status.State === 'rejected' || Status.IsStartFailure === true;
-}
-
 /** Returns the replica's tasks whose program has ended by itself since the change. */
 function endsOf({ sinceMs }: Scene, { tasks }: Replica): Task[] {
   return tasks.filter(
@@ -150,9 +152,11 @@ export function isDone({ view, service }: Scene, { task, tasks }: Replica): bool
   return isIntendedExit(service, task) || followsIntendedExit(service, task, tasks);
 }
 
-export function followsIntendedExit(service: Service, { Private }: Task, tasks: readonly Task[]): boolean {
-  const isRestart = runsPeriodically(service) || Private.Cause === 'failure';
-  const previous = isRestart ? tasks.find(({ ID }) => ID === Private.Replaces) : undefined;
+export function followsIntendedExit(service: Service, task: Task, tasks: readonly Task[]): boolean {
+  const { Cause, Replaces } = task.Private;
+  const isRestart = runsPeriodically(service) || Cause === 'failure';
+  const ownRun = tasks.slice(0, tasks.indexOf(task)).findLast(({ ID }) => ID === task.ID);
+  const previous = ownRun ?? (isRestart ? tasks.findLast(({ ID }) => ID === Replaces) : undefined);
   return previous !== undefined && isIntendedExit(service, previous);
 }
 
@@ -168,7 +172,7 @@ export function hasStarted(scene: Scene, replica: Replica): boolean {
   const { task } = replica;
   if (!task || downNodeOf(scene.view, task)) return false;
   if (hasRunningContainer(task)) return true;
-  const isOldEnd = !isActive(task) && Date.parse(task.CreatedAt) < scene.sinceMs;
+  const isOldEnd = !isActive(task) && begunAtMs(task) < scene.sinceMs;
   // A container that exits immediately and is restarted may never be seen running.
   return (hasExited(replica) && (!neverRan(task) || isOldEnd)) || endsOf(scene, replica).length > 0;
 }

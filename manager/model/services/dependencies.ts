@@ -27,6 +27,7 @@ import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { dirtyTest, outdatedTest } from './dirty-task.ts';
+import { sinceLastStart } from './kept-containers.ts';
 import { mayStillWork } from './kept-tasks.ts';
 
 /**
@@ -103,7 +104,7 @@ function isStarting(view: View, service: Service): boolean {
   const next = relevantTasks(view, service).filter((task) => {
     const { Status, Private } = task;
     const isBefore = compareTaskStates(Status.State, 'running') < 0;
-    return isActive(task) && isBefore && !Status.Err && Private.Cause !== 'failure';
+    return isActive(task) && isBefore && !Status.Err && !Status.Setbacks && Private.Cause !== 'failure';
   });
   if (next.some((task) => task.DesiredState !== 'ready')) return true;
   const isHeld = unmetDependencies(view, service).length > 0;
@@ -162,10 +163,8 @@ function relevantTasks(view: View, service: Service): readonly Task[] {
   const tasks = view.find('task', 'service', service.ID);
   const run = service.JobStatus?.JobIteration.Index;
   if (run !== undefined) return tasks.filter((task) => task.JobIteration?.Index === run);
-  if (!tasks.some(({ Private }) => Private.IsRestartRequested)) return tasks;
-  return [...Map.groupBy(tasks, slotKey).values()].flatMap((slot) =>
-    slot.slice(slot.findLastIndex(({ Private }) => Private.IsRestartRequested) + 1),
-  );
+  if (!tasks.some(({ Private }) => Private.IsRestartRequested || Private.ResumedAt)) return tasks;
+  return [...Map.groupBy(tasks, slotKey).values()].flatMap(sinceLastStart);
 }
 
 function hasStarted(task: Task): boolean {
@@ -228,7 +227,8 @@ function missingCompletions(view: View, service: Service, tasks: readonly Task[]
 function lastError(tasks: readonly Task[]): string {
   const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   const waiting = tasks.findLast(({ Status }) => Status.State === 'pending' && Status.Err);
-  const words = waiting?.Status.Err ?? failed?.Status.Err;
+  const restarting = tasks.findLast(({ Status }) => Status.State === 'starting' && Status.LastExit);
+  const words = waiting?.Status.Err ?? restarting?.Status.LastExit?.Err ?? failed?.Status.Err;
   return words ? `; ${words}` : '';
 }
 

@@ -3,6 +3,7 @@
 import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
+import type { ContainerExit } from '../../../proto/objects/task.ts';
 import type { View } from '../view.ts';
 import { steadyMs } from './readiness.ts';
 
@@ -10,12 +11,52 @@ import { steadyMs } from './readiness.ts';
 export const stableRunMs = 10 * 60_000;
 const periodicDelayNs = 30e9;
 const longestText = 1_000;
+/** A deploy takes notice of the second exit. */
+const keptExits = 2;
 
 /** Whether a task ended by itself: it was not stopped, and its node was not lost. */
 export function endedByItself(task: Task): boolean {
   if (task.Private.IsKilled) return false;
   const { State } = task.Status;
   return State === 'complete' || State === 'failed' || State === 'rejected';
+}
+
+/** Returns the task, after a stand-in for each of its last runs that a restart has followed. Rules about ended tasks then hold for those runs too. */
+export function runsOf(task: Task): Task[] {
+  const earlier = (task.Private.Exits ?? []).map(
+    ({ At, RanMs, ...ending }): Task => ({
+      ...task,
+      DesiredState: 'shutdown',
+      Status: { ...ending, Timestamp: new Date(At).toISOString(), Message: '' },
+      Private: { EndedAt: At, ...(RanMs > 0 && { RunningSince: At - RanMs }) },
+    }),
+  );
+  return [...earlier, task];
+}
+
+/** Returns the task's private fields after `count` more restarts, of which the last has followed `exit`. They are those that a successor would have. */
+export function afterRestarts(task: Task, exit: ContainerExit, count: number, now: number): Task['Private'] {
+  const { RunningSince, Exits = [], ...rest } = task.Private;
+  const ended = { ...task, Status: { ...task.Status, Err: '', ...exit } };
+  const Private = { ...rest, RunningSince: now - exit.RanMs, EndedAt: now };
+  const failures = failuresWith({ ...ended, Private });
+  const added = Array.from({ length: Math.min(count, keptExits) }, () => ({ ...exit, At: now }));
+  return {
+    ...rest,
+    ...(RunningSince !== undefined && { EmptySince: now }),
+    Failures: { ...failures, Count: failures.Count + (exit.RanMs < stableRunMs ? count - 1 : 0) },
+    Exits: [...Exits, ...added].slice(-keptExits),
+  };
+}
+
+/** When the task was created or last resumed, in ms since the epoch. */
+export function begunAtMs({ CreatedAt, Private }: Task): number {
+  return Private.ResumedAt ?? Date.parse(CreatedAt);
+}
+
+/** Whether the task ended before its program was executed, for example because its image can't be pulled. */
+export function neverRan({ Status }: Task): boolean {
+  return Status.State === 'rejected' || Status.IsStartFailure === true;
 }
 
 /** Whether a program that exits with 0 is meant to run periodically, which a long restart delay shows. */
@@ -48,11 +89,13 @@ export function failuresWith(task: Task): Failures {
 }
 
 /** Returns the time since which a task has not been running, or undefined while it runs. */
-export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task): number | undefined {
-  const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = Private;
-  if (RunningSince === undefined) return EmptySince ?? Date.parse(CreatedAt);
+export function notRunningSince(view: View, task: Task): number | undefined {
+  const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = task.Private;
+  if (RunningSince === undefined) return EmptySince ?? begunAtMs(task);
+  // The container has become unhealthy.
+  if (task.Status.State === 'starting') return EmptySince;
   // A task on a lost node gets an end time only when the node returns.
-  const stoppedAt = EndedAt ?? lostSince(view, NodeID);
+  const stoppedAt = EndedAt ?? lostSince(view, task.NodeID);
   return stoppedAt && Math.min(stoppedAt, RetiredAt);
 }
 

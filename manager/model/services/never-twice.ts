@@ -7,6 +7,7 @@ import type { ClusterNode, Mount, Service, ServiceSpec, Task } from '../../../pr
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { defaultIsolationMs, isolationLabel } from '../../../proto/options/isolation.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { cronOptions, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import {
   allowsOverlap,
@@ -21,7 +22,7 @@ import { slotKey } from '../tables.ts';
 import { nodeNameById, type View } from '../view.ts';
 import { claimsOfSlot } from '../volumes/claims.ts';
 import { isExternal } from '../volumes/copies.ts';
-import { mayHaveStarted } from '../volumes/last-use.ts';
+import { hasRun, mayHaveStarted } from '../volumes/last-use.ts';
 import { isSingle } from '../volumes/rules.ts';
 import { isFenced } from './kept-tasks.ts';
 
@@ -76,7 +77,7 @@ export function mayRunUnseen(view: View, task: Task): boolean {
   // A task that was replaced before the service had this rule must not hold up all later tasks.
   const slot = view.find('task', 'slot', slotKey(task));
   const later = slot.slice(slot.findIndex(({ ID }) => ID === task.ID) + 1);
-  return !later.some(({ Private }) => Private.RunningSince !== undefined);
+  return !later.some(hasRun);
 }
 
 /** Returns how long (ms) the task may run on an isolated node; undefined if it keeps running there. */
@@ -91,11 +92,11 @@ const longestLimitMs = 2 ** 31 - 1;
 
 /** Stopping a task is of no use if nothing would start its successor. */
 function whyNeverStopped(view: View, task: Task): string | undefined {
-  const { Labels, Mode, TaskTemplate } = view.get('service', task.ServiceID)!.Spec;
+  const { Spec } = view.get('service', task.ServiceID)!;
+  const { Labels, Mode, TaskTemplate } = Spec;
   if (!Number.isFinite(serviceOption(Labels, 'partition').afterMs))
     return `its service has ${optionLabel('partition')}=never`;
-  if (!Mode.ReplicatedJob && TaskTemplate.RestartPolicy?.Condition === 'none')
-    return 'its service has no restart policy';
+  if (!Mode.ReplicatedJob && runsOnlyOnce(Spec)) return 'its service has no restart policy';
   const managers = managersOf(view);
   if (managers.length <= 1) return 'the cluster has only one manager';
   if (managers.length === 2 && managers.some(({ ID }) => ID === task.NodeID))

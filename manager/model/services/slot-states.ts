@@ -7,7 +7,7 @@ import { waitsOnFullNetwork } from '../networks/address-supply.ts';
 import { clusterAttachments, hasAddresses } from '../networks/network-attachment.ts';
 import { isRecent } from '../stored-time.ts';
 import type { View } from '../view.ts';
-import { endedByItself, failuresWith, lostSince, notRunningSince } from './failures.ts';
+import { begunAtMs, endedByItself, failuresWith, lostSince, notRunningSince } from './failures.ts';
 
 /** A task that a user started may take this long to pull its image and become healthy. */
 export const longestStartMs = 5 * 60_000;
@@ -57,7 +57,7 @@ function stateOf(view: View, tasks: readonly Task[], isJob: boolean): SlotState 
   const hasFailed = endedByItself(task) && !(isJob && isFilled);
   const failures = hasFailed ? failuresWith(task) : task.Private.Failures;
   const stops = tasks.map((one) => (one.Private.RunningSince && notRunningSince(view, one)) || 0);
-  const emptySinceMs = Math.max(task.Private.EmptySince ?? Date.parse(task.CreatedAt), ...stops);
+  const emptySinceMs = Math.max(task.Private.EmptySince ?? begunAtMs(task), ...stops);
   return { isFilled, tasks, task, isFinished: !isActive(task), failures, emptySinceMs };
 }
 
@@ -82,10 +82,11 @@ export function runs(view: View, { Status, NodeID }: Task): boolean {
 
 /** Whether the task is starting because a user asked for it, and nothing has gone wrong so far. */
 export function isStartingAsAsked(view: View, task: Task, now: number): boolean {
-  const { Status, NodeID, CreatedAt, Private } = task;
-  if (Status.Err || Private.Cause === 'failure' || Private.Cause === 'node' || isTerminal(Status.State))
-    return false;
-  return lostSince(view, NodeID) === undefined && isRecent(Date.parse(CreatedAt), longestStartMs, now);
+  const { Status, NodeID, Private } = task;
+  const hasGoneWrong =
+    Status.Err || Status.Setbacks || Private.Cause === 'failure' || Private.Cause === 'node';
+  if (hasGoneWrong || isTerminal(Status.State)) return false;
+  return lostSince(view, NodeID) === undefined && isRecent(begunAtMs(task), longestStartMs, now);
 }
 
 export function lacksAddress(view: View, task: Task): boolean {

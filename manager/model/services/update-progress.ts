@@ -37,7 +37,8 @@ export function isAttempt(service: Service, task: Task): boolean {
 
 /** When a task first ran, ended or became unhealthy (ms since the epoch); undefined before that. */
 export function settledAtMs({ Private, Status }: Task): number | undefined {
-  return Private.RunningSince ?? Private.EndedAt ?? (Status.IsUnhealthy && Date.parse(Status.Timestamp));
+  const firstMs = Private.Exits ? Private.Failures?.Since : Private.RunningSince;
+  return firstMs ?? Private.EndedAt ?? (Status.IsUnhealthy && Date.parse(Status.Timestamp));
 }
 
 /** Explains what the current update or rollback waits for, in more detail than its stored message. `now` is in ms since the epoch. */

@@ -4,9 +4,8 @@
  */
 import { hasIngressPorts, isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec, UpdateConfig } from '../../../proto/objects/objects.ts';
-import { type CarefulUpdate, isPaused } from '../../../proto/objects/service.ts';
+import type { CarefulUpdate } from '../../../proto/objects/service.ts';
 import { sameServiceSpec } from '../../../proto/objects/spec-normalization.ts';
-import { isActive } from '../../../proto/objects/task-state.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
@@ -37,17 +36,6 @@ export function carefulAfter(
   const { ServedPorts: _, ...fields } = stated ?? existing?.Private.Careful ?? carefulOf(spec);
   const ServedPorts = existing ? servedPorts(view, existing, spec) : [];
   return { ...fields, ...(ServedPorts.length > 0 && { ServedPorts }) };
-}
-
-/** `compose up` starts the exited containers of an unchanged service by forcing an update. That is no release, and its failure undoes nothing. */
-export function isRunAgain(view: View, existing: Service, spec: ServiceSpec): boolean {
-  return (
-    !existing.JobStatus &&
-    // A paused update shows that the release has never worked.
-    !isPaused(existing) &&
-    !view.find('task', 'service', existing.ID).some(isActive) &&
-    isOnlyForced(existing.Spec, spec)
-  );
 }
 
 /** Whether an update only starts the same containers anew. */

@@ -10,9 +10,15 @@ import { claimsOfTask } from './claims.ts';
 import { isRemovedCopy } from './copies.ts';
 import { boundUsersOf, tasksUsing } from './users.ts';
 
+/** Whether the task is known to have run, now or before a restart. */
+export function hasRun({ Status, Private }: Task): boolean {
+  return Private.RunningSince !== undefined || Private.Exits !== undefined || Status.Round !== undefined;
+}
+
 /** Returns false only if the task's program has certainly not run, and won't run without a new instruction from the managers. */
-export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
-  if (Private.RunningSince !== undefined || Status.State === 'complete') return true;
+export function mayHaveStarted(task: Task): boolean {
+  const { Status, Private, NodeID } = task;
+  if (hasRun(task) || Status.State === 'complete') return true;
   if (NodeID === undefined || Status.State === 'pending' || Status.State === 'rejected') return false;
   // Docker's own agent reports a failed start only in the error's text.
   if (Status.State === 'failed')
@@ -31,8 +37,7 @@ export function lastStartedTask(tasks: readonly Task[]): Task | undefined {
 /** Whether a task may have written to its volumes. Returns false while a later report could still show that the task never started. */
 export function hasStarted(view: View, task: Task): boolean {
   const isFinal = isTerminal(task.Status.State) || !view.get('node', task.NodeID);
-  const hasRun = task.Private.RunningSince !== undefined || task.Status.IsUnhealthy === true;
-  return hasRun || (isFinal && mayHaveStarted(task));
+  return hasRun(task) || task.Status.IsUnhealthy === true || (isFinal && mayHaveStarted(task));
 }
 
 /** Whether a task is assigned to a node and may still start, but has not started as far as the managers know. */

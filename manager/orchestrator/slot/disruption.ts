@@ -6,6 +6,7 @@
 import { nodeDrainLabel, nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { isAssigned } from '../../../proto/objects/task-state.ts';
+import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { finishesOnDrain } from '../../model/services/drained-jobs.ts';
 import { mustStopFirst } from '../../model/services/never-twice.ts';
@@ -56,8 +57,7 @@ export function drainReason(context: ServiceContext, task: Task): string | undef
   const node = context.view.get('node', task.NodeID);
   if (!node || node.Status.State === 'down' || task.Private.Eviction) return undefined;
   if (node.Spec.Availability !== 'drain') return task.Private.Move?.Reason;
-  // A task with the restart condition `none` must run only once, so it is not moved to another node.
-  if (specOf(context, task).TaskTemplate.RestartPolicy?.Condition === 'none') return undefined;
+  if (runsOnlyOnce({ ...specOf(context, task), Labels: context.service.Spec.Labels })) return undefined;
   const isAtOnce = drainOrder(context) === 'at-once' || node.Spec.Labels[nodeDrainLabel] === 'at-once';
   return isAtOnce ? undefined : `node ${nodeName(node)} is drained`;
 }

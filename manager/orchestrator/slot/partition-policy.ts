@@ -18,6 +18,7 @@ import { mayRunUnseen, whyAwaited } from '../../model/services/never-twice.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
+import { hasRun } from '../../model/volumes/last-use.ts';
 import { volumeOnNodeOf } from '../../model/volumes/location.ts';
 import { ownerDown } from '../../model/volumes/wait-reasons.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
@@ -57,9 +58,9 @@ function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): num
  * down and coming back, immediate replacements would only add load.
  */
 function repeatedLossMs({ view }: ServiceContext, task: Task): number {
-  if (task.Slot === undefined || task.Private.RunningSince !== undefined) return 0;
+  if (task.Slot === undefined || hasRun(task)) return 0;
   const tasks = view.find('task', 'slot', slotKey(task));
-  const sinceLastRun = tasks.slice(tasks.findLastIndex((one) => one.Private.RunningSince !== undefined) + 1);
+  const sinceLastRun = tasks.slice(tasks.findLastIndex(hasRun) + 1);
   const lost = sinceLastRun.filter((one) => !isActive(one) && isAssigned(one) && !endedByItself(one)).length;
   const times = lost + Number(task.Private.Cause === 'node');
   return times === 0 ? 0 : backoffMs(times - 1, firstRepeatedLossMs, maximumRepeatedLossMs);

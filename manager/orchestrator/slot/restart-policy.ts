@@ -5,10 +5,11 @@
 
 import type { RestartPolicy, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
-import { endedByItself } from '../../model/services/failures.ts';
+import { survivesInterruptions } from '../../../proto/options/restarts.ts';
+import { begunAtMs, endedByItself } from '../../model/services/failures.ts';
+import { sinceLastStart } from '../../model/services/kept-containers.ts';
 import { endsAt } from '../../model/stored-time.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
-import { createdAtMs } from './slot.ts';
 
 const nanosecondsPerMs = 1e6;
 const defaultDelayMs = 5_000;
@@ -24,6 +25,8 @@ export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], 
   const condition = policy.Condition || 'any';
   const { isForVolume, isPreemption } = task.Private.Eviction ?? {};
   const isInterrupted = (isPreemption || (isForVolume && !context.service.JobStatus)) && !endedByItself(task);
+  const hasProgramEnded = endedByItself(task) && !task.Status.IsInterrupted;
+  if (!hasProgramEnded && survivesInterruptions(context.service.Spec)) return true;
   if (condition === 'none') return isInterrupted === true;
   // A completed job is not run again.
   const onlyFailures = condition === 'on-failure' || context.service.JobStatus !== undefined;
@@ -31,13 +34,16 @@ export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], 
   const maxAttempts = policy.MaxAttempts ?? 0;
   if (maxAttempts === 0 || !endedByItself(task)) return true;
   // As with Docker, the count begins again when a user starts the replica.
-  const since = slotTasks.findLastIndex((other) => other.ID !== task.ID && other.Private.IsRestartRequested);
-  const restarts = slotTasks.slice(since + 1).filter((other) => isRestartOf(other, task));
+  const others = sinceLastStart(slotTasks.filter(({ ID }) => ID !== task.ID));
+  const restarts = [...(task.Private.ResumedAt ? [] : others), task].filter((other) =>
+    isRestartOf(other, task),
+  );
+  if ((task.Status.RestartCount ?? 0) >= maxAttempts) return false;
   const windowMs = (policy.Window ?? 0) / nanosecondsPerMs;
   if (windowMs === 0) return restarts.length < maxAttempts;
   const endedAtMs = task.Private.EndedAt ?? Date.parse(task.Status.Timestamp);
   const recent = restarts.filter(
-    (other) => createdAtMs(other) > endedAtMs - windowMs && createdAtMs(other) <= endedAtMs,
+    (other) => begunAtMs(other) > endedAtMs - windowMs && begunAtMs(other) <= endedAtMs,
   );
   return recent.length < maxAttempts;
 }

@@ -8,10 +8,12 @@ import { isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../../model/change.ts';
+import { hasFullDisk } from '../../model/full-disk.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { endedByItself, notRunningSince } from '../../model/services/failures.ts';
 import { slotHostname } from '../../model/services/host-name.ts';
+import { keptTask } from '../../model/services/kept-containers.ts';
 import { defaultIsolationLimitMs } from '../../model/services/never-twice.ts';
 import { nodeWithImage } from '../../model/services/one-off.ts';
 import { slotKey } from '../../model/tables.ts';
@@ -56,6 +58,7 @@ export function makeContext(
     // The client of a one-off container starts the task, once it is attached.
     if (!hasDependencies) return isOneOff(service.Spec);
     if (!task || !isAssigned(task)) return true;
+    if (task.Private.SkipsDependencies) return false;
     isWaiting ??= unmetDependencies(view, service).length > 0;
     if (isWaiting) return true;
     // A first task that has waited until its version was outdated is left to the update, unless that must wait longer.
@@ -124,7 +127,7 @@ interface TaskOrigin {
   readonly startAt?: number | undefined;
   /** Whether an earlier task of the slot is still stopping and must be waited for. */
   readonly waits: boolean;
-  readonly marks?: Pick<Task['Private'], 'IsDeferred' | 'WasSlotWaiting'>;
+  readonly marks?: Pick<Task['Private'], 'IsDeferred' | 'WasSlotWaiting' | 'SkipsDependencies'>;
   /** The reason for the new task, for users. */
   readonly reason?: string | undefined;
 }
@@ -134,7 +137,13 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const { ID: RevisionID, Spec } = context.revisionFor(place);
   const { replaces, takesOver, cause, failures, avoids, startAt, waits, reason } = origin;
   const isDelayed = startAt !== undefined && startAt > now;
-  const isHeld = isDelayed || waits || takesOver !== undefined || context.awaitsDependencies(undefined);
+  const kept = keptTask(view, { ServiceID: service.ID, RevisionID, ...place });
+  const isHeld =
+    isDelayed ||
+    waits ||
+    takesOver !== undefined ||
+    kept !== undefined ||
+    context.awaitsDependencies(undefined);
   const message = 'pending task scheduling';
   const before = view.get('task', replaces);
   const EmptySince = before && takesOver === undefined ? notRunningSince(view, before) : undefined;
@@ -142,7 +151,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const staysWithData = before && endedByItself(before) && Spec.TaskTemplate.ContainerSpec.Mounts?.length;
   const PreferredNode = isOneOff(Spec)
     ? nodeWithImage(view, Spec)
-    : staysWithData && before.Private.PreferredNode;
+    : (kept && nodeToReturnTo(view, kept)) || (staysWithData && before.Private.PreferredNode);
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,
@@ -174,6 +183,13 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const LimitMs = defaultIsolationLimitMs(view, task);
   const object = LimitMs ? { ...task, Private: { ...task.Private, Isolation: { LimitMs } } } : task;
   return { op: 'create', kind: 'task', object };
+}
+
+/** A replica goes back to its container, unless it was meant to leave that node. */
+function nodeToReturnTo(view: View, { NodeID, Private }: Task): NodeId | undefined {
+  const node = view.get('node', NodeID);
+  const isWell = node && !nodeProblem(node, node.ID) && !node.FailedTests?.length && !hasFullDisk(node);
+  return isWell && !Private.Eviction && !Private.Move ? NodeID : undefined;
 }
 
 /** Returns the nodes that hold a slot's unrecorded data. Each new task stores these nodes, because the slot's older tasks get removed from the history. */

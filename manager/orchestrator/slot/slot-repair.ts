@@ -10,17 +10,26 @@ import { hasRoutes } from '../../../proto/routes/route.ts';
 import { type Change, markTask } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
-import { endedByItself, failuresWith, isIntendedExit } from '../../model/services/failures.ts';
+import {
+  begunAtMs,
+  endedByItself,
+  failuresWith,
+  isIntendedExit,
+  runsOf,
+} from '../../model/services/failures.ts';
+import { keptTask, taskToResume } from '../../model/services/kept-containers.ts';
 import { nextLookMs, readyAtMs } from '../../model/services/readiness.ts';
 import { graceMsOf } from '../../model/services/stop-grace.ts';
 import { isAttempt } from '../../model/services/update-progress.ts';
 import { awaitsReadiness } from '../../model/services/update-style.ts';
 import { beganAt } from '../../model/stored-time.ts';
+import { hasRun } from '../../model/volumes/last-use.ts';
 import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, stopDeadline, toleratedUntil } from './partition-policy.ts';
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
+import { resumption } from './resumption.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
-import { createdAtMs, goalState, isServing, type Slot } from './slot.ts';
+import { goalState, isServing, type Slot } from './slot.ts';
 import { avoidedAfter, getsSecondTry } from './start-failures.ts';
 
 export interface SlotRepair {
@@ -52,14 +61,9 @@ const stopWaitMarginMs = 10_000;
 /** Decides the changes for a slot. `mayReplace` says whether new tasks may be created in the slot. */
 export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = true): SlotRepair {
   if (needsNothing(context, slot)) return { slot, mayReplace, changes: [], wakeAt: undefined, state: 'live' };
-  const active = slot.tasks.filter(isActive);
-  const failed: FailedTask[] = [];
-  const healthy: Task[] = [];
-  for (const task of active) {
-    const loss = lossReason(context, task);
-    if (loss !== undefined || isTerminal(task.Status.State)) failed.push({ task, loss });
-    else healthy.push(task);
-  }
+  const { failed, healthy } = sortOut(context, slot);
+  const resumed = failed.length === 0 && healthy.length === 1 ? resumption(context, slot, healthy[0]!) : [];
+  if (resumed.length > 0) return { slot, mayReplace, changes: resumed, wakeAt: undefined, state: 'live' };
   // Tasks on nodes that are down say why they are not replaced yet, and until when.
   const tolerated = healthy.flatMap((task) => {
     const node = context.view.get('node', task.NodeID);
@@ -69,7 +73,9 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   // A new task that has ended as it should may never have been ready, but has replaced the old one all the same.
   const isOutlived =
     awaitsReadiness(context.service) &&
-    failed.some(({ task }) => !context.isDirty(task) && isIntendedExit(context.service, task));
+    [...failed.map(({ task }) => task), ...healthy].some(
+      (task) => !context.isDirty(task) && runsOf(task).some((run) => isIntendedExit(context.service, run)),
+    );
   const candidates = chooseKept(
     context,
     isOutlived ? healthy.filter((task) => !context.isDirty(task)) : healthy,
@@ -95,7 +101,8 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   const replace = isSecondTry ? tryElsewhere : replaceTask;
   const replacement = source && !isPostponed ? replace(context, slot, source, stopped, kept) : undefined;
   const isEmpty = kept.length === 0 && delayedUntil === undefined;
-  const successor = replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot) : undefined);
+  const successor =
+    replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot, stopped) : undefined);
   if (successor) changes.push(successor);
   const starts = startWaiting(context, slot, kept, stopped);
   changes.push(...starts.changes);
@@ -114,6 +121,17 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   };
 }
 
+function sortOut(context: ServiceContext, slot: Slot): { failed: FailedTask[]; healthy: Task[] } {
+  const failed: FailedTask[] = [];
+  const healthy: Task[] = [];
+  for (const task of slot.tasks.filter(isActive)) {
+    const loss = task.Private.IsRestartRequested ? 'a user has restarted it' : lossReason(context, task);
+    if (loss !== undefined || isTerminal(task.Status.State)) failed.push({ task, loss });
+    else healthy.push(task);
+  }
+  return { failed, healthy };
+}
+
 /**
  * Whether the slot has exactly one task, which is healthy and meant to run. This common case is checked first, because large
  * services have many such slots.
@@ -121,7 +139,8 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
 function needsNothing(context: ServiceContext, slot: Slot): boolean {
   const [task, ...others] = slot.tasks;
   if (!task || others.length > 0 || task.DesiredState !== goalState(context.service)) return false;
-  if (isTerminal(task.Status.State) || lossReason(context, task) !== undefined) return false;
+  if (isTerminal(task.Status.State) || task.Private.IsRestartRequested) return false;
+  if (lossReason(context, task) !== undefined) return false;
   return context.view.get('node', task.NodeID)?.Status.State !== 'down';
 }
 
@@ -148,10 +167,11 @@ function mayReplaceNow(context: ServiceContext, next: Task, old: Task): boolean 
   );
 }
 
-/** Whether a replacement that has not started must be cancelled, because a paused update must not stop the serving task. */
+/** Whether a replacement that has not started or has crashed must be cancelled, because a paused update must not stop the serving task. */
 function isCancelled(context: ServiceContext, next: Task, serving: Task): boolean {
-  const belongsToUpdate = next.Private.TakesOver === serving.ID && !isLeaving(context, serving);
-  return belongsToUpdate && next.DesiredState === 'ready' && isPaused(context.service);
+  if (!isPaused(context.service) || isLeaving(context, serving)) return false;
+  const isWaiting = next.Private.TakesOver === serving.ID && next.DesiredState === 'ready';
+  return isWaiting || next.Private.Exits !== undefined;
 }
 
 /** Whether the replacement of a serving task is prepared and can start now. */
@@ -170,6 +190,8 @@ function canBeReplaced(context: ServiceContext, task: Task, kept: readonly Task[
  * cause an outage. If the slot is moving off a node, the task waits only briefly.
  */
 function isHeld(context: ServiceContext, tasks: readonly Task[], task: Task): boolean {
+  // Its node decides whether an earlier task is resumed in its place.
+  if (isAssigned(task) ? taskToResume(context.view, task) : keptTask(context.view, task)) return true;
   if (!context.awaitsDependencies(task) && !context.mustHoldMove()) return false;
   if (!isAssigned(task)) return true;
   const before = context.view.get('task', task.Private.TakesOver);
@@ -230,10 +252,10 @@ function replaceTask(
   stopped: readonly Task[],
   kept: readonly Task[],
 ): Change | undefined {
-  if (!mayRestart(context, slot.tasks, task)) return undefined;
+  if (task.Private.IsRestartRequested || !mayRestart(context, slot.tasks, task)) return undefined;
   const hasEnded = isTerminal(task.Status.State);
   // If a task of the update was lost before it ran, its replacement is part of the update too.
-  const isUnsettled = task.Private.Cause === 'update' && task.Private.RunningSince === undefined;
+  const isUnsettled = task.Private.Cause === 'update' && !hasRun(task);
   const isUpdate = !hasEnded && isUnsettled && !context.isDirty(task);
   const startAt = loss === undefined ? context.now + restartDelayMs(context, task) : startsAt(context, task);
   return createTask(context, slot.place, {
@@ -272,13 +294,15 @@ function tryElsewhere(
   });
 }
 
-/** Carries out a requested restart. Dirty tasks are left to the rolling update. */
-function requestedRestart(context: ServiceContext, slot: Slot): Change | undefined {
+/** Carries out a requested restart. Dirty tasks are left to the rolling update, unless that is paused. */
+function requestedRestart(context: ServiceContext, slot: Slot, stopped: readonly Task[]): Change | undefined {
   const last = currentTask(slot.tasks);
-  if (!last?.Private.IsRestartRequested || context.isDirty(last)) return undefined;
+  if (!last?.Private.IsRestartRequested) return undefined;
+  if (context.isDirty(last) && !isPaused(context.service)) return undefined;
   return createTask(context, slot.place, {
     replaces: last.ID,
-    waits: awaitsStop(context, slot),
+    waits: awaitsStop(context, slot, stopped),
+    marks: last.Private.SkipsDependencies ? { SkipsDependencies: true } : {},
     reason: `a user has restarted task ${last.ID}`,
   });
 }
@@ -329,7 +353,7 @@ function startWaiting(
     const waits = waitsOf(context, slot, stopped).map(({ isGuarded, at, stoppingSince }) =>
       isGuarded
         ? at
-        : Math.max(startAt, beganAt(createdAtMs(task), context), stoppingSince) + stopWaitMs(context),
+        : Math.max(startAt, beganAt(begunAtMs(task), context), stoppingSince) + stopWaitMs(context),
     );
     const dueAt = Math.max(startAt, ...waits);
     if (dueAt === Number.POSITIVE_INFINITY) continue;

@@ -28,11 +28,6 @@ export function isServing(task: Task): boolean {
   return isActive(task) && task.Status.State === 'running';
 }
 
-/** When a task was created, in ms since the epoch. */
-export function createdAtMs(task: Task): number {
-  return Date.parse(task.CreatedAt);
-}
-
 /** The slots of a replicated service's tasks, in the order of their numbers. */
 export function slotsOf(tasks: readonly Task[]): Slot[] {
   const slots = new Map<number, { key: string; place: { Slot: number }; tasks: Task[] }>();

@@ -8,7 +8,7 @@ import { isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import type { Escape } from '../../../proto/objects/volume.ts';
 import { hasFullDisk } from '../../model/full-disk.ts';
-import { endedByItself, failuresWith } from '../../model/services/failures.ts';
+import { endedByItself, failuresWith, runsOf } from '../../model/services/failures.ts';
 import type { StoreEvent } from '../../model/store-event.ts';
 import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
@@ -36,10 +36,11 @@ export function namesAffectedByTask(
   view: View,
   { object: task, previous }: Extract<StoreEvent, { kind: 'task' }>,
 ): string[] {
-  const { State } = task.Status;
+  const { State, RestartCount } = task.Status;
   // A failed task may be replaced before the pair is looked at. Its successor then shows the failure once it has a node.
   const isRetry = State === 'assigned' && task.Private.Failures !== undefined;
-  if (State === previous?.Status.State || !(State === 'running' || isRetry || endedByItself(task))) return [];
+  const isNews = State !== previous?.Status.State && (State === 'running' || isRetry || endedByItself(task));
+  if (!isNews && RestartCount === previous?.Status.RestartCount) return [];
   const replicated = claimsOfTask(view, task).find((name) => volumeNamed(view, name)?.Pair);
   return replicated ? namesPlacedWith(view, replicated) : [];
 }
@@ -86,15 +87,21 @@ function isBlocked(view: View, volume: Volume, service: Service, tasks: readonly
     .flatMap((task) =>
       endedByItself(task) ? task : (view.get('task', task.Private.Failures?.Last.ID) ?? []),
     )
-    .filter(({ NodeID, Private }) => NodeID === volume.NodeID && Private.RunningSince === undefined);
-  if (isPrimaryFull(view, volume))
-    return failed.some((task) => failuresWith(task).Count >= leastFailures.onFullDisk);
+    .filter((task) => task.NodeID === volume.NodeID && lastEndOf(task).Private.RunningSince === undefined);
+  if (isPrimaryFull(view, volume)) return failed.some((task) => failuresOf(task) >= leastFailures.onFullDisk);
   // The cause may be the service's own. So no working task is stopped for it, and an update is blamed before the host.
   if (tasks.some(hasRunningContainer) || isRollingOut(service) || service.UpdateStatus?.State === 'paused')
     return false;
-  return failed.some(
-    (task) => task.Status.IsStartFailure && failuresWith(task).Count >= leastFailures.unexplained,
-  );
+  return failed.some((task) => task.Status.IsStartFailure && failuresOf(task) >= leastFailures.unexplained);
+}
+
+/** A task whose container was started again in place is its own last failure. */
+function lastEndOf(task: Task): Task {
+  return runsOf(task).findLast(endedByItself) ?? task;
+}
+
+function failuresOf(task: Task): number {
+  return (endedByItself(task) ? failuresWith(task) : task.Private.Failures)?.Count ?? 0;
 }
 
 /** Unlike a failover, this needs the images of all services, because some of the services may still work. */

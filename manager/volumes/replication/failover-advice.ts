@@ -6,6 +6,7 @@ import { nodeName, nodeReference } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { hostPathOf, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { restartRemedy } from '../../../proto/problems/remedies.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
@@ -44,8 +45,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
 }
 
 export function lacksRestarts(view: View, service: Service): boolean {
-  const { Mode, TaskTemplate } = service.Spec;
-  const isNeverRestarted = Mode.Replicated !== undefined && TaskTemplate.RestartPolicy?.Condition === 'none';
+  const isNeverRestarted = service.Spec.Mode.Replicated !== undefined && runsOnlyOnce(service.Spec);
   return isNeverRestarted && wantedTasks(view, service).some(({ Status }) => !isTerminal(Status.State));
 }
 

@@ -88,7 +88,7 @@ describe('a deploy that fails', function () {
     };
     project = new ProjectFolder('agree', { 'compose.yaml': { services: { app, db } } });
     assert.equal((await up('1', '', '--wait')).status, 0);
-    assert.match(await daemon.out('service', 'ps', 'agree_app'), /Complete|Failed/);
+    assert.match(await daemon.out('service', 'ps', 'agree_app'), /\(\d restarts?\)/);
     assert.doesNotMatch(await daemon.out('stack', 'history', 'agree'), /failed/);
     await daemon.out('stack', 'rm', 'agree');
   });

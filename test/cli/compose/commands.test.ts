@@ -198,13 +198,14 @@ describe('shoal compose', function () {
       'compose.yaml': {
         services: {
           migrate: { image: 'job:exit-0' },
-          once: { image: 'job:exit-0' },
+          once: { image: 'job:exit-0', command: 'echo ran' },
           'web.app': { image: 'web', depends_on },
         },
       },
     });
     for (const _ of [1, 2]) await out('up --wait --scale web.app=2');
-    assert.deepEqual(await Promise.all(['runs_migrate', 'runs_once', 'runs_web-app'].map(starts)), [2, 2, 2]);
+    assert.deepEqual(await Promise.all(['runs_migrate', 'runs_once', 'runs_web-app'].map(starts)), [2, 1, 2]);
+    assert.equal(await out('logs --no-log-prefix once'), 'ran\nran');
     assert.deepEqual((await out('ps -a --format {{.Service}},{{.State}},{{.Node}}')).split('\n'), [
       'migrate,exited,node-1',
       'once,exited,node-1',
@@ -241,14 +242,15 @@ describe('shoal compose', function () {
     for (const line of ['up -d', 'stop', 'start']) await out(line);
     assert.equal(await starts('needs_migrate'), 2);
     await out('down db');
-    assert.match(await failure('restart app'), /app depends on db, which is not deployed.*up -d app/);
+    await out('restart app');
+    assert.match(await failure('start app'), /app depends on db, which is not deployed.*up -d app/);
     for (const line of ['up -d app', 'stop', 'up -d --no-deps app']) await out(line);
     assert.equal(await out('ps --services'), 'app');
     await out('start db');
     assert.match(await out('stop app db'), /needs_app\n.*needs_db$/);
   });
 
-  it('restart fails for a broken dependency, but not for one behind a dependency that runs', async () => {
+  it('restart ignores a broken dependency, and start fails for it', async () => {
     const services = {
       migrate: { image: 'job:exit-0' },
       api: { image: 'web', depends_on: { migrate: { condition: 'service_completed_successfully' } } },
@@ -258,8 +260,27 @@ describe('shoal compose', function () {
     await out('up -d');
     project.write('compose.yaml', { services: { ...services, migrate: { image: 'job:exit-3' } } });
     assert.match(await failure('up --wait --no-rollback-on-failure migrate'), /exit \(3\)/);
-    await out('restart web');
-    assert.match(await failure('restart api'), /Error: service migrate: .*exit \(3\)/);
+    for (const line of ['restart api', 'stop api', 'restart api']) await out(line);
+    assert.equal(await out('ps --services'), 'api\nweb');
+    await out('stop api');
+    assert.match(await failure('start api'), /Error: service migrate: .*exit \(3\)/);
+  });
+
+  it('`restart: true` restarts a service after its dependency was restarted or replaced', async () => {
+    const logging = { image: 'web', command: 'echo up' };
+    const services = {
+      db: { image: 'db' },
+      app: { ...logging, depends_on: { db: { condition: 'service_healthy', restart: true } } },
+      other: { ...logging, depends_on: ['db'] },
+    };
+    project = new HealthyProject('follows', { 'compose.yaml': { services } });
+    const startsOf = async (name: string) => (await out(`logs ${name}`)).split('\n').length;
+    for (const line of ['up -d', 'up -d', 'restart --no-deps db', 'restart db']) await out(line);
+    assert.deepEqual([await startsOf('app'), await startsOf('other')], [2, 1]);
+    project.write('compose.yaml', { services: { ...services, db: { image: 'db:2' } } });
+    await out('up -d');
+    assert.deepEqual([await startsOf('app'), await startsOf('other')], [3, 1]);
+    assert.equal(await starts('follows_app'), 1);
   });
 
   it('fails instead of waiting for a service that will never start', async () => {
@@ -313,10 +334,10 @@ describe('shoal compose', function () {
     }
   });
 
-  it('up --volume-copies refuses a contradicting label, and warns of a missing restart policy', async () => {
+  it('up --volume-copies refuses a contradicting label, and warns of a service that is never replaced', async () => {
     const labels = { 'shoal.volume.copies': '1' };
     const services = {
-      plain: { image: 'web' },
+      plain: { image: 'web', restart: 'no' },
       labelled: { image: 'web', deploy: { labels } },
       mounting: { image: 'web', volumes: ['data:/data'] },
     };

@@ -1,6 +1,7 @@
 /** The suites that share a cluster of a manager and a worker. */
 
 import { ansibleTests } from '../clients/ansible.ts';
+import { inPlaceTests } from '../compose/in-place.ts';
 import { nameTests } from '../networks/names.ts';
 import { shareCluster } from '../shared-cluster.ts';
 import { serviceExtraTests } from './service-extras.ts';
@@ -13,6 +14,7 @@ describe('lab: a manager and a worker', () => {
       'slots with volumes on their node': stickySlotTests,
       'reasons, plans, order and history of services': serviceExtraTests,
       'Ansible’s modules': ansibleTests,
+      'containers of a project that restart in place': inPlaceTests,
       'name resolution while an agent is dead': nameTests,
     },
   );

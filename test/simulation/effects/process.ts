@@ -180,6 +180,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
     pull: (...args) => call(() => engine.pull(...args)),
     imageVolumes: (...args) => call(() => engine.imageVolumes(...args)),
     create: (request) => call(() => engine.create(request)),
+    reconnect: (...args) => call(() => engine.reconnect(...args)),
     start: (containerId) => call(() => engine.start(containerId)),
     stop: (containerId, graceMs) => call(() => engine.stop(containerId, graceMs)),
     signal: (containerId, signal) => call(() => engine.signal(containerId, signal)),

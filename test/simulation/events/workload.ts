@@ -29,6 +29,7 @@ import type { RegisterOperation } from '../invariants/linearizability.ts';
 import { variedChange, variedSpecOf } from '../kinds/specs.ts';
 import { hasVolumes } from '../volumes/applications.ts';
 import { isOwn } from './own-services.ts';
+import { inScope, lifecycleChanges } from './projects.ts';
 import { networkOf, scarceSpecOf, serviceSpecOf } from './specs.ts';
 import { stackChanges } from './stacks.ts';
 
@@ -125,6 +126,8 @@ export class Workload {
 
   /** Chooses a random change, and returns a function that builds it from a manager's store. */
   #draw(): (manager: Manager, now: number) => Change[] | undefined {
+    if (this.#cluster.scope.isProject && this.#random.integer(4) === 0)
+      return ({ store }) => lifecycleChanges(store, this.#random, servicesOf(store));
     const draw = this.#random.float();
     if (this.#cluster.scope.isVaried) return this.#drawVaried(draw);
     if (this.#cluster.scope.isScarce) return this.#drawScarce(draw);
@@ -178,7 +181,11 @@ export class Workload {
     if (name === undefined) return undefined;
     const networks = small.filter(() => this.#random.float() < 0.6);
     const spec = scarceSpecOf(this.#random, name, networks, names.slice(names.indexOf(name) + 1));
-    return createServiceChanges(acceptServiceSpec(store, spec), now, this.#newId).changes;
+    return createServiceChanges(
+      acceptServiceSpec(store, inScope(this.#cluster.scope, spec)),
+      now,
+      this.#newId,
+    ).changes;
   }
 
   async #change(
@@ -249,7 +256,11 @@ export class Workload {
     const secrets = store.list('secret').filter(() => this.#random.float() < 0.3);
     const { isGuarded } = this.#cluster.scope;
     const drawn = serviceSpecOf(this.#random, this.#name('service'), networks, secrets, isGuarded);
-    return createServiceChanges(acceptServiceSpec(store, drawn), now, this.#newId).changes;
+    return createServiceChanges(
+      acceptServiceSpec(store, inScope(this.#cluster.scope, drawn)),
+      now,
+      this.#newId,
+    ).changes;
   }
 
   #updateService(

@@ -6,6 +6,7 @@ import { makeContext } from '../../../manager/orchestrator/slot/service-context.
 import type { Store } from '../../../manager/store/store.ts';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { simulatedAuthority } from '../cluster/certificates.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
@@ -91,6 +92,12 @@ function managersOf(cluster: SimulatedCluster, store: Store): string[] {
 function ofService(store: Store, service: Service): string[] {
   const name = `service ${service.Spec.Name}`;
   const state = service.UpdateStatus?.State;
+  if (service.IsStopped) {
+    const unended = store
+      .find('task', 'service', service.ID)
+      .filter(({ Status }) => !isTerminal(Status.State));
+    return unended.length > 0 ? [`${name} is stopped, and has ${unended.length} tasks`] : [];
+  }
   if (neverRunning.has(service.Spec.Labels[unreachableLabel] ?? '')) return [];
   if (state === 'updating' || state === 'rollback_started') return [`${name} is ${state}`];
   if (service.Spec.Labels[unreachableLabel]) return [];

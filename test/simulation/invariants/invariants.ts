@@ -19,7 +19,7 @@ import type { Store } from '../../../manager/store/store.ts';
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Network, Service, Task, Volume } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
+import { compareProgress, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isolationLimitMs } from '../../../proto/options/isolation.ts';
 import type { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
 import { digestOf, writtenAnew } from '../../manager/store/snapshot-contents.ts';
@@ -275,12 +275,13 @@ export class Invariants implements StoreObserver {
     this.#noteTask(op, task, previous);
     if (op === 'remove') return;
     if (op === 'create') this.#noteGuarded(store, task);
-    if (previous && compareTaskStates(task.Status.State, previous.Status.State) < 0)
+    if (previous && compareProgress(task.Status, previous.Status) < 0)
       this.violate(
         'state-rises',
         `task ${short(task.ID)} went from ${previous.Status.State} to ${task.Status.State}`,
       );
-    if (previous && !mayBecomeDesired(previous.DesiredState, task.DesiredState))
+    const isResumed = task.Status.Round !== previous?.Status.Round;
+    if (previous && !isResumed && !mayBecomeDesired(previous.DesiredState, task.DesiredState))
       this.violate(
         'state-rises',
         `task ${short(task.ID)} was to be ${previous.DesiredState} and is to be ${task.DesiredState}`,

@@ -15,6 +15,7 @@ import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
 import type { Network } from '../effects/network.ts';
 import { seededRandom } from '../effects/random.ts';
+import { inScope } from '../events/projects.ts';
 import { type Device, DrbdHost, type DrbdWorld, tickOf } from './drbd-model.ts';
 import { HostStock } from './host-stock.ts';
 
@@ -158,7 +159,11 @@ export class Replication {
     void cluster.ask(cluster.machine(cluster.leader()!.machine), (manager) => {
       const makeId = <I extends Id<string>>(): I => newId<I>(random);
       return manager.propose(
-        createServiceChanges(acceptServiceSpec(manager.store, spec), cluster.clock.now(), makeId).changes,
+        createServiceChanges(
+          acceptServiceSpec(manager.store, inScope(cluster.scope, spec)),
+          cluster.clock.now(),
+          makeId,
+        ).changes,
       );
     });
     this.#tick();

@@ -1,4 +1,5 @@
 /** Deploys and changes services that must never run twice although no label says so: single replicas on shared storage, and a job that forbids overlap. */
+
 import { acceptServiceSpec } from '../../../manager/api/validation/spec-validation.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import {
@@ -11,6 +12,7 @@ import { type Id, newId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
+import { inScope } from '../events/projects.ts';
 import { neverTwoPrefix } from '../invariants/invariants.ts';
 
 const second = 1e9;
@@ -41,7 +43,11 @@ export class SharedWriters {
   /** Resolves when the services run. One replica gets its mark only while it runs, as after an upgrade. `mark` is what a deploy by `shoal` does. */
   async start(mark = deployedByShoal): Promise<void> {
     const create = (view: View, spec: ServiceSpec) =>
-      createServiceChanges(acceptServiceSpec(view, spec), this.#cluster.clock.now(), this.#newId).changes;
+      createServiceChanges(
+        acceptServiceSpec(view, inScope(this.#cluster.scope, spec)),
+        this.#cluster.clock.now(),
+        this.#newId,
+      ).changes;
     await this.#untilDone((view) =>
       view.count('service') > 0
         ? []

@@ -24,6 +24,7 @@ import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
+import { inScope } from '../events/projects.ts';
 import { short } from '../invariants/invariants.ts';
 import {
   type Application,
@@ -118,7 +119,11 @@ export class VolumeUsers {
       const labels = this.#formerCaches.has(name) ? {} : (application.labels ?? {});
       const spec = acceptServiceSpec(view, specOf(this.#random, { ...application, labels }));
       const about = `${name}, ${JSON.stringify({ ...spec.Mode.Replicated, ...labels })}`;
-      return { what: 'create', about, changes: createServiceChanges(spec, now, this.#newId).changes };
+      return {
+        what: 'create',
+        about,
+        changes: createServiceChanges(inScope(this.#cluster.scope, spec), now, this.#newId).changes,
+      };
     });
   }
 

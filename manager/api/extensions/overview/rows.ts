@@ -17,6 +17,7 @@ import { hasRoutes } from '../../../../proto/routes/route.ts';
 import { withOutput } from '../../../../proto/syntax/program-output.ts';
 import { listedRoutesOf } from '../../../model/routes/route-listing.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
+import { runsOf } from '../../../model/services/failures.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
 import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
@@ -128,9 +129,11 @@ function missingTasksReason(
   );
   if (lost) return { text: explainTask(view, lost, now) };
   const waiting = tasks.findLast(({ Status }) => Status.State !== 'running' && !isTerminal(Status.State));
-  if (waiting && (waiting.Status.Err || waiting.Private.Cause !== 'failure'))
-    return { text: reasonOf(view, waiting, now) };
-  const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
+  const isRestart = waiting?.Private.Cause === 'failure' || waiting?.Private.Exits !== undefined;
+  if (waiting && (waiting.Status.Err || !isRestart)) return { text: reasonOf(view, waiting, now) };
+  const failed = tasks
+    .flatMap(runsOf)
+    .findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   if (failed) return { text: `last failure: ${reasonOf(view, failed, now)}`, isFailure: true };
   return waiting ? { text: reasonOf(view, waiting, now) } : {};
 }

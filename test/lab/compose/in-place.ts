@@ -1,0 +1,156 @@
+/** A project's containers keep their files and logs, as under Compose. Needs a manager and a worker. The tests build on each other. */
+import assert from 'node:assert/strict';
+import { needsCompose } from '../../cli/compose/plugin.ts';
+import { ProjectFolder, shoalCompose } from '../../cli/compose/project-folder.ts';
+import { speedLimit } from '../../speed.ts';
+import { waitForNodes } from '../cluster.ts';
+import { type Lab, type LabHost, waitClosely, waitFor } from '../lab.ts';
+import { safety } from '../safety.ts';
+
+/** Counts its starts in a file outside of volumes, and serves that file. */
+const server = {
+  image: 'busybox:lab',
+  init: true,
+  command: [
+    'sh',
+    '-c',
+    'echo x >>/starts; echo start $$(wc -l </starts); exec 2>&-; httpd -f -p 80 -h /; exit 3',
+  ],
+};
+const onWorker = { placement: { constraints: ['node.role == worker'] } };
+const files = {
+  'compose.yaml': {
+    services: {
+      app: {
+        ...server,
+        restart: 'always',
+        volumes: ['data:/data'],
+        secrets: ['key'],
+        ports: ['8097:80'],
+        deploy: onWorker,
+      },
+      plain: {
+        ...server,
+        healthcheck: { test: 'test ! -e /busy', interval: '1s', retries: 1 },
+        deploy: onWorker,
+      },
+      once: { ...server, restart: 'no', network_mode: 'bridge', deploy: onWorker },
+    },
+    volumes: { data: {} },
+    secrets: { key: { file: 'key' } },
+  },
+  key: 'quiet',
+};
+
+export function inPlaceTests(labOf: () => Lab): void {
+  needsCompose();
+  let project: ProjectFolder;
+  let manager: LabHost;
+  let worker: LabHost;
+
+  const attempt = (...words: string[]) => shoalCompose(manager.shoalSocket, project.path, words);
+  const compose = async (...words: string[]) => {
+    const { status, stdout, stderr } = await attempt(...words);
+    assert.equal(status, 0, stderr);
+    return stdout;
+  };
+  const inside = (service: string, script: string) => compose('exec', '-T', service, 'sh', '-c', script);
+  const field = async (service: string, format: string) =>
+    (await compose('ps', '-a', '--format', format, service)).trim();
+  const containerOf = async (service: string) =>
+    (await worker.engine('ps', '-q', '--filter', `name=kept_${service}`)).stdout.trim();
+  const crash = async (service: string) =>
+    worker.engine('exec', '-d', await containerOf(service), 'killall', 'httpd');
+  const startsOf = async (service: string) => Number(await inside(service, 'wc -l </starts'));
+  const published = (host: LabHost) =>
+    host.exec('curl', '-sfm', '2', `http://${host.address}:8097/starts`).then(
+      ({ stdout }) => stdout.split('\n').length - 1,
+      () => 0,
+    );
+
+  before(async () => {
+    [manager, worker] = labOf().hosts as [LabHost, LabHost];
+    project = new ProjectFolder('kept', files);
+    await compose('up', '--wait', '--no-resolve-image');
+  });
+
+  after(() => project?.remove());
+
+  it('a crash, `restart`, `stop` and `kill` keep the files, the log, the secret, the port and the names', async () => {
+    await crash('app');
+    await waitFor(
+      'the restart',
+      30_000,
+      async () => (await field('app', '{{.State}} {{.RestartCount}}')) === 'running 1',
+    );
+    await compose('restart', 'app');
+    await compose('stop', 'app');
+    await compose('start', 'app');
+    await compose('kill', 'app');
+    await compose('up', '-d', '--no-resolve-image');
+    safety.equal(await startsOf('app'), 5);
+    assert.equal(
+      await compose('logs', '--no-log-prefix', 'app'),
+      [1, 2, 3, 4, 5].map((n) => `start ${n}\n`).join(''),
+    );
+    assert.equal(await inside('app', 'cat /run/secrets/key; wget -qO- plain/starts'), 'quietx\n');
+    await waitFor('the published port', 30_000, async () => (await published(manager)) === 5);
+  });
+
+  it('a program that has exited without a restart policy stays down, and `up` starts its container again', async () => {
+    for (const service of ['plain', 'once']) {
+      await crash(service);
+      await waitFor(
+        'the exit',
+        30_000,
+        async () => (await field(service, '{{.State}} {{.ExitCode}}')) === 'exited 3',
+      );
+    }
+    await compose('up', '--wait', '--no-resolve-image');
+    safety.deepEqual([await startsOf('plain'), await startsOf('once')], [2, 2]);
+  });
+
+  it('an unhealthy container without a restart policy leaves the traffic, and recovers', async () => {
+    const answers = async () =>
+      (await attempt('exec', '-T', 'app', 'timeout', '2', 'wget', '-qO-', 'plain/starts')).status === 0;
+    await inside('plain', 'touch /busy');
+    await waitFor(
+      'the failed check',
+      30_000,
+      async () => (await field('plain', '{{.Health}}')) === 'unhealthy',
+    );
+    await waitFor('the end of its traffic', 30_000, async () => !(await answers()));
+    await inside('plain', 'rm /busy');
+    await waitFor('its traffic', 30_000, answers);
+    assert.equal(await field('plain', '{{.Health}}'), 'healthy');
+    safety.equal(await startsOf('plain'), 2);
+  });
+
+  it('without any manager, a crashed container runs again within 5 s', async () => {
+    await manager.killShoald();
+    const crashedAtMs = performance.now();
+    await crash('app');
+    await waitClosely('the restart', 30_000, async () => (await published(worker)) === 6);
+    speedLimit('a restart without managers', performance.now() - crashedAtMs, 5_000);
+    await manager.startShoald();
+    await waitForNodes([manager, worker], 1);
+    await waitFor('the count', 30_000, async () => (await field('app', '{{.RestartCount}}')) === '1');
+  });
+
+  it('after a power cut, the containers that waited for their node run again, except for `restart: "no"`', async () => {
+    await worker.powerOff();
+    await waitFor('the loss', 60_000, async () => (await field('app', '{{.State}}')) === 'unknown');
+    await worker.powerOn();
+    await worker.startShoald();
+    await waitFor(
+      'the services',
+      90_000,
+      async () =>
+        (await compose('ps', '-a', '--format', '{{.Service}} {{.State}}')).split('\n').sort().join() ===
+        ',app running,once exited,plain running',
+    );
+    safety.deepEqual([await startsOf('app'), await startsOf('plain')], [7, 3]);
+    assert.equal(await inside('app', 'cat /run/secrets/key'), 'quiet');
+    await waitFor('the published port', 30_000, async () => (await published(manager)) === 7);
+  });
+}
