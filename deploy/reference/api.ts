@@ -43,7 +43,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /tasks/:id/start': 'Starts that task.',
     'GET /services/:id/why': 'Explains the state of a service.',
     'GET /tasks/:id/why': 'Explains the state of a task.',
-    'POST /tasks/:id/restart': 'Starts a replica that has exited again.',
+    'POST /tasks/:id/restart':
+      'Restarts a replica, or starts one that has exited. With `no-deps`, it doesn’t wait for dependencies.',
     'POST /tasks/:id/exec':
       "Creates a command in a task, or with `ForwardPort` an HTTP/2 tunnel to that port. Continue with Docker's `/exec/:id/…` on the same manager.",
     'GET /exec/:id/ws':

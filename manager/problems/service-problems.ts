@@ -147,7 +147,7 @@ function crashLoop(scene: Scene): Found | undefined {
   const after = Last.RanMs >= 1_000 ? ` after ${formatDurationMs(Last.RanMs)}` : '';
   return {
     kind: 'crash-loop',
-    Cause: `crash loop${which}: ${Count} tasks in a row have ended, the last one${after} with: ${Last.Text}`,
+    Cause: `crash loop${which}: ${Count} runs in a row have ended, the last one${after} with: ${Last.Text}`,
     Advice: [logRemedy(scene.name), ...wayBack(scene, slot)],
     sinceMs: Since,
     TaskID: Last.ID,

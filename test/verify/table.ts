@@ -84,7 +84,7 @@ export const table: readonly Row[] = [
     checks: [...below('manager', 'allocator model orchestrator scheduler'), 'bench/scheduler'],
     covers: scheduling,
   },
-  { checks: ['simulation', ...below('campaign', 'simulate what-if replicated')], covers: simulated },
+  { checks: ['simulation', ...below('campaign', 'simulate projects what-if replicated')], covers: simulated },
   {
     checks: ['agent/routes', 'cli/routes', 'manager/certificates', 'manager/routes', 'bench/routes'],
     covers: clusterWith(compose, routes),
@@ -135,6 +135,7 @@ export const campaigns: readonly (readonly [
   command: string,
 ])[] = [
   ['simulate', 'simulate', 600, 'npm run simulate -- --seeds 1000 --from random'],
+  ['projects', 'simulate', 900, 'npm run simulate -- --projects --seeds 1000 --from random'],
   ['what-if', 'simulate', 900, 'npm run simulate -- --what-if --seeds 2000 --from random'],
   ['replicated', 'simulate', 1_200, 'npm run simulate -- --replicated --seeds 1000 --from random'],
   ['properties', 'seed', 900, 'SHOAL_SEED=$RANDOM npm test -- unit --all'],

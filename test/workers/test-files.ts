@@ -58,6 +58,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/compose/compiler/compose': { seconds: 5, hasSpeedLimits: true },
   'cli/compose/lost-node': { seconds: 15, mostlyWaits: true },
   'cli/compose/renamed': { seconds: 23, isLong: true },
+  'cli/compose/restarts': { seconds: 40, mostlyWaits: true },
   'cli/compose/shared-project': { seconds: 53, mostlyWaits: true },
   'cli/compose/some-services': { seconds: 40, mostlyWaits: true },
   'cli/daemon/daemon': { seconds: 17 },

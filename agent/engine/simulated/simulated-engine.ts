@@ -463,9 +463,9 @@ class SimulatedLogs {
     signal: AbortSignal,
     isRunning: () => boolean,
   ): AsyncIterable<EngineLogLine> {
-    const wanted = (line: EngineLogLine): boolean =>
-      options[line.stream] &&
-      (options.since === undefined || Date.parse(line.timestamp) >= Number(options.since) * 1000);
+    const [seconds = 0, nanos = 0] = (options.since?.split('.') ?? []).map(Number);
+    const sinceMs = seconds * 1000 + Math.ceil(nanos / 1e6);
+    const wanted = (line: EngineLogLine) => options[line.stream] && Date.parse(line.timestamp) >= sinceMs;
     const past = lines.filter(wanted);
     let next = lines.length;
     yield* options.tail === undefined ? past : past.slice(Math.max(0, past.length - options.tail));

@@ -44,6 +44,7 @@ export function settledAtMs({ Private, Status }: Task): number | undefined {
 /** Explains what the current update or rollback waits for, in more detail than its stored message. `now` is in ms since the epoch. */
 export function explainUpdate(view: View, service: Service, now: number): Reason {
   if (!isRollingOut(service)) return { kind: 'none' };
+  if (service.IsStopped) return cause('the service is stopped, and the update continues when it is started');
   const isDirty = dirtyTest(view, service);
   const tasks = view.find('task', 'service', service.ID);
   const active = tasks.filter(isLive);

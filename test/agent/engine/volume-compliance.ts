@@ -95,11 +95,14 @@ export function volumeCompliance(
     }
   });
 
-  it('preventStart also blocks a container that uses the host network', async () => {
+  it('preventStart also blocks a container that uses the host network, until it is reconnected', async () => {
     const { engine, until, lasting } = subject();
-    const id = await made({ config: { ...lasting, HostConfig: { NetworkMode: 'host' } } });
+    const config = { ...lasting, HostConfig: { NetworkMode: 'host' } };
+    const id = await made({ config });
     assert.equal(await engine.volumes.preventStart(id), true);
     await assert.rejects(until(engine.start(id)), /task.*has.ended/);
+    assert.equal(await engine.reconnect(id, { name: '', labels: {}, image: '', config }), true);
+    await until(engine.start(id));
   });
 
   it('preventStart blocks every later start of a stopped container, and does not affect a running container', async () => {

@@ -2,12 +2,10 @@
 
 /** The keys are titles of observations. `reason` is a phrase of the sentence in docs/compose.md that explains the difference. */
 export const knownDifferences: Readonly<Record<string, readonly [withShoal: string, reason: string]>> = {
-  'a file outside of volumes after a crash': ['exit 1', 'files outside of volumes are lost'],
   'the name of a container that is not healthy yet': [
     'exit 1',
     'reachable only after its health check has passed',
   ],
-  'a healthy container becomes unhealthy': ['sick exited', 'If it becomes unhealthy later, it is stopped'],
   '`up` after a mounted file has changed': ['start app, stop app', 'a changed file restarts its services'],
   'an anonymous volume after `down` and `up`': ['b', 'outlives updates and `down`'],
   '`down -v` without a terminal': ['exit 2, volume: true', '`down -v` asks'],
@@ -16,7 +14,7 @@ export const knownDifferences: Readonly<Record<string, readonly [withShoal: stri
   '`run` without --rm': ['app exited 0', 'is removed when the command ends'],
   '`logs` after a container was replaced': ['out of web, out of web', 'includes the replaced containers'],
   'the columns of `ps`': [
-    'NAME, IMAGE, SERVICE, NODE, CREATED, STATUS, PORTS',
+    'NAME, IMAGE, SERVICE, NODE, CREATED, RESTARTS, STATUS, PORTS',
     'shows tasks, with their names and nodes',
   ],
   'the names in `ps`': [
@@ -27,12 +25,4 @@ export const knownDifferences: Readonly<Record<string, readonly [withShoal: stri
   '`cp` without a service': ['exit 2', 'Wrong usage exits with 2'],
   '`stop --timeout`': ['exit 2', 'have no `--timeout`'],
   '`run -d`': ['exit 2', 'has no `--detach`'],
-  '`restart` follows `depends_on` with `restart: true`': [
-    'interrupt polite, start polite',
-    '`restart: true` in `depends_on` is ignored',
-  ],
-  '`up` follows `depends_on` with `restart: true`': [
-    'interrupt polite, start polite',
-    '`restart: true` in `depends_on` is ignored',
-  ],
 };

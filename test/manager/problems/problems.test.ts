@@ -204,10 +204,7 @@ describe('the list of problems', () => {
       const [problem] = problemsOf(scene.world.store, scene.world.now).filter(
         ({ Kind }) => Kind === 'crash-loop',
       );
-      assert.match(
-        problem!.Cause,
-        /^crash loop: 12 tasks in a row have ended, .* task: non-zero exit \(3\)$/,
-      );
+      assert.match(problem!.Cause, /^crash loop: 12 runs in a row have ended, .* task: non-zero exit \(3\)$/);
       assert.equal(problem!.Since, began);
       assert.equal(scene.world.task(problem!.TaskID!).Status.State, 'failed');
       scene.world.run().pass(runMs);

@@ -92,8 +92,8 @@ function isRunning(store: View, { Status, NodeID }: Task): boolean {
 }
 
 /** Whether the service lacks replicas, counted as in `service ls`. */
-function isBelow(store: View, { ID, Spec: { Mode } }: Service): boolean {
-  if (!Mode.Replicated && !Mode.Global) return false;
+function isBelow(store: View, { ID, IsStopped, Spec: { Mode } }: Service): boolean {
+  if (IsStopped || (!Mode.Replicated && !Mode.Global)) return false;
   const tasks = store.find('task', 'service', ID);
   const wanted = tasks.filter(({ DesiredState }) => DesiredState === 'running' || DesiredState === 'ready');
   const replicas = Mode.Replicated?.Replicas ?? new Set(wanted.map(({ NodeID }) => NodeID)).size;

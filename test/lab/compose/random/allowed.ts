@@ -87,28 +87,11 @@ export const allowed: readonly Allowed[] = [
     explains: (_, outcome) => commandOf(outcome) === 'run',
   },
   {
-    reason: 'also start stopped dependencies',
-    note: /Starting service/,
-    explains: (difference, outcome) =>
-      commandOf(outcome) === 'restart' &&
-      difference.compose.length === 0 &&
-      concerns(difference, (name) =>
-        outcome.world.services.some((one) => needsOf(outcome, one.name).some(([other]) => other === name)),
-      ),
-  },
-  {
     reason: 'A container starts only while its dependencies are ready',
     explains: (difference, outcome) =>
-      (commandOf(outcome) === 'crash' || outcome.shoal.result.status === 1) &&
+      commandOf(outcome) !== 'restart' &&
+      outcome.shoal.result.status === 1 &&
       concerns(difference, (name) => hasBrokenDependency(outcome, name)),
-  },
-  {
-    reason: 'A container starts only while its dependencies are ready',
-    note: /Error: service /,
-    explains: ({ aspect }, outcome) =>
-      aspect === 'exit' &&
-      commandOf(outcome) === 'restart' &&
-      outcome.world.services.some(({ name }) => hasBrokenDependency(outcome, name)),
   },
   {
     reason: 'starts by itself once they are',
@@ -128,9 +111,9 @@ export const allowed: readonly Allowed[] = [
     explains: isScaledWithOldSettings,
   },
   {
-    reason: 'refuse a service whose dependency was removed',
+    reason: 'refuses a service whose dependency was removed',
     note: /which is not deployed/,
-    explains: (_, outcome) => /^(re)?start$/.test(commandOf(outcome)),
+    explains: (_, outcome) => commandOf(outcome) === 'start',
   },
   {
     reason: 'ignores services that are not deployed',
@@ -163,7 +146,7 @@ export const allowed: readonly Allowed[] = [
     explains: (_, outcome) => commandOf(outcome) === 'start' && outcome.shoal.result.status === 0,
   },
   {
-    reason: 'follow the dependencies of the last `up`',
+    reason: 'follows the dependencies of the last `up`',
     note: /waiting for dependency|Error: service /,
     needsDown: true,
     explains: (_, outcome) =>

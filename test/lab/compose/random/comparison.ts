@@ -221,6 +221,9 @@ const recovery: Command = {
   hasProfile: true,
 };
 
+/** The products may have started their containers a different number of times, which the containers' files show. */
+const renewal: Command = { ...recovery, flags: ['-d', '--force-recreate'] };
+
 const removal: Command = { ...recovery, command: 'down', flags: ['-v', '--remove-orphans'] };
 
 class Run {
@@ -258,7 +261,8 @@ class Run {
         await this.#enter(changed(this.#world, { change: 'repair' }));
         if (verdict.rules.some(({ needsDown }) => needsDown))
           await this.#both((product) => product.call(wordsOf(removal)));
-        const recovered = await this.#compare(recovery, '');
+        const repaired = await this.#compare(recovery, '');
+        const recovered = repaired.differences.length > 0 ? repaired : await this.#compare(renewal, '');
         verdict = { ...recovered, output: `${verdict.output}\nAfter the repair:\n${recovered.output}` };
       }
       if (verdict.differences.length === 0) continue;
@@ -338,12 +342,15 @@ const isFinal = new Set(['exit', 'warnings', 'output']);
 
 function judge(outcome: Outcome): { differences: Difference[]; rules: Allowed[] } {
   // The products begin a recovery in different states, so they take different ways.
-  const ignored = outcome.step === recovery ? ['events', 'order', 'logs'] : [];
-  const all = differencesOf(outcome).filter(({ aspect }) => !ignored.includes(aspect));
+  const isRecovery = outcome.step === recovery || outcome.step === renewal;
+  const ignored = isRecovery ? ['events', 'order', 'logs'] : [];
+  const uncounted = (entries: readonly string[]) => String(entries).replace(/starts=\d+/g, '');
+  const all = differencesOf(outcome)
+    .filter(({ aspect }) => !ignored.includes(aspect))
+    .filter(({ compose, shoal }) => outcome.step !== recovery || uncounted(compose) !== uncounted(shoal));
   const told = allowed.filter(
     ({ note }) =>
-      outcome.step !== recovery &&
-      (note?.test(outcome.shoal.result.stdout + outcome.shoal.result.stderr) ?? true),
+      !isRecovery && (note?.test(outcome.shoal.result.stdout + outcome.shoal.result.stderr) ?? true),
   );
   return {
     differences: all.filter((one) => !told.some((rule) => rule.explains(one, outcome))),

@@ -15,7 +15,9 @@ fi
 trap '[ "$PROGRAM" != slow ] || sleep 1; rm -f /ready; echo stop; exit 0' TERM
 trap 'rm -f /ready; echo crash; exit 3' USR1
 rm -f /ready
-echo "start $(given) file=$(cat /app.conf 2>/dev/null)"
+# This file is outside of volumes. Each run of a job has a new container under Shoal.
+case $PROGRAM in exits | fails) : >/starts ;; *) echo >>/starts ;; esac
+echo "start $(given) starts=$(wc -l </starts) file=$(cat /app.conf 2>/dev/null)"
 case $PROGRAM in
   fails) exit 1 ;;
   exits) pause 0.5 && exit 0 ;;
