@@ -17,6 +17,7 @@ import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { finishesOnDrain } from './services/drained-jobs.ts';
+import { taskToResume } from './services/kept-containers.ts';
 import { worksUnobserved } from './services/kept-tasks.ts';
 import { whyAwaited } from './services/never-twice.ts';
 import { graceMsOf } from './services/stop-grace.ts';
@@ -71,6 +72,8 @@ export function explain(view: View, task: Task, now: number): Reason {
         : cause(delayed);
     case 'assigned':
     case 'accepted':
+      // The node doesn't get such a task.
+      if (delayed !== undefined && taskToResume(view, task)) return cause(delayed);
       return waitingForNode(view, task, 'accept the task');
     case 'preparing':
       return preparingReason(view, task);
