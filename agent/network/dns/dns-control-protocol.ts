@@ -12,7 +12,7 @@ import type { ContainerKind, LocalContainer } from './dns-zone.ts';
  * Raise this number with each change to the behaviour or the messages of the DNS process. An agent replaces the DNS process only
  * when this version differs, because queries fail briefly during the replacement.
  */
-export const dnsProcessVersion = '3';
+export const dnsProcessVersion = '4';
 
 /** The messages that the agent sends. Each message except `end` gets a `done` response with the same id. */
 export type SupervisorMessage =

@@ -5,10 +5,10 @@
  * engine's resolver forwards queries from inside the container's namespace. Out: records, or `foreign` for a name outside the cluster.
  *
  * A client sees only the names on its own networks. The ingress network is excluded, because it only carries connections to published ports. As in
- * Docker, the first network that has a name answers, and any name may end with a network's name. Unlike in Docker, a name in the client's stack hides
- * the same name in other stacks.
+ * Docker, the first network that has a record of the asked type answers, and any name may end with a network's name. Unlike in Docker, a name in the
+ * client's stack hides the same name in other stacks.
  *
- * web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
+ * web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode and for its own replicas in a Compose project
  * tasks.web                       the addresses of all its tasks
  * web.3, web.3.<task id>          one task's addresses; web.<host name>: the tasks on that node
  * _80._tcp.web, _<port name>…     SRV: the port and name of each task
@@ -54,10 +54,12 @@ export interface LocalContainer {
   readonly addresses: Readonly<Record<string, readonly string[]>>;
   /** The container's own upstream DNS servers (`--dns`). */
   readonly nameservers: readonly string[];
-  /** The container's names in the engine's resolver. They also resolve while the container starts or stops. */
+  /** The container's names in the engine's resolver. Empty unless the container runs. They resolve whatever the state of its task. */
   readonly names?: readonly string[];
   /** The id of the container's service, if the container is a task with a health check. */
   readonly checkedServiceId?: string;
+  /** Set if the container is a task of a Compose project. `name` is the task's name, such as web.1. */
+  readonly replica?: { readonly serviceId: string; readonly name: string };
   /** The container's stack. Absent when it is not part of a stack. */
   readonly stack?: string;
 }
@@ -76,6 +78,13 @@ interface Place {
 type Lookup<T> = (name: string, place: Place) => readonly T[] | undefined;
 
 const foreign: Answer = { kind: 'foreign' };
+
+type OrderedNetwork = Pick<DesiredNetwork, 'name' | 'isInternal'>;
+
+/** Sorts networks in the order in which they are searched for a name. */
+export function inLookupOrder(one: OrderedNetwork, other: OrderedNetwork): number {
+  return Number(one.isInternal) - Number(other.isInternal) || (one.name < other.name ? -1 : 1);
+}
 
 /** Indexes the names and addresses of a desired state. The cost of an update is proportional to the change. */
 export class DnsZone {
@@ -122,9 +131,7 @@ export class DnsZone {
   }
 
   #followNetworks(networks: readonly DesiredNetwork[]): void {
-    this.#networks = [...networks].sort(
-      (one, other) => Number(one.isInternal) - Number(other.isInternal) || (one.name < other.name ? -1 : 1),
-    );
+    this.#networks = networks.toSorted(inLookupOrder);
     this.#containers = new Multimap();
     this.#containerAt = new Multimap();
     for (const { id, containers } of networks) {
@@ -152,9 +159,11 @@ export class DnsZone {
     }
   }
 
-  /** Returns the newest container with the client's address, because the address of a rejected task may be reused. */
+  /** Returns the container with the client's address. The address of an ended task may be reused, so a running container counts first, and then the newest. */
   #containerOf({ networkId, address }: DnsClient): LocalContainer | undefined {
-    return this.#local.others.get(networkId, address)[0] ?? this.#local.tasks.get(networkId, address).at(-1);
+    const [standalone] = this.#local.others.get(networkId, address);
+    const tasks = this.#local.tasks.get(networkId, address);
+    return standalone ?? tasks.findLast(({ names }) => names?.length) ?? tasks.at(-1);
   }
 
   /** An unknown client is assumed to be attached only to the network on which its query arrived. */
@@ -190,13 +199,11 @@ export class DnsZone {
     if (type === 'SRV') return this.#serviceAnswer(name, networks, stack);
     const container = this.#containerOf(client);
     const addresses = this.#find(name, networks, stack, (one, place) =>
-      this.#addressesOf(one, place, container),
+      this.#addressesOf(one, place, container)?.filter((address) => isIpv6(address) === (type === 'AAAA')),
     );
     if (addresses === undefined) return foreign;
-    if (type === 'MX') return { kind: 'none' };
-    const wanted = unique(addresses).filter((one) => isIpv6(one) === (type === 'AAAA'));
-    if (wanted.length === 0) return { kind: 'none' };
-    return { kind: 'records', records: wanted.map((address) => ({ type, address })) };
+    if (type === 'MX' || addresses.length === 0) return { kind: 'none' };
+    return { kind: 'records', records: unique(addresses).map((address) => ({ type, address })) };
   }
 
   /**
@@ -360,8 +367,15 @@ function addressesOfService(
   client: LocalContainer | undefined,
 ): readonly string[] {
   const tasks = serving(service, networkId);
-  // Answer with the client's own addresses. Otherwise a service's first task could never pass a health check that uses the service's name.
-  if (tasks.length === 0 && client?.checkedServiceId === service.id) return client.addresses[networkId] ?? [];
+  const own = client?.addresses[networkId] ?? [];
+  const replica = client?.replica;
+  if (replica?.serviceId === service.id) {
+    // A server binds to the first address, or to all. So the task that it replaces is left out, which Compose would have stopped by now.
+    const others = tasks.filter(({ name }) => name !== replica.name);
+    return [...own, ...addressesOn(others, networkId)];
+  }
+  // Otherwise a service's first task could never pass a health check that uses the service's name.
+  if (tasks.length === 0 && client?.checkedServiceId === service.id) return own;
   const virtual = service.networks.find((one) => one.networkId === networkId)?.virtualAddresses ?? [];
   return virtual.length > 0 ? virtual : addressesOn(tasks, networkId);
 }

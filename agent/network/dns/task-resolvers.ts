@@ -9,10 +9,11 @@ import { isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { SharedRequest } from '../../../proto/runtime/shared-request.ts';
+import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { type AttachedNetwork, hasOwnFileAt, type OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
-import type { WireTask } from '../../message-conversion.ts';
+import { desiredTaskState, type WireTask } from '../../message-conversion.ts';
 import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
 import { disableDirectQueries, enableDirectQueries } from './direct-queries.ts';
 import type { DnsResponder } from './dns-server.ts';
@@ -26,12 +27,13 @@ export class TaskResolvers {
   readonly #dns: DnsResponder;
   readonly #host: HostResolver;
   readonly #namespaces: ContainerNamespaces;
+  /** Task id → its container, the most recently prepared last. */
   readonly #containers = new Map<string, LocalContainer>();
   /**
-   * Task id → the commands that enable direct queries, kept until the container runs. Containers that an earlier process started
-   * are not changed.
+   * Task id → the commands that enable direct queries, and the process that they were meant for last. Each start of a container creates a new
+   * network namespace. Containers that an earlier process prepared are not changed.
    */
-  readonly #directPaths = new Map<string, readonly string[]>();
+  readonly #directPaths = new Map<string, { readonly commands: readonly string[]; readonly pid?: number }>();
   readonly #list = new SharedRequest(() => this.#dns.setContainers('tasks', [...this.#containers.values()]));
 
   constructor(dns: DnsResponder, host: HostResolver, namespaces: ContainerNamespaces) {
@@ -42,24 +44,25 @@ export class TaskResolvers {
 
   /** To be called before the task's container is created. Resolves when the DNS server knows the task. */
   prepare(task: WireTask, networks: readonly AttachedNetwork[]): Promise<void> {
-    const path = directPathOf(task, networks);
-    if (path !== undefined) this.#directPaths.set(task.id ?? '', path);
+    const commands = directPathOf(task, networks);
+    if (commands !== undefined) this.#directPaths.set(task.id ?? '', { commands });
+    this.#containers.delete(task.id ?? '');
     return this.#set(task);
   }
 
   onContainer(task: WireTask, container: ContainerState): void {
     const { phase, pid, network } = container;
-    // Forget an exited container, because its addresses may be reused.
-    if (phase === 'exited' || phase === 'dead') this.remove(task.id ?? '');
+    // A container that may start again stays known, because its program can send a query before we learn of the start.
+    if (phase !== 'running' && desiredTaskState(task) === 'shutdown') this.remove(task.id ?? '');
     else void this.#set(task, container);
     if (phase !== 'running' || network === undefined) return;
     const path = this.#directPaths.get(task.id ?? '');
-    this.#directPaths.delete(task.id ?? '');
+    if (path !== undefined) this.#directPaths.set(task.id ?? '', { ...path, pid });
     // Only the engine's resolver knows the names on a network that was added with `docker network connect`.
     if (network.count > (task.networks?.length ?? 0)) this.#disableDirectPath(task, pid);
     // A container that manages its own firewall may allow DNS queries only to the engine's resolver.
-    else if (path !== undefined && !network.isAdmin)
-      void this.#list.idle().then(() => this.#namespaces.run(pid, path));
+    else if (path !== undefined && path.pid !== pid && !network.isAdmin)
+      void this.#list.idle().then(() => this.#namespaces.run(pid, path.commands));
   }
 
   remove(taskId: string): void {
@@ -104,14 +107,20 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
   ]);
   // Also look at the container's state, because a health check that the image defines is known only once the container runs.
   const isChecked = (state?.health ?? 'none') !== 'none' || (healthcheck?.test?.[0] ?? 'NONE') !== 'NONE';
-  const stack = task.service_annotations?.labels?.[stackLabel];
+  const { name: serviceName, labels = {} } = task.service_annotations ?? {};
+  const stack = labels[stackLabel];
+  const serviceId = task.service_id ?? '';
+  const replica = { serviceId, name: `${serviceName}.${Number(task.slot) || task.node_id}` };
+  // A container whose start has failed never exits, but must have no names either.
+  const isNamed = state?.phase === 'running' && state.network;
   return {
     ...(stack ? { stack } : {}),
     addresses: Object.fromEntries(addresses),
     // The DNS server forwards no queries for a container whose only server is on its own loopback address.
     nameservers: isConfined(task) ? ['127.0.0.1'] : (dns_config?.nameservers ?? []),
-    names: state?.network ? [state.name, state.id.slice(0, shortIdLength), state.network.hostname] : [],
-    ...(isChecked ? { checkedServiceId: task.service_id ?? '' } : {}),
+    names: isNamed ? [state.name, state.id.slice(0, shortIdLength), state.network.hostname] : [],
+    ...(isChecked ? { checkedServiceId: serviceId } : {}),
+    ...(isOfProject(labels) && { replica }),
   };
 }
 

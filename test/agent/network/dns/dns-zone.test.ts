@@ -151,6 +151,14 @@ describe('the DNS names of a network', () => {
     assert.equal(own([{ ...web, endpoints: [] }], db.id), '10.60.1.2');
   });
 
+  it('have an IPv6 address from a later network when the first one has none', () => {
+    const second = { networkId: back, virtualAddresses: ['10.60.2.9', 'fd00:2::9'], aliases: [] };
+    const mixed = desired(state.networks, [{ ...probes, networks: [probes.networks[0]!, second] }]);
+    assert.equal(ask(mixed, 'probe', 'A'), '10.60.1.9');
+    assert.equal(ask(mixed, 'probe', 'AAAA'), 'fd00:2::9');
+    assert.equal(ask(mixed, 'probe', 'AAAA', stranger), 'none');
+  });
+
   for (const [what, networks, nameservers, expected] of [
     ['has no servers of its own', [front], [], 'host'],
     ['has servers of its own', [front], ['10.60.1.254', '127.0.0.1', '192.0.2.53'], ['192.0.2.53']],

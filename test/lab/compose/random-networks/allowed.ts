@@ -2,7 +2,7 @@
 import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
 import { strayAnswer } from '../../clients/exchange.ts';
 import type { Difference } from './judge.ts';
-import { idOf, type Pair, servicesOf, sharedNetwork } from './pairs.ts';
+import { idOf, type Pair, servicesOf } from './pairs.ts';
 
 interface Allowed {
   /** A phrase of the manual. */
@@ -75,23 +75,6 @@ export const allowed: readonly Allowed[] = [
         isIpv6(request.to) &&
         errors.includes(strayAnswer)
       );
-    },
-  },
-  {
-    // For IPv6, Docker goes on to the next network. The name works by IPv4 under both.
-    reason: 'the network that is first in alphabetical order provides the answer',
-    applies(difference, pair) {
-      const lookup = lookupOf(difference, pair);
-      if (difference.kind !== 'blocked' || difference.shoal.request.family !== 6 || !lookup) return false;
-      const { client, named } = lookup;
-      const own = pair.find(({ name }) => name === client.project)!.networks;
-      const [first] = [
-        ...own.toSorted((one, other) => (one.name < other.name ? -1 : 1)),
-        { name: sharedNetwork, isInternal: false, hasIpv6: false },
-      ]
-        .filter(({ name }) => client.networks.includes(name) && named.networks.includes(name))
-        .sort((one, other) => Number(one.isInternal) - Number(other.isInternal));
-      return first?.hasIpv6 === false;
     },
   },
   {
