@@ -7,6 +7,8 @@ import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { WireAttachment, WireTask } from '../../message-conversion.ts';
 
 const table = 5700;
+/** Marks the packets of connections that ingress-redirection.ts has redirected. Their replies don't come from the ingress address. */
+export const redirectedMark = table;
 
 function ingressPortsOf({ endpoint }: WireTask) {
   return (endpoint?.ports ?? []).filter((port) => port.publish_mode !== 'HOST');
@@ -46,6 +48,7 @@ export function ingressReplyCommands(task: WireTask, gateways: readonly string[]
       // Replies to containers on the task's other networks keep using their normal routes.
       `priority ${table} lookup main suppress_prefixlength 0`,
       `priority ${table + 1} from ${hostOf(address)} lookup ${table}`,
+      `priority ${table + 1} fwmark ${redirectedMark} lookup ${table}`,
       ...[...udpPorts].map((port) => `priority ${table + 1} ipproto 17 sport ${port} lookup ${table}`),
     ];
     return [

@@ -33,6 +33,7 @@ import {
   wantedAttachment,
   withoutFreeAddresses,
 } from './bridge-plan.ts';
+import { ingressRedirectionCommands } from './ingress-redirection.ts';
 import { ingressReplyCommands, needsIngressAsGateway, replyAttachment } from './ingress-replies.ts';
 
 /**
@@ -142,15 +143,22 @@ export class TaskNetworks {
     const { phase, pid } = container;
     if (phase !== 'running' || this.#replyRoutes.get(task.id ?? '')?.pid === pid) return;
     // Containers that outlive the daemon get the routes too, because they may have started just before it exited.
-    const added = this.#routeReplies(task, pid).catch(() => void this.#replyRoutes.delete(task.id ?? ''));
+    const added = this.#routeIngress(task, container).catch(
+      () => void this.#replyRoutes.delete(task.id ?? ''),
+    );
     this.#replyRoutes.set(task.id ?? '', { pid, added });
   }
 
-  async #routeReplies(task: WireTask, pid: number): Promise<void> {
+  async #routeIngress(task: WireTask, { pid, network }: ContainerState): Promise<void> {
+    if (!this.#dataPlane || !this.#namespaces) return;
     const ingress = replyAttachment(task);
-    if (!ingress || !this.#dataPlane || !this.#namespaces) return;
-    const { gateways } = await this.#dataPlane.network(ingress.network?.id ?? '');
-    await this.#namespaces.run(pid, ingressReplyCommands(task, gateways));
+    const ready = ingress && (await this.#dataPlane.network(ingress.network?.id ?? ''));
+    const commands = [
+      ...(ready ? ingressReplyCommands(task, ready.gateways) : []),
+      // A container that manages its own firewall, such as a VPN, has its own uses for marks.
+      ...(network?.isAdmin ? [] : ingressRedirectionCommands(task)),
+    ];
+    if (commands.length > 0) await this.#namespaces.run(pid, commands);
   }
 
   /** Resolves when the task's running container can answer on its published ports. */
