@@ -9,6 +9,8 @@
  * the engine works through its list.
  * - The vxlan packets themselves. Each connection inside them has its own source port and would be tracked for half a minute.
  * That would add tens of thousands of useless entries and slow down every search.
+ *
+ * The timeout is longer for half-closed connections, on which a client still waits for its answer. Without the entry, that answer would not find the client.
  */
 import type { NftObject } from './nft-objects.ts';
 /** nft's name of a TCP state → its timeout in seconds. */
@@ -19,6 +21,9 @@ const shortTimeouts: TcpTimeouts = new Map([
   ['time_wait', 1],
   ['close', 1],
 ]);
+
+/** The kernel's default is a minute. A much longer time would fill the table, because clients on the internet often vanish without closing their side. */
+const halfClosedSeconds = 3_600;
 
 /** The timeout objects, and the rule statements that apply them to a new connection. Empty if the kernel lacks support. */
 export interface Timeouts {
@@ -31,6 +36,7 @@ export interface Timeouts {
 export function timeoutsOf(hostTimeouts: TcpTimeouts | undefined): Timeouts {
   if (hostTimeouts === undefined) return { collections: [], tcp: [], vxlan: [] };
   const states = new Map([...hostTimeouts, ...shortTimeouts]);
+  states.set('close_wait', Math.max(states.get('close_wait') ?? 0, halfClosedSeconds));
   // The object's name includes the timeout values, because an existing timeout object can't be changed.
   const name = `tcp_${[...states.values()].join('_')}`;
   const policy = [...states].map(([state, seconds]) => `${state} : ${seconds}`).join(', ');

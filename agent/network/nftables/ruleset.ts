@@ -78,6 +78,8 @@ const udpNumber = 17;
 const solicitation = 'icmpv6 type 135';
 const isRewritten = 'ct status 0x20';
 const isSentOn = `oifname "shoal*" ${isRewritten}`;
+/** Matches the connections that another node has forwarded with the client's address (client-address-rules.ts). */
+const isFromOtherNode = 'oifname "shoal*" ct original zone != 0';
 /** Matches the conntrack states "established" and "related". */
 const isOfConnection = 'ct state 0x2,0x4';
 /** The payload size of a `shoal doctor` probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
@@ -348,10 +350,12 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...confinement.sets,
     ...(apart?.sets ?? []),
   ]);
+  // The task's node needs its entry for the replies as long as the node of entry does.
+  const tracked = [isSentOn, ...(replies ? [isFromOtherNode] : [])];
   // The counting rules come first, because a masquerade ends the chain.
   const post = [
     ...countingRules(),
-    ...timeouts.tcp.map((words) => `${isSentOn} meta l4proto ${tcpNumber} ${words}`),
+    ...tracked.flatMap((match) => timeouts.tcp.map((words) => `${match} meta l4proto ${tcpNumber} ${words}`)),
     ...(lacksBridgeFilter ? [translatesAll] : []),
     ...sourceRules(ingress),
   ];

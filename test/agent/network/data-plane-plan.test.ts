@@ -364,7 +364,7 @@ describe('a plan that is executed in a real kernel', () => {
     assert.ok(!(await chain()).includes('@shoal_same'));
   });
 
-  it('keeps conntrack entries of closed and unanswered connections for a second, and uses the host’s timeouts for the rest', async () => {
+  it('keeps conntrack entries of closed and unanswered connections for a second, of half-closed ones for an hour, and uses the host’s timeouts for the rest', async () => {
     for (const established of [86_400, 7_200]) {
       const timed = { ...options, tcpTimeouts: new Map([['established', established]]) };
       const plan = async () => planDataPlane(sample, await readActual(kernel, sample), timed);
@@ -373,7 +373,8 @@ describe('a plan that is executed in a real kernel', () => {
       const listing = await kernel.run('nft', ['list', 'table', 'inet', 'shoal']);
       const [timeouts = '', ...others] = listing.split('ct timeout tcp_').slice(1);
       assert.deepEqual(others, []);
-      for (const words of [`established : ${established}`, 'syn_sent : 1', 'time_wait : 1', 'close : 1']) {
+      const ours = ['syn_sent : 1', 'time_wait : 1', 'close : 1', 'close_wait : 3600'];
+      for (const words of [`established : ${established}`, ...ours]) {
         assert.match(timeouts, new RegExp(`\\b${words}\\b`));
       }
     }
