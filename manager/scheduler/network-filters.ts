@@ -20,6 +20,7 @@ import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
+import { wantsVirtualAddresses } from '../model/networks/service-addresses.ts';
 import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 import { nodes, nodesHave, stockAgent } from './unschedulable-reason.ts';
@@ -49,10 +50,14 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
   const passesProxy = () => udp === undefined && !isUnreachable();
   // Docker's own agent sends no PROXY protocol header, and the tasks would wait for it.
   const lacksHeader = ({ plane }: NodeEntry) => ingress === 'proxy-protocol' && plane.kind === 'docker';
+  // Docker's own routing mesh forwards to a service's virtual address.
+  const lacksTarget = ({ plane }: NodeEntry) => !wantsVirtualAddresses(spec) && plane.kind === 'docker';
   return {
     isStatic: false,
     passes: (entry) =>
-      !lacksHeader(entry) && (hasRoutingMesh(entry.plane) || (entry.plane.kind === 'proxy' && passesProxy())),
+      !lacksHeader(entry) &&
+      !lacksTarget(entry) &&
+      (hasRoutingMesh(entry.plane) || (entry.plane.kind === 'proxy' && passesProxy())),
     explain: (failed) =>
       [...Map.groupBy(failed, (entry) => entry.plane.kind)].map(([kind, entries]) => {
         const have = nodesHave(entries);
@@ -60,6 +65,8 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
         if (entries.some(lacksHeader)) {
           return `${what} with a PROXY protocol header (label shoal.ingress=proxy-protocol), and ${have} ${stockAgent}`;
         }
+        if (entries.some(lacksTarget))
+          return `${what} with the endpoint mode dnsrr, and ${have} ${stockAgent}`;
         if (kind !== 'proxy') return `${what}, and ${have} no routing mesh${why}: publish it in mode=host`;
         const proxy = `a TCP proxy in place of a routing mesh${why}`;
         return udp === undefined

@@ -33,6 +33,7 @@ import {
   serviceOption,
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
@@ -286,7 +287,8 @@ function checkPorts(spec: ServiceSpec): void {
     if (port.TargetPort === 0) {
       throw new ShoalError('invalid-argument', 'EndpointSpec.Ports: a TargetPort is needed');
     }
-    if (isIngressPort(port) && spec.EndpointSpec?.Mode === 'dnsrr') {
+    // Only Docker's routing mesh needs a virtual address. Services outside of Compose projects keep its rule.
+    if (isIngressPort(port) && spec.EndpointSpec?.Mode === 'dnsrr' && !isOfProject(spec.Labels)) {
       throw invalid("EndpointSpec: port published with ingress mode can't be used with dnsrr mode");
     }
     if (usesProxyProtocol && isIngressPort(port) && (port.Protocol ?? 'tcp') !== 'tcp') {

@@ -197,6 +197,20 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web'), ['v1']);
   });
 
+  it('tasks with dnsrr and a published port stay off stock engines, whose routing mesh needs a virtual address', () => {
+    const world = new World().node('d1', stock);
+    world.network('ingress', 'overlay', { Ingress: true });
+    world.service('web', {
+      EndpointSpec: { Mode: 'dnsrr', Ports: [{ TargetPort: 80, PublishedPort: 8080 }] },
+    });
+    world.waiting('web', 1, attached('ingress'));
+    run(world);
+    assert.match(world.task('web.1').Status.Err ?? '', /mode dnsrr, and 1 node has Docker's own agent/);
+    world.node('v1', vxlan('v1'));
+    run(world);
+    assert.deepEqual(places(world, 'web'), ['v1']);
+  });
+
   it('a task that publishes an SCTP port needs a stock Docker Engine in ingress mode, but runs on any engine in host mode', () => {
     const world = new World().node('v1', vxlan('v1')).network('ingress', 'overlay', { Ingress: true });
     const port = { TargetPort: 80, PublishedPort: 8080, Protocol: 'sctp' as const };
