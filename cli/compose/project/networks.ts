@@ -121,6 +121,7 @@ export function translateConnections(
   service: ProjectService,
 ): Section {
   const path = ['services', name];
+  checkHostGateway(translation, path, service);
   const engineNetwork = engineNetworkOf(service);
   if (engineNetwork) {
     // The routing mesh reaches only overlay networks, so `bridge` publishes in host mode. As in Compose, `host` and `none`
@@ -154,6 +155,20 @@ export function translateConnections(
     })),
     ports: isInternal ? undefined : service.ports?.map(portOf),
   };
+}
+
+/** The program that a container calls on its host usually runs on only one node. A global service is meant to call each node's own. */
+function checkHostGateway(translation: Translation, path: Path, service: ProjectService): void {
+  const { mode, placement } = service.deploy ?? {};
+  const hasChosenNodes = placement?.constraints?.some((one) =>
+    /^\s*node\.(id|hostname|labels\.\S+?)\s*==/i.test(one),
+  );
+  if (hasChosenNodes || mode?.startsWith('global')) return;
+  if (!service.extra_hosts?.some((entry) => /[=:]host-gateway$/.test(entry))) return;
+  translation.warn(
+    [...path, 'extra_hosts'],
+    'host-gateway is the node on which the container happens to run: if the program that it calls runs on only one node, add node.hostname==NODE under deploy.placement.constraints',
+  );
 }
 
 /** When a port range is published for several replicas, the first port is enough, because it reaches all replicas. */

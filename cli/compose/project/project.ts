@@ -61,6 +61,7 @@ export interface ProjectService extends Section {
   readonly entrypoint?: readonly string[] | null;
   readonly environment?: Readonly<Record<string, string | null>>;
   readonly expose?: readonly (string | number)[];
+  readonly extra_hosts?: readonly string[];
   readonly gpus?: readonly DeviceRequest[];
   readonly runtime?: string;
   readonly group_add?: string[];

@@ -57,6 +57,28 @@ describe('the translation of a Compose project', () => {
     assert.equal(spec('web').Labels['shoal.depends-on'], 'db-main');
   });
 
+  it('says that host-gateway is any node, unless the service chooses its nodes or runs on all', () => {
+    const extra_hosts = ['host.docker.internal:host-gateway'];
+    const placed = (constraint: string) => ({
+      extra_hosts,
+      deploy: { placement: { constraints: [constraint] } },
+    });
+    const { warnings } = compile({
+      ui: { extra_hosts },
+      worker: placed('node.role==worker'),
+      named: placed('node.hostname==gpu1'),
+      labelled: placed('node.labels.ollama == true'),
+      everywhere: { extra_hosts, deploy: { mode: 'global' } },
+      fixed: { extra_hosts: ['host-gateway:192.0.2.1'] },
+    });
+    assert.equal(warnings.length, 2, warnings.join('\n'));
+    assert.match(
+      warnings[0]!,
+      /services\.ui\.extra_hosts: host-gateway is the node on .* add node\.hostname==NODE/,
+    );
+    assert.match(warnings[1]!, /services\.worker\.extra_hosts/);
+  });
+
   it('places linux/arm/v7 on 32-bit and 64-bit ARM nodes', () => {
     const { Placement } = compile({ web: { platform: 'linux/arm/v7' } }).task('web');
     const accepts = (Architecture: string) => {
