@@ -109,6 +109,9 @@ describe('lab: shoal compose compared with docker compose', () => {
         await docker(name)('down', '-v', '--timeout', '0');
       }),
     );
+    // With the default of 60 s, the test of half-closed connections would have to wait that long.
+    for (const host of lab.hosts)
+      await host.exec('sysctl', 'net.netfilter.nf_conntrack_tcp_timeout_close_wait=1');
     await formCluster(lab, 1);
     // Runs the projects in parallel, because most of the time is spent waiting.
     for (const name of names) withShoal.set(name, observe(shoal(name), projects[name], lab.hosts));
@@ -179,6 +182,65 @@ describe('lab: shoal compose compared with docker compose', () => {
     speedLimit('the quickest server', Math.min(...delays) * 1_000, 2_000);
     speedLimit('the slowest server', Math.max(...delays) * 1_000, 10_000);
     await compose('down');
+  });
+
+  describe('a server behind nginx, whose first release could not start', () => {
+    const compose = shoal('behind');
+    const deploy = (program: string, version: string) => {
+      const script = `echo ${version} >index.html; httpd; exec nc -ll -p 7 -e sh -c 'cat; sleep 3; echo late'`;
+      const placed = { restart: 'always', deploy: { placement: { constraints: ['node.hostname==h2'] } } };
+      const app = {
+        ...idle,
+        ...placed,
+        init: false,
+        stop_signal: 'SIGKILL',
+        hostname: 'upstream',
+        ports: ['7007:7'],
+      };
+      const proxy = { image: 'nginx:lab', volumes: ['./proxy.conf:/etc/nginx/conf.d/default.conf:ro'] };
+      writeFiles(folderOf('client', 'behind'), {
+        'proxy.conf': 'server { listen 80; location / { proxy_pass http://app; } }\n',
+        'compose.yaml': {
+          services: {
+            app: { ...app, command: [program, '-c', script] },
+            proxy,
+            client: { ...idle, ...placed },
+          },
+        },
+      });
+      return compose('up', '--wait');
+    };
+    const inClient = (line: string) => compose('exec', '-T', 'client', 'sh', '-c', line);
+
+    before(async () => {
+      await assert.rejects(deploy('shh', 'first'), /shh/);
+      await deploy('sh', 'first');
+    });
+
+    after(() => compose('down'));
+
+    it('has one address under its host name', async () => {
+      assert.equal(await inClient("nslookup -type=a upstream. | grep -c '^Address: '"), '1\n');
+    });
+
+    it('answers a half-closed connection after the hosts’ timeout, by its name and through every node', async () => {
+      const ask = (target: string) => `echo early | timeout 20 busybox nc ${target}`;
+      const answers = await Promise.all([
+        inClient(ask('app 7')),
+        ...lab.hosts.map(
+          async ({ address }) => (await lab.script('exec', 'sw', 'sh', '-c', ask(`${address} 7007`))).stdout,
+        ),
+      ]);
+      assert.deepEqual(answers, Array(4).fill('early\nlate\n'));
+    });
+
+    it('is still reached by the same nginx after its replacement', async () => {
+      const proxy = await compose('ps', '-q', 'proxy');
+      assert.equal(await inClient('wget -qO- proxy'), 'first\n');
+      await deploy('sh', 'second');
+      assert.equal(await inClient('wget -qO- proxy'), 'second\n');
+      assert.equal(await compose('ps', '-q', 'proxy'), proxy);
+    });
   });
 
   describe('a database with a slow first import, which keeps its data under its host name', () => {

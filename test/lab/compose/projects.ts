@@ -177,4 +177,39 @@ const parts: LabProject = {
   ],
 };
 
-export const projects = { shop, site, queue, zones, parts };
+const addressesOf = (name: string) => `nslookup -type=a ${name}. | sed -n 's/^Address: //p'`;
+
+/** The broker listens only on its own name, as Kafka does. Each worker serves its own address. */
+const peers: LabProject = {
+  files: {
+    'compose.yaml': {
+      services: {
+        broker: {
+          ...idle,
+          command: ['sh', '-c', `httpd -f -p $$(${addressesOf('broker')}):9092`],
+          ports: ['9092:9092'],
+        },
+        worker: {
+          ...idle,
+          command: 'sh -c "hostname -i >index.html; exec httpd -f"',
+          scale: 2,
+          ports: ['8090-8091:80'],
+          deploy: { endpoint_mode: 'dnsrr' },
+        },
+        replica: { ...idle, scale: 2 },
+      },
+    },
+  },
+  probes: [
+    ['replica', `${reaches(9092, 'broker')}; ${addressesOf('replica')} | wc -l`, /^broker\n2\n$/],
+    ['replica', `${addressesOf('replica')} | grep -cxF $(hostname -i)`, /^1\n$/],
+    [
+      'broker',
+      `for one in $(${addressesOf('worker')}); do wget -qO- $one | grep -cxF $one; done`,
+      /^1\n1\n$/,
+    ],
+  ],
+  ports: { 8090: 'loopback lan', 9092: 'loopback lan' },
+};
+
+export const projects = { shop, site, queue, zones, parts, peers };
