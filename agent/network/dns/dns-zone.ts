@@ -5,8 +5,8 @@
  * engine's resolver forwards queries from inside the container's namespace. Out: records, or `foreign` for a name outside the cluster.
  *
  * A client sees only the names on its own networks. The ingress network is excluded, because it only carries connections to published ports. As in
- * Docker, the first network that has a record of the asked type answers, and any name may end with a network's name. Unlike in Docker, a name in the
- * client's stack hides the same name in other stacks.
+ * Docker, the first network that has a name answers, and any name may end with a network's name. Unlike in Docker, a name in the client's stack hides
+ * the same name in other stacks.
  *
  * web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode and for its own replicas in a Compose project
  * tasks.web                       the addresses of all its tasks
@@ -198,12 +198,17 @@ export class DnsZone {
     if (type === 'PTR') return this.#reverseAnswer(name, networks);
     if (type === 'SRV') return this.#serviceAnswer(name, networks, stack);
     const container = this.#containerOf(client);
-    const addresses = this.#find(name, networks, stack, (one, place) =>
-      this.#addressesOf(one, place, container)?.filter((address) => isIpv6(address) === (type === 'AAAA')),
+    const addresses = this.#find(
+      name,
+      type === 'AAAA' ? ipv6First(networks) : networks,
+      stack,
+      (one, place) => this.#addressesOf(one, place, container),
     );
     if (addresses === undefined) return foreign;
-    if (type === 'MX' || addresses.length === 0) return { kind: 'none' };
-    return { kind: 'records', records: unique(addresses).map((address) => ({ type, address })) };
+    if (type === 'MX') return { kind: 'none' };
+    const wanted = unique(addresses).filter((one) => isIpv6(one) === (type === 'AAAA'));
+    if (wanted.length === 0) return { kind: 'none' };
+    return { kind: 'records', records: wanted.map((address) => ({ type, address })) };
   }
 
   /**
@@ -328,6 +333,12 @@ class Multimap<T> {
     if (others.length > 0) this.#lists.set(`${networkId}/${key}`, others);
     else this.#lists.delete(`${networkId}/${key}`);
   }
+}
+
+/** Docker prefers the networks that have an IPv6 gateway, which internal networks lack. */
+function ipv6First(networks: readonly DesiredNetwork[]): DesiredNetwork[] {
+  const hasGateway = ({ isInternal, subnets }: DesiredNetwork) => !isInternal && subnets.some(isIpv6);
+  return networks.toSorted((one, other) => Number(hasGateway(other)) - Number(hasGateway(one)));
 }
 
 /** Returns the first result that has records. If no result has records, returns an empty result if any exists. */

@@ -151,12 +151,16 @@ describe('the DNS names of a network', () => {
     assert.equal(own([{ ...web, endpoints: [] }], db.id), '10.60.1.2');
   });
 
-  it('have an IPv6 address from a later network when the first one has none', () => {
+  it('have an IPv6 address from a later network when the first one has none, unless the later one is internal', () => {
     const second = { networkId: back, virtualAddresses: ['10.60.2.9', 'fd00:2::9'], aliases: [] };
-    const mixed = desired(state.networks, [{ ...probes, networks: [probes.networks[0]!, second] }]);
+    const services = [{ ...probes, networks: [probes.networks[0]!, second] }];
+    const subnets = ['10.60.2.0/24', 'fd00:2::/64'];
+    const mixed = desired([network(4097), network(4098, { subnets })], services);
     assert.equal(ask(mixed, 'probe', 'A'), '10.60.1.9');
     assert.equal(ask(mixed, 'probe', 'AAAA'), 'fd00:2::9');
     assert.equal(ask(mixed, 'probe', 'AAAA', stranger), 'none');
+    const internal = desired([network(4097), network(4098, { subnets, isInternal: true })], services);
+    assert.equal(ask(internal, 'probe', 'AAAA'), 'none');
   });
 
   for (const [what, networks, nameservers, expected] of [
