@@ -28,8 +28,3 @@ export function migrateNetworkState<State>(saved: SavedNetworkState): State {
 export function migrateServedState<State>(saved: object): State {
   return { passwords: {}, ...saved } as State;
 }
-
-/** A DNS process outlives upgrades. Those of 0.3.0 to 0.6.0 have the same version, which they report as the release that introduced it. */
-export function migrateDnsVersion(reported: string): string {
-  return reported === '0.3.0' ? '3' : reported;
-}

@@ -12,7 +12,6 @@ import { connected, sendSignal, startDetached } from '../../../proto/runtime/det
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { findProcess, killUnlessBusy } from '../../../proto/runtime/process-activity.ts';
 import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
-import { migrateDnsVersion } from '../../migrations/saved-states.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import type { DnsResponder } from './dns-server.ts';
@@ -252,7 +251,7 @@ class Link {
       onLines<ProcessMessage>(socket, (message) => {
         switch (message.kind) {
           case 'hello':
-            this.version = migrateDnsVersion(message.version);
+            this.version = message.version;
             this.pid = message.pid;
             resolve('ready');
             break;

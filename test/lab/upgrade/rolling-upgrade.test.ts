@@ -58,6 +58,8 @@ describe('lab: an upgrade from the previous release', function () {
   let managers: LabHost[];
   let unlockKey: string;
   let writers: SteadyWriter[];
+  /** Has a host once for each replacement of its DNS process. */
+  const dnsReplacements: LabHost[] = [];
 
   before(async function () {
     const missing = labMissing();
@@ -152,6 +154,8 @@ describe('lab: an upgrade from the previous release', function () {
     const observer = managers.includes(host) ? host : managers[0]!;
     const dnsProcesses = await dnsProcessesOf(host);
     assert.match(dnsProcesses, /^\/proc\/\d+\/cmdline\n$/);
+    const isOtherRelease = host.release !== release;
+    if (isOtherRelease) dnsReplacements.push(host);
     host.release = release;
     if (host === observer) {
       // Runs one release's shoal command against the other release's shoald.
@@ -169,7 +173,10 @@ describe('lab: an upgrade from the previous release', function () {
       const isBack = Engine.Labels?.[daemonVersionLabel] === version;
       return isBack && nodes.every(isReady) && reachable.length === managers.length;
     });
-    assert.equal(await dnsProcessesOf(host), dnsProcesses, 'the DNS process is the same in both releases');
+    await waitFor('one DNS process, which is new only for another release', boundMs, async () => {
+      const now = await dnsProcessesOf(host);
+      return /^\S+\n$/.test(now) && (now !== dnsProcesses) === isOtherRelease;
+    });
     return (await leading()).release;
   }
 
@@ -181,6 +188,15 @@ describe('lab: an upgrade from the previous release', function () {
   /** What the tasks of a service have logged so far, by host. Only failed look-ups go to standard error. */
   function lookUps(service: string): Promise<Output[]> {
     return Promise.all(lab.hosts.map(async (host) => host.engine('logs', await containerOf(host, service))));
+  }
+
+  /** A look-up may fail in the moment in which a host's DNS process hands its port to that of another release. */
+  function assertNamesResolved(before: readonly Output[], after: readonly Output[]): void {
+    for (const [index, host] of lab.hosts.entries()) {
+      const errors = after[index]!.stderr.slice(before[index]!.stderr.length);
+      const failures = errors.match(/ UTC /g)?.length ?? 0;
+      assert.ok(failures <= dnsReplacements.filter((one) => one === host).length, `${host.name}: ${errors}`);
+    }
   }
 
   /** Checks that on every host the service's task resolves all tasks of web, and reaches web by its name. */
@@ -217,8 +233,6 @@ describe('lab: an upgrade from the previous release', function () {
       const known = new Set(configs.map(({ Spec }) => Spec.Name));
       return made.filter((name) => !known.has(name));
     };
-    const failed = (logs: Output[]) => logs.map(({ stderr }) => stderr);
-    const expected = failed(lookUpsBefore);
     let results: LoadResult[];
     try {
       // Upgrades one worker before the managers. The other worker is upgraded after the managers.
@@ -235,7 +249,7 @@ describe('lab: an upgrade from the previous release', function () {
       await create(last, 'late', ...lookingUp);
       await waitForRunning(last, 'late', lab.hosts.length);
       await reachesWeb('late');
-      assert.deepEqual(failed(await lookUps('early')), expected);
+      assertNamesResolved(lookUpsBefore, await lookUps('early'));
       // A manager can be downgraded while another manager still runs the previous release, even if this release has written the manager's log.
       const leader = await leading();
       const returned = upgraded.find((host) => host !== leader)!;
@@ -277,7 +291,7 @@ describe('lab: an upgrade from the previous release', function () {
     }
     await reachesWeb('early');
     const lookUpsAfter = await lookUps('early');
-    assert.deepEqual(failed(lookUpsAfter), expected);
+    assertNamesResolved(lookUpsBefore, lookUpsAfter);
     for (const [index, { stdout }] of lookUpsAfter.entries())
       assert.ok(stdout.length > lookUpsBefore[index]!.stdout.length, 'the look-ups went on');
     for (const { failures, succeeded } of results) {

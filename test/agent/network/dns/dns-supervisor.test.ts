@@ -96,14 +96,13 @@ describe('a DNS process', function () {
   });
 
   it('keeps running without an agent, and is reused and updated by the next agent', async () => {
-    // Release 0.6.0 starts the process with this version.
-    const first = agent('0.3.0');
+    const first = agent();
     await first.setState(state('10.60.1.10'));
     assert.deepEqual(await first.listen(state('10.60.1.10')), []);
     assert.deepEqual(await webs(), ['10.60.1.10']);
     first.stop();
     assert.deepEqual(await webs(), ['10.60.1.10']);
-    const second = agent(dnsProcessVersion);
+    const second = agent();
     await second.setState(state('10.60.1.11'));
     assert.deepEqual(await second.listen(state('10.60.1.11')), []);
     assert.deepEqual(await webs(), ['10.60.1.11']);
@@ -133,11 +132,12 @@ describe('a DNS process', function () {
   });
 
   it('is replaced when it has another version', async () => {
-    const first = agent('1');
+    // Release 0.6.0 starts the process with this version.
+    const first = agent('0.3.0');
     await first.setState(state('10.60.1.10'));
     await first.listen(state('10.60.1.10'));
     first.stop();
-    const second = agent('2');
+    const second = agent(dnsProcessVersion);
     await second.setState(state('10.60.1.11'));
     assert.deepEqual(await second.listen(state('10.60.1.11')), []);
     assert.deepEqual(await webs(), ['10.60.1.11']);
