@@ -21,8 +21,9 @@ import { HostStock } from './host-stock.ts';
 
 const tickMs = 100;
 
-function isRunning({ engine }: Machine, containerId: string): boolean {
-  return engine.states().some(({ id, phase }) => id === containerId && phase === 'running');
+/** Returns undefined unless the container runs. Each start gives it another pid. */
+function pidOf({ engine }: Machine, containerId: string): number | undefined {
+  return engine.states().find(({ id, phase }) => id === containerId && phase === 'running')?.pid;
 }
 
 export class Replication {
@@ -34,8 +35,6 @@ export class Replication {
   readonly #acknowledged = new Map<string, number[]>();
   /** For each volume, the device that was promoted last. */
   readonly #promoted = new Map<string, Device>();
-  /** The containers that have got a signal. They never see the result of a write again. */
-  readonly #killed = new Set<string>();
   /** The containers that wait for a write. */
   readonly #waiting = new Set<string>();
   readonly #stocks = new Map<Machine, HostStock>();
@@ -207,7 +206,7 @@ export class Replication {
   #signalUsers(machine: Machine, volume: string, signal: string): void {
     const host = this.hostOf(machine);
     for (const [id, request] of machine.engine.requests()) {
-      if (!isRunning(machine, id) || !namedVolumesOf(request).some(({ name }) => name === volume)) continue;
+      if (!pidOf(machine, id) || !namedVolumesOf(request).some(({ name }) => name === volume)) continue;
       if (
         signal === 'KILL' &&
         [...host.devices.values()].every((one) => one.isMounted && host.hasEqualPeer(one))
@@ -216,7 +215,6 @@ export class Replication {
           'orderly-handover',
           `${machine.name} kills a container whose copies are equal`,
         );
-      this.#killed.add(id);
       machine.engine.exit(id, signal === 'KILL' ? 137 : 0);
     }
   }
@@ -246,9 +244,10 @@ export class Replication {
 
   #write(machine: Machine, containerId: string, name: string): void {
     const { invariants, clock } = this.#cluster;
-    const [host, key] = [this.hostOf(machine), `${containerId}/${name}`];
+    const pid = pidOf(machine, containerId);
+    const [host, key] = [this.hostOf(machine), `${containerId}/${pid}/${name}`];
     const device = [...host.devices.values()].find((one) => one.name === name && one.isMounted);
-    if (this.#waiting.has(key) || this.#killed.has(containerId)) return;
+    if (this.#waiting.has(key) || !pid) return;
     // A real engine can't start the container, or its writes fail.
     if (!device) {
       machine.engine.exit(containerId, 1);
@@ -260,7 +259,7 @@ export class Replication {
     this.#waiting.add(key);
     const isWritten = host.write(device, number, () => {
       this.#waiting.delete(key);
-      if (this.#killed.has(containerId) || !isRunning(machine, containerId)) return;
+      if (pidOf(machine, containerId) !== pid) return;
       if (this.#promoted.get(name) !== device)
         invariants.violate(
           'one-writer',
