@@ -25,9 +25,14 @@ export function slotHostname(
   const former = () => lastStartedTask(tasks.filter(({ Status }) => Status.ContainerStatus?.ContainerID));
   const replica = `${Spec.Name}.${place.Slot ?? place.NodeID}`;
   // The first name depends only on the replica, so it also outlasts `compose down` and scaling to zero.
-  const name =
-    stored ?? former()?.Status.ContainerStatus?.ContainerID ?? `${hashOf(replica)}${hashOf(`${replica}.`)}`;
+  const name = stored ?? former()?.Status.ContainerStatus?.ContainerID ?? firstName(replica);
   return { Hostname: name.slice(0, shortIdLength) };
+}
+
+/** Resolvers take a name that has only digits for an address. */
+function firstName(replica: string): string {
+  const name = `${hashOf(replica)}${hashOf(`${replica}.`)}`.slice(0, shortIdLength);
+  return /^\d+$/.test(name) ? `a${name.slice(1)}` : name;
 }
 
 /** Returns the template for the host name of a task's container, or undefined if the engine chooses the name. `spec` is the task's revision. */

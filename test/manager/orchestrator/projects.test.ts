@@ -42,6 +42,10 @@ describe('the host name of a replica', () => {
     });
   }
 
+  it('always has a letter', () => {
+    assert.match(names(project({ Name: 'peers_member' })).join(' '), /^\w*[a-f]\w* \w*[a-f]\w*$/);
+  });
+
   it('is the same when the service is scaled to zero, or removed and deployed again', () => {
     const world = project();
     const before = names(world);
