@@ -220,10 +220,10 @@ describe('lab: the daily commands of a Compose project', () => {
     assert.equal(await states(), 'app running 0\ndb running 0\n');
   });
 
-  it('`restart` replaces a container, `kill` keeps it stopped, and `up` starts it again', async () => {
+  it('`restart` keeps a task, `kill` keeps it stopped, and `up` starts it again', async () => {
     const before = await compose('ps -q app');
     await compose('restart app');
-    assert.notEqual(await compose('ps -q app'), before);
+    assert.equal(await compose('ps -q app'), before);
     await compose('kill -s CONT app');
     assert.equal(await states(), 'app running 0\ndb running 0\n');
     await compose('kill app');
