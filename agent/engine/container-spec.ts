@@ -15,7 +15,6 @@ import {
   taskNameLabel,
 } from '../../proto/objects/container-labels.ts';
 import type { PortConfig } from '../../proto/objects/objects.ts';
-import { type Privileges, privilegesLabel } from '../../proto/options/privileges.ts';
 import { optionLabel } from '../../proto/options/service-options.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
@@ -24,6 +23,13 @@ import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
+import {
+  endpointSettingsOf,
+  interfaceOptions,
+  privilegesOfTask,
+  settingsOfTask,
+  withHostSettings,
+} from './applied-settings.ts';
 import type { ContainerRequest } from './engine.ts';
 
 /** Docker's default time between the stop signal and SIGKILL. */
@@ -172,6 +178,7 @@ export function containerRequest(
   const values = templateValues(task, node);
   const filled = (text: string): string => expand(text, values);
   const ports = task.endpoint?.ports ?? [];
+  const { Domainname } = settingsOfTask(task);
   const config: Record<string, unknown> = {
     User: spec.user ?? '',
     Env: [...(spec.env ?? []).map(filled), ...genericResourceEnv(task)],
@@ -185,10 +192,11 @@ export function containerRequest(
     ...(spec.command?.length ? { Entrypoint: spec.command } : {}),
     ...(spec.args?.length ? { Cmd: spec.args } : {}),
     ...(spec.hostname ? { Hostname: filled(spec.hostname) } : {}),
+    ...(Domainname && { Domainname }),
     ...(spec.stop_signal ? { StopSignal: spec.stop_signal } : {}),
     ...(spec.healthcheck === undefined ? {} : { Healthcheck: healthcheck(spec.healthcheck) }),
-    HostConfig: hostConfig(task, node, attachment, filled, files),
-    NetworkingConfig: { EndpointsConfig: endpoints(attachment) },
+    HostConfig: withHostSettings(task, hostConfig(task, node, attachment, filled, files)),
+    NetworkingConfig: { EndpointsConfig: endpoints(task, attachment) },
   };
   return {
     name: taskName(task),
@@ -337,24 +345,30 @@ function nameservers(attachment: Attachment, own: readonly string[]): readonly s
     : [...attachment.networks.flatMap((one) => one.nameservers).slice(0, 1), ...own];
 }
 
-function endpoints(attachment: Attachment): Record<string, unknown> {
+function endpoints(task: WireTask, attachment: Attachment): Record<string, unknown> {
   if (attachment.kind === 'mode') return {};
+  const hasGateway = attachment.networks.some(({ isGateway }) => isGateway);
   return Object.fromEntries(
     attachment.networks.map(({ name, addresses, aliases, driverOptions, isGateway }) => {
       const bare = addresses.map(hostOf);
       const v4 = bare.find((address) => !address.includes(':'));
       const v6 = bare.find((address) => address.includes(':'));
+      const settings = endpointSettingsOf(task, addresses[0]);
+      const { MacAddress, LinkLocalIPs } = settings;
+      const GwPriority = hasGateway ? isGateway && 1 : settings.GwPriority;
       const ipam = {
         ...(v4 === undefined ? {} : { IPv4Address: v4 }),
         ...(v6 === undefined ? {} : { IPv6Address: v6 }),
+        ...(LinkLocalIPs && { LinkLocalIPs }),
       };
       return [
         name,
         {
           IPAMConfig: ipam,
           Aliases: [...aliases],
-          DriverOpts: driverOptions,
-          ...(isGateway && { GwPriority: 1 }),
+          DriverOpts: { ...driverOptions, ...interfaceOptions(settings) },
+          ...(MacAddress && { MacAddress }),
+          ...(GwPriority && { GwPriority }),
         },
       ];
     }),
@@ -438,17 +452,21 @@ function securityOptions(privileges: Privileges__Output = {}): string[] {
   return options;
 }
 
+/** Engines don't know this security option. Their clients translate it. */
+const unmaskedPaths = 'systempaths=unconfined';
+
 /** Converts a task's host privileges to HostConfig. `securityOpt` has the task's other security options. */
 export function privilegedConfig(task: WireTask, securityOpt: readonly string[]): Record<string, unknown> {
-  const text = task.annotations?.labels?.[privilegesLabel];
-  const privileges = text === undefined ? {} : (JSON.parse(text) as Privileges);
+  const privileges = privilegesOfTask(task);
   const { privileged, devices, ipc, pid, shmBytes, gpu, gpus, cdiDevices, runtime } = privileges;
   const requests = [
     gpu === undefined ? gpus : { ...gpuRequest(task, gpu), ...gpus },
     cdiDevices && { Driver: 'cdi', DeviceIDs: cdiDevices },
   ].filter((request) => request !== undefined);
+  const options = [...securityOpt, ...(privileges.securityOpt ?? [])];
   return {
-    SecurityOpt: [...securityOpt, ...(privileges.securityOpt ?? [])],
+    SecurityOpt: options.filter((option) => option !== unmaskedPaths),
+    ...(options.includes(unmaskedPaths) && { MaskedPaths: [], ReadonlyPaths: [] }),
     ...(privileged && { Privileged: true }),
     ...(devices && {
       Devices: devices.map(({ host, container, permissions }) => ({

@@ -354,7 +354,7 @@ export interface Engine {
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
   /**
    * Gives an exited container the networks and addresses of `request`, which also undoes `volumes.preventStart`. Resolves with false, and changes
-   * nothing, if the request has other mounts or name servers, which no container can change.
+   * nothing, if the request has other mounts or name servers, or any MAC address, which only a new container can get.
    */
   reconnect(containerId: string, request: ContainerRequest): Promise<boolean>;
   /** The ids with which a container's program runs; undefined if the image lacks the user's name. Absent on engines without images. */

@@ -4,6 +4,7 @@
  * As in Docker Swarm, this file leaves the ingress address out.
  */
 import { hostOf } from '../../proto/syntax/ip-address.ts';
+import { settingsOfTask } from '../engine/applied-settings.ts';
 import { type Attachment, containerOf, hasOwnFileAt } from '../engine/container-spec.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { PlannedFile } from './secret-files.ts';
@@ -34,7 +35,8 @@ export function hostsFile(task: WireTask, attachment: Attachment, hostname: stri
   // Only the engine knows which address `host-gateway` stands for.
   if (extra.some(([address]) => address === 'host-gateway')) return undefined;
 
-  const ownNames = [...new Set([hostname, hostname.split('.')[0]])].join(' ');
+  const fullName = [hostname, settingsOfTask(task).Domainname].filter(Boolean).join('.');
+  const ownNames = [...new Set([fullName, hostname.split('.')[0]])].join(' ');
   const lines = [
     ...fixedLines,
     ...extra.flatMap(([address, ...names]) => names.map((name) => `${address}\t${name}`)),

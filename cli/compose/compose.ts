@@ -17,6 +17,7 @@ import { canonicalTree, mergeTrees } from './merge.ts';
 import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
 import { withOptionsUnderDeploy } from './option-labels.ts';
 import { mapValues } from './project/project.ts';
+import { unknownProjectKey } from './project/refusals.ts';
 import { clusterOf } from './project-cluster.ts';
 import { safeguardsOf } from './safeguards.ts';
 import { checkSchema } from './schema-check.ts';
@@ -94,7 +95,7 @@ export function compileCompose(input: ComposeInput, stackName: string): Compiled
   return compileParsed(parseCompose(input), input, stackName);
 }
 
-/** Like compileCompose, for a normalized stack file whose paths are absolute. Adds its errors and warnings to `problems`. */
+/** Like compileCompose, for the stack file of a Compose project. Adds its errors and warnings to `problems`. */
 export function compileTree(
   tree: Tree,
   input: Pick<ComposeInput, 'environment' | 'readFile'>,
@@ -102,7 +103,7 @@ export function compileTree(
   problems: Problems,
 ): CompiledStack {
   checkStackName(stackName);
-  const file = checkSchema(tree, problems);
+  const file = checkSchema(tree, problems, unknownProjectKey);
   throwErrors(problems);
   return compileParsed({ file: file!, tree, problems }, { ...input, files: [], folder: '/' }, stackName);
 }

@@ -20,11 +20,15 @@ import {
 } from './yaml/yaml-tree.ts';
 
 /** Returns the parsed file. If it does not match the schema, reports the errors and returns undefined. */
-export function checkSchema(tree: Tree, problems: Problems): ComposeFile | undefined {
+export function checkSchema(
+  tree: Tree,
+  problems: Problems,
+  explainKey = unknownKey,
+): ComposeFile | undefined {
   reportPrototypeKeys(tree, [], problems);
   const result = composeFile.safeParse(toPlain(tree));
   if (result.success) return result.data;
-  for (const issue of result.error.issues) reportIssue(issue, tree, problems);
+  for (const issue of result.error.issues) reportIssue(issue, tree, problems, explainKey);
   return undefined;
 }
 
@@ -41,12 +45,17 @@ function reportPrototypeKeys(tree: Tree, path: Path, problems: Problems): void {
   }
 }
 
-function reportIssue(issue: z.core.$ZodIssue, tree: Tree, problems: Problems): void {
+function reportIssue(
+  issue: z.core.$ZodIssue,
+  tree: Tree,
+  problems: Problems,
+  explainKey: typeof unknownKey,
+): void {
   const path = issue.path.filter((part) => typeof part !== 'symbol');
   if (issue.code === 'unrecognized_keys') {
     for (const key of issue.keys) {
       const keyPath = [...path, key];
-      problems.error(findIn(tree, keyPath).at, keyPath, unknownKey(path, key));
+      problems.error(findIn(tree, keyPath).at, keyPath, explainKey(path, key));
     }
     return;
   }

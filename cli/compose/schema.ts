@@ -254,6 +254,7 @@ export const refusedServiceKeys: Readonly<Record<string, string>> = {
   platform: 'set deploy.placement.constraints, such as node.platform.arch == x86_64',
   post_start: 'run the command in the entrypoint',
   pre_stop: 'run the command when the entrypoint gets the stop signal',
+  pre_start: 'run each step as a service of mode replicated-job, and wait for it in depends_on',
   profiles: 'stacks do not support it; keep the service in a separate file',
   pull_policy: 'nodes pull an image when they do not have it; to pull a newer one, name its tag or digest',
   scale: 'set deploy.replicas',
@@ -267,6 +268,7 @@ export const refusedServiceKeys: Readonly<Record<string, string>> = {
 export const projectKeys: ReadonlySet<string> = new Set([
   ...['cpu_period', 'cpu_quota', 'cpus', 'dns_opt', 'extends', 'group_add', 'include', 'label_file'],
   ...['mem_limit', 'mem_reservation', 'memswap_limit', 'pids_limit', 'platform', 'profiles', 'scale'],
+  ...['annotations', 'blkio_config', 'cpu_shares', 'cpuset', 'device_cgroup_rules', 'oom_kill_disable'],
 ]);
 
 /** Top-level keys that docker compose supports and stacks don't. */

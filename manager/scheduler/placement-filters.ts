@@ -4,6 +4,7 @@ import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { runsShoald } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { GenericResource, Mount, Platform, ServiceSpec } from '../../proto/objects/objects.ts';
+import { areMandatory } from '../../proto/options/container-settings.ts';
 import { isolationLabel } from '../../proto/options/isolation.ts';
 import {
   describeConstraint,
@@ -15,6 +16,7 @@ import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { hasDeviceRequests, missingDevice } from '../../proto/options/privileges.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
 import { plural } from '../../proto/syntax/wording.ts';
 import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
@@ -39,6 +41,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   isolation,
   plugins,
   privilegedAgent,
+  containerSettings,
   devices,
   clusterImage,
   portAddresses,
@@ -102,8 +105,17 @@ function readiness(): NodeFilter {
 
 /** Docker's own agent would silently run the tasks without their privileges. */
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
-  if (privilegesOf(spec.Labels) === undefined) return undefined;
+  const { settings: _, ...privileges } = privilegesOf(spec.Labels) ?? {};
+  if (Object.keys(privileges).length === 0) return undefined;
   return withShoald('privileges and devices require a node that runs shoald');
+}
+
+function containerSettings({ spec }: PlacementRequest): NodeFilter | undefined {
+  if (!areMandatory(serviceOption(spec.Labels, 'container'))) return undefined;
+  const lackOf = ({ node }: NodeEntry) =>
+    isAgentUpgraded(node) ? undefined : runsShoald(node) ? 'an older shoald' : stockAgent;
+  const rule = 'cpuset, blkio_config, cgroup and device_cgroup_rules require a node with a current shoald';
+  return obstacleFilter('static', lackOf, (why, entries) => `${rule}, and ${nodesHave(entries)} ${why}`);
 }
 
 function devices({ spec }: PlacementRequest): NodeFilter | undefined {

@@ -1,6 +1,7 @@
 /** Finds the access to hosts that a spec asks for, and the grants that a user needs for it. Pure. */
 import type { hostGrants } from '../objects/access.ts';
 import type { Mount, NetworkSpec, ServiceSpec } from '../objects/objects.ts';
+import { privilegedSetting } from './container-settings.ts';
 import { grantsFor, privilegesOf } from './privilege-grants.ts';
 
 type HostGrant = (typeof hostGrants)[number];
@@ -25,7 +26,9 @@ const plainNetworkOptions = ['encrypted', 'com.docker.network.driver.mtu'];
 export function hostAccessOfContainers(spec: ServiceSpec): Need[] {
   const { ContainerSpec, LogDriver, Networks = [] } = spec.TaskTemplate;
   const { Mounts = [], CapabilityAdd = [], Privileges = {}, OomScoreAdj = 0, Labels = {} } = ContainerSpec;
-  const options = grantsFor(privilegesOf(spec.Labels) ?? {});
+  const asked = privilegesOf(spec.Labels) ?? {};
+  const options = grantsFor(asked);
+  const setting = privilegedSetting(asked.settings);
   const capability = CapabilityAdd.find((name) => !defaultCapability.test(name));
   const profile = Object.keys(Privileges).find(
     (name) => name !== 'NoNewPrivileges' && !isDefault(Privileges[name]),
@@ -34,6 +37,7 @@ export function hostAccessOfContainers(spec: ServiceSpec): Need[] {
   return [
     ...Mounts.flatMap(hostAccessOfMount),
     ...when(options.length > 0, 'privileges', `asks for ${options.join(', ')}`),
+    ...when(setting, 'privileges', `sets ${setting}`),
     ...when(capability !== undefined, 'privileges', `adds the capability ${capability}`),
     ...when(profile, 'privileges', `changes its ${profile} settings`),
     ...when(OomScoreAdj < 0, 'privileges', 'has a negative OOM score adjustment'),

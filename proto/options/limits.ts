@@ -103,10 +103,11 @@ export const fieldLimits: readonly FieldLimit[] = [
       'shoal.backup.dump',
       'shoal.backup.load',
       'shoal.publish-addresses',
+      'shoal.container',
       'shoal.acme.ca',
       'shoal.acme.dns.command',
     ),
-    what: '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.acme.ca`, `shoal.acme.dns.command`',
+    what: '`shoal.route`, `shoal.backup.dump`, `shoal.backup.load`, `shoal.publish-addresses`, `shoal.container`, `shoal.acme.ca`, `shoal.acme.dns.command`',
   },
   { most: 4_096, unit: 'characters', fields: labels('shoal.*'), what: 'any other label `shoal.*`' },
   {

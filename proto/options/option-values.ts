@@ -10,6 +10,7 @@ import {
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
+import { readContainerSettings } from './container-settings.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';
 import { isolationForm, parseIsolation } from './isolation.ts';
 import { cdiName, parseDevice, parseGpus, parseSecurityOption } from './privileges.ts';
@@ -111,6 +112,7 @@ export const parseSecurityOptions = listOf(
 export const parseMountTargets = listOf(
   accepting((path) => path.startsWith('/'), 'must be absolute paths, separated by commas'),
 );
+export const parseSettings = requiring(readContainerSettings, 'must be JSON as `compose up` writes it');
 export const parseKeep = requiring(parseRetention, `must be ${retentionForm}`);
 export const parseRotate = requiring(
   parseRotation,

@@ -24,6 +24,7 @@ export const privilegeOptions = [
   'gpu',
   'gpus',
   'runtime',
+  'container',
 ] as const satisfies readonly (keyof ServiceOptions)[];
 
 /** The privileges in a service's labels; undefined when there are none. */
@@ -36,6 +37,7 @@ export function privilegesOf(labels: Labels): Privileges | undefined {
   const shmBytes = serviceOption(labels, 'shmSize');
   const gpu = serviceOption(labels, 'gpu');
   const gpus = serviceOption(labels, 'gpus');
+  const settings = serviceOption(labels, 'container');
   const asked: Privileges = {
     ...(serviceOption(labels, 'privileged') && { privileged: true }),
     ...(devices.length > 0 && { devices }),
@@ -47,6 +49,7 @@ export function privilegesOf(labels: Labels): Privileges | undefined {
     ...(gpus && { gpus }),
     ...(cdiDevices.length > 0 && { cdiDevices }),
     ...(serviceOption(labels, 'runtime') && { runtime: 'nvidia' }),
+    ...(settings && { settings }),
   };
   return Object.keys(asked).length > 0 ? asked : undefined;
 }
@@ -56,10 +59,12 @@ export function privilegesOf(labels: Labels): Privileges | undefined {
  * none.
  */
 export function grantsFor(asked: Privileges): Grant[] {
+  const { DeviceCgroupRules, CgroupnsMode } = asked.settings ?? {};
   const needs: Record<Grant, boolean> = {
     privileged: asked.privileged === true,
-    devices: asked.devices !== undefined || asked.gpu !== undefined || hasDeviceRequests(asked),
-    'security-opt': (asked.securityOpt ?? []).some((option) => option !== 'no-new-privileges'),
+    devices: (asked.devices ?? asked.gpu ?? DeviceCgroupRules) !== undefined || hasDeviceRequests(asked),
+    'security-opt':
+      CgroupnsMode === 'host' || (asked.securityOpt ?? []).some((option) => option !== 'no-new-privileges'),
     ipc: asked.ipc === 'host',
     pid: asked.pid === 'host',
   };

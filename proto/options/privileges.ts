@@ -5,6 +5,7 @@
  */
 
 import type { ClusterNode } from '../objects/objects.ts';
+import type { ContainerSettings } from './container-settings.ts';
 
 /** Label of a task with its Privileges as JSON. */
 export const privilegesLabel = 'shoal.privileges';
@@ -32,6 +33,7 @@ export interface Privileges {
   readonly gpus?: NonNullable<ReturnType<typeof parseGpus>>;
   readonly cdiDevices?: readonly string[];
   readonly runtime?: 'nvidia';
+  readonly settings?: ContainerSettings;
 }
 
 /** Whether agents and managers need the capability `device-requests`. Older ones would ignore these privileges. */
@@ -97,7 +99,7 @@ export function parseDevice(text: string): Device | undefined {
 }
 
 const securityForm =
-  /^(?:no-new-privileges|(?:seccomp|systempaths)=unconfined|apparmor=[\w./-]+|label=(?:disable|(?:user|role|type|level):[\w.,:-]+))$/;
+  /^(?:no-new-privileges|(?:seccomp|systempaths)=unconfined|seccomp=builtin|apparmor=[\w./-]+|label=(?:disable|(?:user|role|type|level):[\w.,:-]+))$/;
 
 /** Converts a `--security-opt` value to the engine's form. Returns undefined if services may not use that option. */
 export function parseSecurityOption(text: string): string | undefined {

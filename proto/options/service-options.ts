@@ -214,6 +214,7 @@ const table = {
   ),
   gpus: optional('<request>', values.parseGpuRequest, 'GPUs to share: all or device=ID[,ID]'),
   runtime: optional('<name>', values.oneOf('nvidia'), 'container runtime: nvidia'),
+  container: optional('<json>', values.parseSettings, 'further engine settings; `compose up` sets it', null),
   'autoscale.min': withDefault('<count>', values.numberFrom(0, 10_000), '1', 'minimum number of tasks'),
   'autoscale.max': optional(
     '<count>',
@@ -412,36 +413,6 @@ export function cronOptions(labels: Labels): CronOptions | undefined {
     overlap: serviceOption(labels, 'cron.overlap'),
     history: serviceOption(labels, 'cron.history'),
   };
-}
-
-/** Throws 'invalid-argument' when labels are not valid for the service's mode. */
-export function checkOptionsForMode(labels: Labels, isJob: boolean): void {
-  const about = Object.keys(labels).find((label) => label.startsWith(`${optionPrefix}cron`));
-  if (about === undefined) return;
-  const wrong = isJob
-    ? labels[optionLabel('cron')] === undefined && 'has no effect without a schedule (shoal.cron)'
-    : 'is for jobs: only a service of mode replicated-job or global-job can have a schedule';
-  if (wrong) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${about} ${wrong}`);
-}
-
-/** Throws 'invalid-argument' when labels for backups contradict each other. */
-export function checkBackupOptions(labels: Labels): void {
-  const has = (option: keyof ServiceOptions) => optionLabel(option) in labels;
-  const refuse = (option: keyof ServiceOptions, why: string): never => {
-    throw new ShoalError(
-      'invalid-argument',
-      `ServiceSpec.Labels: ${optionLabel(option)} has no effect ${why}`,
-    );
-  };
-  const pauses = serviceOption(labels, 'backup.mode') === 'pause';
-  // Otherwise the database's files would be read while they change.
-  if (!pauses && has('backup.dump') && !has('backup.dumpOf'))
-    refuse('backup.mode', 'with a dump command, unless shoal.backup.dump-of names the mount of the database');
-  if (has('backup.dumpOf') && !has('backup.dump') && !has('backup.load'))
-    refuse('backup.dumpOf', 'without a dump command (shoal.backup.dump)');
-  if (has('backup.maxPause') && !pauses) refuse('backup.maxPause', 'on backups that don’t pause the tasks');
-  if (has('backup.timezone') && !has('backup'))
-    refuse('backup.timezone', 'without a schedule (shoal.backup)');
 }
 
 function readOption(option: keyof ServiceOptions, value: string): unknown {

@@ -31,7 +31,7 @@ import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, isUnhealthyAfterTimeout, parseContainerState } from './container-state.ts';
 import { containerUser } from './container-user.ts';
 import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
-import { connect, endpointsIn, reconnect } from './docker-endpoints.ts';
+import { connect, reconnect, splitEndpoints } from './docker-endpoints.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerHost, findEngineDirectories, type StorageInfo } from './docker-host.ts';
@@ -172,12 +172,9 @@ export class DockerEngine implements Engine {
     return this.#images.digestsOf(imageId);
   }
 
-  /**
-   * Engines before API 1.44 accept only one network at creation, so the other networks are connected afterwards. If that fails,
-   * the incomplete container is removed.
-   */
+  /** If a network can't be connected, the incomplete container is removed. */
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {
-    const [first, ...others] = endpointsIn(request);
+    const { atCreation, afterwards } = await splitEndpoints(this.#api, request);
     // A probe may fail because of its own request's image, so the next request probes again.
     const probe = () => this.#probeLogDefaults(request);
     this.#logDefaults = this.#logDefaults?.catch(probe) ?? probe();
@@ -190,12 +187,12 @@ export class DockerEngine implements Engine {
         HostConfig: { ...host, LogConfig },
         Image: request.image,
         Labels: request.labels,
-        NetworkingConfig: { EndpointsConfig: first === undefined ? {} : Object.fromEntries([first]) },
+        NetworkingConfig: { EndpointsConfig: Object.fromEntries(atCreation) },
       },
       { name: request.name },
     );
     try {
-      await connect(this.#api, id, others);
+      await connect(this.#api, id, afterwards);
     } catch (error) {
       await this.remove(id).catch((removal: unknown) =>
         this.#log.warn(

@@ -18,6 +18,7 @@ import {
 import { clusterOf } from '../../compose/project-cluster.ts';
 import { printNote } from '../../output/output.ts';
 import { inputOf } from './piped-files.ts';
+import { failsOnSshKey, withPrintableSshKeys } from './ssh-keys.ts';
 
 /** The flags that precede the subcommand of `shoal compose`. */
 export interface ProjectFlags {
@@ -235,10 +236,18 @@ export class ComposePlugin {
   }
 
   #config(flags: readonly string[], more: readonly string[], input = this.#input, cwd?: string) {
-    const { status, stdout, stderr, error } = run(
-      [...this.#command, ...flags, 'config', '--format=json', ...more],
-      { input, cwd, env: this.#env },
-    );
+    const config = (before: readonly string[], after: readonly string[], text = input) =>
+      run([...this.#command, ...before, 'config', ...after, ...more], { input: text, cwd, env: this.#env });
+    let result = config(flags, ['--format=json']);
+    if (failsOnSshKey(result.stderr ?? '')) {
+      const yaml = withPrintableSshKeys(config(flags, ['--format=yaml']).stdout);
+      const onInput = { ...this.#flags, file: ['-'], profile: ['*'], projectDirectory: this.directory() };
+      // The first run has checked the user's files, and has the warnings about them.
+      const warnings = result.stderr.replace(/^.*MarshalJSON.*$/m, '');
+      result = config(this.#projectFlags(onInput), ['--format=json', '--no-consistency'], yaml);
+      result.stderr = `${warnings}${result.stderr}`;
+    }
+    const { status, stdout, stderr, error } = result;
     const lines = messagesOf(stderr ?? '');
     if (status !== 0) {
       throw new ShoalError(

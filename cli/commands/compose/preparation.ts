@@ -5,11 +5,13 @@
 
 import type { CompiledStack, DeployRecord } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
+import type { Caller } from '../../../proto/objects/access.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -19,10 +21,11 @@ import type { KnownVolume } from '../../compose/project/other-volumes.ts';
 import { type Project, serviceName } from '../../compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../compose/project/redeploy.ts';
 import { unknownOrphans } from '../../compose/project/removal.ts';
+import type { ClusterSupport } from '../../compose/project/translation.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
-import { readFile } from '../stack/compose-files.ts';
+import { isExecutable, readFile } from '../stack/compose-files.ts';
 import { stackPath } from '../stack/deploy.ts';
 import type { InputFlags } from '../stack/last-inputs.ts';
 import { findVolume } from '../volume/volume-requests.ts';
@@ -212,8 +215,27 @@ export async function compileServices(
   const { compileProject } = await import('../../compose/project/compile-project.ts');
   const allServices = { ...whole.services, ...chosen.services };
   const environment = plugin.variables(directory, variables);
-  const compiled = compileProject({ project, allServices, deployed, environment, readFile });
+  const cluster = await supportOf(context, stack);
+  const compiled = compileProject({
+    project,
+    allServices,
+    deployed,
+    cluster,
+    environment,
+    readFile,
+    isExecutable,
+  });
   return { ...resolved, project, compiled, allServices, deployed };
+}
+
+async function supportOf(context: Context, { nodes }: StackState): Promise<ClusterSupport> {
+  const { Role, Grants } = await context.client().get<Caller>('/users/me');
+  const older = nodes.filter((node) => !isAgentUpgraded(node));
+  return {
+    areManagersUpgraded: older.every(({ Spec }) => Spec.Role !== 'manager'),
+    olderNodes: older.map(({ Description }) => Description.Hostname),
+    grantsPrivileges: Role === 'admin' || Grants.includes('privileges'),
+  };
 }
 
 /** The stored source must describe all `services`, because a rollback restores it and the dashboard edits it. */

@@ -22,10 +22,12 @@ import {
   serviceName,
   withoutEscapes,
 } from './project.ts';
+import { unsupported } from './refusals.ts';
 import { anonymousVolumesOf, translateService, withProjectOnlySettings } from './service.ts';
 import type { Translation } from './translation.ts';
 
-export interface ProjectInput extends Pick<Translation, 'project' | 'allServices' | 'deployed'> {
+export interface ProjectInput
+  extends Pick<Translation, 'project' | 'allServices' | 'deployed' | 'cluster' | 'isExecutable'> {
   /** The environment variables that supply the content of secrets and configs. */
   readonly environment: Readonly<Record<string, string>>;
   readonly readFile: ReadFile;
@@ -39,6 +41,8 @@ export function compileProject(input: ProjectInput): CompiledStack {
     project,
     allServices: withoutEscapes(input.allServices),
     deployed: input.deployed,
+    cluster: input.cluster,
+    isExecutable: input.isExecutable,
     warn: (path, message) => problems.warn(nowhere, path, message),
     refuse: (path, message) => problems.error(nowhere, path, message),
   });
@@ -79,13 +83,20 @@ function stackFileOf(translation: Translation): Section {
   const networks = Object.values(project.networks ?? {}).map(({ name = '' }) => name);
   checkDistinct(translation, 'services', Object.keys(translation.allServices), keyOf);
   checkDistinct(translation, 'networks', networks, clusterName);
+  const secrets = secretsToDeploy(project, translation.allServices);
+  for (const [key, { driver }] of Object.entries(secrets))
+    if (driver)
+      translation.refuse(
+        ['secrets', key, 'driver'],
+        unsupported('remove it, and give the value with file or environment'),
+      );
   return {
     services: Object.fromEntries(
       services.map(([name, service]) => [keyOf(name), translateService(translation, name, service)]),
     ),
     networks: translateNetworks(translation),
     volumes: { ...project.volumes, ...anonymousVolumesOf(project) },
-    secrets: mapValues(secretsToDeploy(project, translation.allServices), dataOf),
+    secrets: mapValues(secrets, dataOf),
     configs: mapValues(project.configs, dataOf),
   };
 }

@@ -65,7 +65,8 @@ function networkOf(translation: Translation, path: Path, network: ProjectNetwork
     ...rest,
     name,
     driver_opts: kept.length > 0 ? Object.fromEntries(kept) : undefined,
-    ipam: Object.keys(ipam).length > 0 ? ipam : undefined,
+    // The engine's default driver ignores `options` too.
+    ipam: Object.keys(ipam).length > 0 ? { ...ipam, options: undefined } : undefined,
   };
 }
 

@@ -35,6 +35,7 @@ export interface ProjectNetwork extends ProjectObject {
 }
 
 export interface ProjectData extends ProjectObject {
+  readonly file?: string;
   readonly environment?: string;
   readonly content?: string;
 }
@@ -43,21 +44,28 @@ export interface ProjectData extends ProjectObject {
 type Bytes = string | number;
 
 export interface ProjectService extends Section {
+  readonly annotations?: Readonly<Record<string, string>>;
   readonly attach?: boolean;
+  readonly blkio_config?: BlockDevices;
   readonly build?: Section & {
     readonly platforms?: readonly string[];
     readonly secrets?: readonly FileReference[];
   };
+  readonly cgroup?: string;
   readonly command?: readonly string[] | null;
   readonly configs?: readonly FileReference[];
   readonly container_name?: string;
   readonly cpu_period?: number;
   readonly cpu_quota?: number;
+  readonly cpu_shares?: number;
   readonly cpus?: number | string;
+  readonly cpuset?: string;
   readonly depends_on?: Readonly<Record<string, { readonly condition?: string; readonly restart?: boolean }>>;
   readonly deploy?: ProjectDeploy;
+  readonly device_cgroup_rules?: readonly string[];
   readonly devices?: readonly (string | { source: string; target: string; permissions: string })[];
   readonly dns_opt?: string[];
+  readonly domainname?: string;
   readonly entrypoint?: readonly string[] | null;
   readonly environment?: Readonly<Record<string, string | null>>;
   readonly expose?: readonly (string | number)[];
@@ -69,12 +77,14 @@ export interface ProjectService extends Section {
   readonly image?: string;
   readonly labels?: Readonly<Record<string, string>>;
   readonly links?: readonly string[];
+  readonly mac_address?: string;
   readonly mem_limit?: Bytes;
   readonly mem_reservation?: Bytes;
   readonly mem_swappiness?: Bytes;
   readonly memswap_limit?: Bytes;
   readonly network_mode?: string;
   readonly networks?: Readonly<Record<string, ProjectAttachment | null>>;
+  readonly oom_kill_disable?: boolean;
   readonly pids_limit?: number;
   readonly platform?: string;
   readonly ports?: readonly ProjectPort[];
@@ -90,6 +100,17 @@ export interface ProjectService extends Section {
   readonly volumes?: readonly ProjectMount[];
 }
 
+type DeviceRates = readonly { readonly Path: string; readonly Rate: Bytes }[];
+
+interface BlockDevices {
+  readonly weight?: number;
+  readonly weight_device?: readonly { readonly Path: string; readonly Weight: number }[];
+  readonly device_read_bps?: DeviceRates;
+  readonly device_read_iops?: DeviceRates;
+  readonly device_write_bps?: DeviceRates;
+  readonly device_write_iops?: DeviceRates;
+}
+
 export type ProjectPort = Section & { readonly published?: string | number };
 
 export interface ProjectMount {
@@ -97,8 +118,12 @@ export interface ProjectMount {
   readonly source?: string;
   readonly target: string;
   readonly read_only?: boolean;
-  readonly bind?: { readonly create_host_path?: boolean };
-  readonly volume?: { readonly nocopy?: boolean; readonly subpath?: string };
+  readonly bind?: {
+    readonly create_host_path?: boolean;
+    readonly selinux?: string;
+    readonly recursive?: string;
+  };
+  readonly volume?: { readonly nocopy?: boolean; readonly subpath?: string; readonly labels?: Section };
   readonly tmpfs?: { readonly mode?: number | string };
 }
 
@@ -106,10 +131,16 @@ export interface ProjectMount {
 export interface FileReference {
   readonly source: string;
   readonly target?: string;
+  readonly mode?: number | string;
 }
 
 export interface ProjectAttachment extends Section {
   readonly aliases?: readonly string[];
+  readonly gw_priority?: number;
+  readonly interface_name?: string;
+  readonly link_local_ips?: readonly string[];
+  readonly mac_address?: string;
+  readonly priority?: number;
 }
 
 export interface ProjectDeploy extends Section {

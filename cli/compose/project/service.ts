@@ -4,10 +4,12 @@ import { cdiName } from '../../../proto/options/privileges.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { present } from '../scope.ts';
 import { builderOf, imageNameOf } from './builds.ts';
+import { withSettingsAsLabel } from './container-settings.ts';
 import { translateDeploy } from './deploy.ts';
 import { translateConnections } from './networks.ts';
 import {
   anonymousVolumePrefix,
+  type FileReference,
   isAnonymous,
   mapValues,
   type Project,
@@ -15,6 +17,7 @@ import {
   type ProjectService,
   type Section,
 } from './project.ts';
+import { refusedKeys, refusedMountTypes, unsupported } from './refusals.ts';
 import type { Translation } from './translation.ts';
 
 /** Keys that are not copied, because Compose has resolved them, a cluster doesn't need them, or they are translated to other keys. */
@@ -35,48 +38,28 @@ const consumedKeys = new Set([
   ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
 ]);
 
-/** Keys that can be ignored because they affect neither data nor isolation. Each value explains the consequence. */
-const ignoredKeys: Readonly<Record<string, string>> = {
-  annotations: 'containers of tasks have no annotations; set labels',
-  cpu_count: 'it is for Windows containers; set cpus',
-  cpu_percent: 'it is for Windows containers; set cpus',
-  cpu_shares: 'all tasks have the same weight; set cpus to limit a service',
-  domainname: 'the container has no domain name; write the full name in hostname',
-  mac_address: 'each task gets its own MAC address',
-  oom_kill_disable: 'the kernel may kill the container when memory runs out; set oom_score_adj',
-};
-
-/** Refused keys and the alternative to suggest. The stack compiler would ignore or not recognize these keys, and refuses other keys itself. */
-const refusedKeys: Readonly<Record<string, string>> = {
-  cgroup: "remove it, and set default-cgroupns-mode in the engines' daemon.json",
-  cgroup_parent: "remove it, and set cgroup-parent in the engines' daemon.json",
-  cpu_rt_period: 'remove it, and set cpus',
-  cpu_rt_runtime: 'remove it, and set cpus',
-  external_links: 'put both services on an external network, and set aliases there',
-  models: 'run the model as a service',
-  provider: 'run the program as a service with an image',
-  use_api_socket: 'mount /var/run/docker.sock, and pass the credentials as a secret',
-  userns_mode:
-    'remove it, and place the service on nodes whose engines have the userns-remap setting that it needs',
-};
+/** Keys that engines on Linux ignore too. */
+const windowsKeys = ['cpu_count', 'cpu_percent'];
 
 /** Values that an engine with its default settings uses anyway, as JSON. */
 const defaultValues: Readonly<Record<string, string>> = {
-  blkio_config: '{}',
-  cgroup: '"private"',
   credential_spec: '{}',
   runtime: '"runc"',
   userns_mode: '"host"',
 };
 const defaultSecurityOption = /^((no-new-privileges|writable-cgroups)[:=]false|apparmor[:=]docker-default)$/;
 
-export function translateService(translation: Translation, name: string, service: ProjectService): Section {
+export function translateService(translation: Translation, name: string, original: ProjectService): Section {
+  const service = withSettingsAsLabel(translation, name, original);
   checkImage(translation, name, service);
+  checkSecurityOptions(translation, name, service);
   const passed = Object.entries(service).filter(([key, value]) => isPassedOn(translation, name, key, value));
   return {
     ...Object.fromEntries(passed),
     ...commandOf(translation, name, service),
     ...translateConnections(translation, name, service),
+    configs: service.configs?.map((file) => withMode(translation, 'configs', file)),
+    secrets: service.secrets?.map((file) => withMode(translation, 'secrets', file)),
     deploy: translateDeploy(translation, name, service),
     devices: service.devices?.map(deviceOf),
     // Escape template syntax, because agents would expand it, and Compose has no templates.
@@ -93,16 +76,15 @@ export function translateService(translation: Translation, name: string, service
       mapValues(service.ulimits, (limit) =>
         typeof limit === 'object' ? { soft: 0, hard: 0, ...limit } : limit,
       ),
-    volumes: service.volumes?.map((mount) => mountOf(translation.project, name, mount)),
+    volumes: service.volumes?.flatMap((mount, index) => mountOf(translation, name, mount, index)),
   };
 }
 
 function isPassedOn(translation: Translation, name: string, key: string, value: unknown): boolean {
   const path = ['services', name, key];
   if (Object.hasOwn(defaultValues, key) && defaultValues[key] === JSON.stringify(value)) return false;
-  if (Object.hasOwn(ignoredKeys, key)) translation.warn(path, `ignored: ${ignoredKeys[key]}`);
-  else if (Object.hasOwn(refusedKeys, key))
-    translation.refuse(path, `is not supported in a cluster: ${refusedKeys[key]}`);
+  if (windowsKeys.includes(key)) translation.warn(path, 'ignored: it is for Windows containers; set cpus');
+  else if (Object.hasOwn(refusedKeys, key)) translation.refuse(path, unsupported(refusedKeys[key]!));
   else if ((key === 'pid' || key === 'ipc') && /^(service|container):/.test(String(value))) {
     translation.refuse(
       path,
@@ -132,6 +114,14 @@ function checkImage(
   }
 }
 
+function checkSecurityOptions(translation: Translation, name: string, service: ProjectService): void {
+  if (!service.security_opt?.some((option) => /^seccomp[:=](?!unconfined$|builtin$)/.test(option))) return;
+  translation.refuse(
+    ['services', name, 'security_opt'],
+    `a seccomp profile ${unsupported("set seccomp-profile in the engines' daemon.json, or use seccomp=unconfined")}`,
+  );
+}
+
 /** In a spec, an empty entrypoint selects the image's entrypoint. */
 function commandOf(translation: Translation, name: string, { entrypoint, command }: ProjectService): Section {
   if (entrypoint?.length !== 0) return { entrypoint: entrypoint ?? undefined, command: command ?? undefined };
@@ -144,6 +134,12 @@ function commandOf(translation: Translation, name: string, { entrypoint, command
   return { entrypoint: command ?? undefined, command: undefined };
 }
 
+/** Compose mounts the file itself, so a script stays executable. */
+function withMode(translation: Translation, kind: 'configs' | 'secrets', use: FileReference): FileReference {
+  const path = translation.project[kind]?.[use.source]?.file;
+  return use.mode === undefined && path && translation.isExecutable(path) ? { ...use, mode: 0o555 } : use;
+}
+
 /** Compose splits a CDI name like a path: the target repeats the name, or has the part after a colon. */
 function deviceOf(device: NonNullable<ProjectService['devices']>[number]): string {
   if (typeof device === 'string') return device;
@@ -151,13 +147,23 @@ function deviceOf(device: NonNullable<ProjectService['devices']>[number]): strin
   return (cdiName.test(source) ? [...new Set([source, target])] : [source, target, permissions]).join(':');
 }
 
-function mountOf(project: Project, name: string, mount: ProjectMount): Section {
-  return {
-    ...mount,
-    source: isAnonymous(mount) ? anonymousVolume(project, name, mount) : mount.source,
-    // Compose prints a volume's `:z` option under `bind`. Drop it, because engines add SELinux labels to volumes anyway.
-    bind: mount.type === 'bind' ? mount.bind : undefined,
-  };
+function mountOf(translation: Translation, name: string, mount: ProjectMount, index: number): Section[] {
+  const path = ['services', name, 'volumes', index];
+  if (Object.hasOwn(refusedMountTypes, mount.type)) {
+    translation.refuse([...path, 'type'], `${mount.type} ${unsupported(refusedMountTypes[mount.type]!)}`);
+    return [];
+  }
+  if (!mount.target.startsWith('/')) {
+    translation.refuse(
+      path,
+      `the target ${mount.target} is not an absolute path. If the volume's name has one letter, Compose reads it as a Windows drive: use a longer name`,
+    );
+    return [];
+  }
+  const source = isAnonymous(mount) ? anonymousVolume(translation.project, name, mount) : mount.source;
+  // Compose prints a volume's `:z` option under `bind`. Drop it, because engines add SELinux labels to volumes anyway.
+  const bind = mount.type === 'bind' && mount.bind ? { ...mount.bind, selinux: undefined } : undefined;
+  return [{ ...mount, source, bind, volume: mount.volume && { ...mount.volume, labels: undefined } }];
 }
 
 /** Names an anonymous volume. Compose reuses such a volume for a replacement container, but tasks can reuse only named volumes. */
@@ -165,12 +171,15 @@ function anonymousVolume(project: Project, name: string, mount: ProjectMount): s
   return `${anonymousVolumePrefix(project.name, name, mount)}{{.Task.Slot}}`;
 }
 
-/** The top-level volumes for the mounts without a source. */
+/** The top-level volumes for the mounts without a source. As under Compose, the labels of other mounts have no effect. */
 export function anonymousVolumesOf(project: Project): Section {
-  const names = Object.entries(project.services).flatMap(([name, { volumes = [] }]) =>
-    volumes.filter(isAnonymous).map((mount) => anonymousVolume(project, name, mount)),
+  const entries = Object.entries(project.services).flatMap(([service, { volumes = [] }]) =>
+    volumes.filter(isAnonymous).map((mount) => {
+      const name = anonymousVolume(project, service, mount);
+      return [name, { name, labels: mount.volume?.labels }];
+    }),
   );
-  return Object.fromEntries(names.map((name) => [name, { name }]));
+  return Object.fromEntries(entries);
 }
 
 const execOption = /(?<=[:,])exec(,|$)/;

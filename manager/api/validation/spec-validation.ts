@@ -24,17 +24,14 @@ import type {
 } from '../../../proto/objects/objects.ts';
 import { storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
+import { checkBackupOptions, checkOptionsForMode } from '../../../proto/options/option-conflicts.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
-import {
-  checkBackupOptions,
-  checkOptionsForMode,
-  readServiceOptions,
-  serviceOption,
-} from '../../../proto/options/service-options.ts';
+import { readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
+import { areManagersUpgraded } from '../../model/feature-version.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
@@ -115,7 +112,10 @@ function checkScale(view: View, spec: ServiceSpec): void {
 function checkPrivileges(view: View, spec: ServiceSpec): void {
   requireGrants(view.cluster()?.Spec, spec.Labels);
   const asked = privilegesOf(spec.Labels);
-  const { gpu: kind, gpus } = asked ?? {};
+  const { gpu: kind, gpus, settings } = asked ?? {};
+  // An older leader would start the tasks without the settings.
+  if (settings && !areManagersUpgraded(view))
+    throw invalid('ServiceSpec.Labels: shoal.container needs newer managers: upgrade all (docs/upgrade.md)');
   if (gpus && Boolean(gpus.Count ?? gpus.DeviceIDs) === (kind !== undefined))
     throw invalid(
       'ServiceSpec.Labels: choose GPUs either with shoal.gpus (all, device=ID) or with shoal.gpu',

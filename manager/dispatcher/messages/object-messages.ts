@@ -19,7 +19,11 @@ export function wireMeta(object: Pick<Network, 'Version' | 'CreatedAt' | 'Update
 export type NetworkOf = (id: Network['ID']) => Network | undefined;
 
 /** Converts a task's or node's attachment, including its whole network. Returns an empty list when the network no longer exists. */
-export function wireAttachment(attachment: NetworkAttachment, networkOf: NetworkOf): WireAttachment[] {
+export function wireAttachment(
+  attachment: NetworkAttachment,
+  networkOf: NetworkOf,
+  driverOptions?: Record<string, string>,
+): WireAttachment[] {
   const network = networkOf(attachment.NetworkID);
   if (network === undefined) return [];
   return [
@@ -27,6 +31,7 @@ export function wireAttachment(attachment: NetworkAttachment, networkOf: Network
       network: wireNetwork(network),
       addresses: [...attachment.Addresses],
       aliases: [...(attachment.Aliases ?? [])],
+      ...(driverOptions && { driver_attachment_opts: { ...driverOptions } }),
     },
   ];
 }

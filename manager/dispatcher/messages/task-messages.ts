@@ -72,7 +72,10 @@ export function wireTask(parts: TaskParts): WireTask {
     desired_state: wireTaskState(task.DesiredState),
     networks: [
       ...(template.Networks ?? []).flatMap(({ Target }) => wirePredefined(Target)),
-      ...(task.NetworksAttachments ?? []).flatMap((one) => wireAttachment(one, parts.network)),
+      ...(task.NetworksAttachments ?? []).flatMap((one) => {
+        const { DriverOpts } = template.Networks?.find(({ Target }) => Target === one.NetworkID) ?? {};
+        return wireAttachment(one, parts.network, DriverOpts);
+      }),
     ],
     endpoint: wireEndpoint(parts),
     log_driver: logDriver,

@@ -6,6 +6,8 @@ import { hasIngressPorts, isIngressPort } from '../../../proto/networks/publishe
 import type { Service, ServiceSpec, UpdateConfig } from '../../../proto/objects/objects.ts';
 import type { CarefulUpdate } from '../../../proto/objects/service.ts';
 import { sameServiceSpec } from '../../../proto/objects/spec-normalization.ts';
+import { hasFixedAddress } from '../../../proto/options/container-settings.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
@@ -70,7 +72,8 @@ export function overlapsByDefault(spec: ServiceSpec): boolean {
   const holdsHostPort =
     EndpointSpec?.Ports?.some((port) => !isIngressPort(port) && port.PublishedPort) ||
     TaskTemplate.Networks?.some(({ Target }) => Target === 'host');
-  return takesRequests(spec) && !holdsHostPort && !hasData(spec);
+  const holdsAddress = hasFixedAddress(serviceOption(spec.Labels, 'container'));
+  return takesRequests(spec) && !holdsHostPort && !holdsAddress && !hasData(spec);
 }
 
 export function takesRequests(spec: ServiceSpec): boolean {

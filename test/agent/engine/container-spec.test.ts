@@ -33,6 +33,28 @@ const host = (container: Container, over: Partial<WireTask> = {}, attachment: At
   config(container, over, attachment).HostConfig as Record<string, unknown>;
 
 describe('container spec', () => {
+  it('gives a one-off container the settings of its service, except for its addresses', () => {
+    const settings = {
+      BlkioWeight: 300,
+      Endpoints: { back: { MacAddress: '02:00:00:00:00:01', GwPriority: 5 } },
+    };
+    const addresses = ['10.0.0.2/24'];
+    const networks = [{ name: 'back', addresses, aliases: [], driverOptions: {}, nameservers: [] }];
+    const requestWith = (labels: Record<string, string>) => {
+      const task = {
+        annotations: { labels: { 'shoal.privileges': JSON.stringify({ settings }) } },
+        service_annotations: { labels },
+        networks: [{ addresses, network: { spec: { annotations: { name: 'back' } } } }],
+      };
+      return JSON.stringify(config({}, task, { kind: 'networks', networks }));
+    };
+    assert.match(requestWith({}), /"BlkioWeight":300.*"MacAddress":"02:00:00:00:00:01","GwPriority":5/);
+    assert.match(
+      requestWith({ 'shoal.one-off': 'single' }),
+      /"BlkioWeight":300.*"DriverOpts":{},"GwPriority":5/,
+    );
+  });
+
   it('lets the engine choose the host port for TCP ports that a proxy serves', () => {
     const ports = [
       { target_port: 80, published_port: 8080, publish_mode: 'INGRESS' as const },

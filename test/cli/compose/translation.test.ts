@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { compileProject } from '../../../cli/compose/project/compile-project.ts';
 import type { Project } from '../../../cli/compose/project/project.ts';
+import type { ClusterSupport } from '../../../cli/compose/project/translation.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isPlatform } from '../../../proto/options/platforms.ts';
 import { exampleValues, expand } from '../../../proto/syntax/template.ts';
@@ -11,18 +12,23 @@ import { makeNode } from '../../manager/orchestrator/world/objects.ts';
 import { planCorpus } from './corpus.ts';
 import { composeProgram, needsCompose } from './plugin.ts';
 
-function compile(services: Record<string, object>, rest: object = {}) {
+function compile(services: Record<string, object>, rest: object = {}, cluster: Partial<ClusterSupport> = {}) {
   const withImages = Object.entries(services).map(([name, one]) => [name, { image: 'app', ...one }]);
   const input = JSON.stringify({ name: 'shop', services: Object.fromEntries(withImages), ...rest });
   const output = execFileSync(composeProgram, ['-f', '-', 'config', '--format', 'json'], {
     input,
     cwd: tmpdir(),
   });
-  const project = JSON.parse(String(output)) as Project;
+  return translate(JSON.parse(String(output)), cluster);
+}
+
+function translate(project: Project, cluster: Partial<ClusterSupport> = {}) {
   const compiled = compileProject({
     project,
     allServices: project.services,
     deployed: new Map(),
+    cluster: { areManagersUpgraded: true, olderNodes: [], grantsPrivileges: true, ...cluster },
+    isExecutable: () => false,
     environment: {},
     readFile: () => undefined,
   });
@@ -93,7 +99,6 @@ describe('the translation of a Compose project', () => {
 
   it('accepts keys and network options that only ask for the default', () => {
     const web = {
-      cgroup: 'private',
       runtime: 'runc',
       userns_mode: 'host',
       blkio_config: {},
@@ -116,6 +121,42 @@ describe('the translation of a Compose project', () => {
     const { warnings, services, networks } = compile({ web }, { networks: { default: { driver_opts } } });
     const plain = compile({ web: {} });
     assert.deepEqual([warnings, services, networks], [[], plain.services, plain.networks]);
+  });
+
+  it('deploys without the container settings that can’t have their effect, and says so', () => {
+    const web = { cpu_shares: 2048, mac_address: '02:00:00:00:00:01' };
+    const outcome = (cluster: Partial<ClusterSupport>, more = {}) => {
+      const { spec, warnings } = compile({ web: { ...web, ...more } }, {}, cluster);
+      return [Object.keys(JSON.parse(spec('web').Labels['shoal.container'] ?? '{}')), ...warnings].join(' ');
+    };
+    assert.equal(outcome({}), 'CpuShares,Endpoints');
+    assert.match(outcome({ olderNodes: ['old'] }), /^CpuShares,Endpoints .*cpu_shares: ignored on node old/);
+    assert.match(
+      outcome({ grantsPrivileges: false }),
+      /^Endpoints .*cpu_shares: ignored: .*grant privileges/,
+    );
+    assert.match(outcome({}, { scale: 2 }), /^CpuShares .*mac_address: ignored: replicas/);
+    assert.match(
+      outcome({ areManagersUpgraded: false }),
+      /^ services.web.cpu_shares: ignored: .*newer managers/,
+    );
+    assert.throws(() => outcome({ areManagersUpgraded: false }, { cpuset: '0' }), /cpuset: .*newer managers/);
+  });
+
+  it('translates the weights of block devices, which few kernels apply', () => {
+    const blkio_config = { weight: 300, weight_device: [{ path: '/dev/sda', weight: 400 }] };
+    assert.deepEqual(JSON.parse(compile({ web: { blkio_config } }).spec('web').Labels['shoal.container']!), {
+      BlkioWeight: 300,
+      BlkioWeightDevice: [{ Path: '/dev/sda', Weight: 400 }],
+    });
+  });
+
+  it('does not call a key of a later Compose a typing error', () => {
+    const project = { name: 'shop', services: { web: { image: 'app', restarts: 1 } } };
+    assert.throws(
+      () => translate(project),
+      /web.restarts: this release of Shoal doesn't know this key of Compose/,
+    );
   });
 
   it('takes the driver option for IPv6 as the key enable_ipv6', () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
-import { shoaldLabels } from '../../shoald-labels.ts';
+import { previousShoaldLabels, shoaldLabels } from '../../shoald-labels.ts';
 import { newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
@@ -50,6 +50,21 @@ describe('scheduler: requirements for engines', () => {
     world.node('b', { Description: { Engine: { Labels: { ...shoaldLabels } } } });
     run(world);
     assert.equal(world.task('web.1').NodeID, 'b');
+  });
+
+  it('keeps a task from older nodes only for container settings that limit it or give it access', () => {
+    const older = () =>
+      new World().node('a').node('b', { Description: { Engine: { Labels: { ...previousShoaldLabels } } } });
+    const withSettings = (settings: object) => ({ Labels: { 'shoal.container': JSON.stringify(settings) } });
+    const world = older();
+    assert.match(
+      reason(world, withSettings({ CpusetCpus: '0' })) ?? '',
+      /Docker's own agent.*an older shoald/,
+    );
+    world.node('c', { Description: { Engine: { Labels: { ...shoaldLabels } } } });
+    run(world);
+    assert.equal(world.task('web.1').NodeID, 'c');
+    assert.equal(reason(new World().node('a'), withSettings({ CpuShares: 512 })), undefined);
   });
 
   it('checks a task’s log driver, and assumes that a node that lists no log drivers supports any driver', () => {

@@ -218,6 +218,18 @@ describe('manager/stack: a release without any flag', () => {
     assert.equal(site.release({ web: routed('migrates') }).conclude().outcomes, 'good good');
   });
 
+  it('a changed MAC address replaces the task, and two tasks never have it at once', () => {
+    const withMac = (MacAddress: string) => {
+      const settings = JSON.stringify({ Endpoints: { shop_default: { MacAddress } } });
+      return { web: routed('good', { labels: { 'shoal.route': 'a.test=80', 'shoal.container': settings } }) };
+    };
+    const site = proven(withMac('02:00:00:00:00:01'));
+    const [old] = site.running(site.idOf('web'));
+    assert.equal(site.release(withMac('02:00:00:00:00:02')).wait()[0], 'ready');
+    assert.notEqual(site.running(site.idOf('web'))[0]!.ID, old!.ID);
+    assert.equal(site.most, 1);
+  });
+
   it('only the first replica of a worker holds up the next one, and two never overlap', () => {
     const site = proven({ web: { image: 'good', deploy: { replicas: 5 } } });
     assert.deepEqual(site.release({ web: { image: 'good:2', deploy: { replicas: 5 } } }).wait(), [

@@ -5,7 +5,8 @@ import {
   isBackupTarget,
   parseRetention,
 } from '../../../proto/options/backup-options.ts';
-import { checkBackupOptions, readServiceOptions } from '../../../proto/options/service-options.ts';
+import { checkBackupOptions } from '../../../proto/options/option-conflicts.ts';
+import { readServiceOptions } from '../../../proto/options/service-options.ts';
 
 describe('options for backups', () => {
   it('reads retention rules', () => {
