@@ -67,6 +67,7 @@ export const table: readonly Row[] = [
   { checks: ['quick', 'workers'], covers: [...shared, 'test'] },
   { checks: ['deploy'], covers: [...product, '.ci', 'deploy/demo', 'deploy/reference'] },
   { checks: ['lab/compose/random-parts'], covers: [...shared, 'docs/compose.md'] },
+  { checks: ['lab/compose/keys'], covers: [...projects, 'docs/compose.md'] },
   { checks: ['lab/compose/random-networks-parts'], covers: [...shared, 'docs/networks.md'] },
   {
     checks: ['mutants', 'campaign/mutants'],

@@ -1,0 +1,3 @@
+services:
+  built-short:
+    environment: { OVERRIDDEN: "${INCLUDED:?}" }
