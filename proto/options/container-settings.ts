@@ -126,7 +126,8 @@ const defaultCpuShares = 1024;
 export function privilegedSetting(settings: ContainerSettings = {}): SettingName | undefined {
   if ((settings.CpuShares ?? 0) > defaultCpuShares) return 'CpuShares';
   // Through annotations, runc sets any property of the container's systemd unit.
-  return (['Annotations', 'BlkioWeight', 'BlkioWeightDevice'] as const).find((name) => name in settings);
+  const names = ['Annotations', 'BlkioWeight', 'BlkioWeightDevice', 'OomKillDisable'] as const;
+  return names.find((name) => name in settings);
 }
 
 /** Whether two containers with these settings would have the same address on a network. */
