@@ -52,6 +52,8 @@ export interface ContainerState {
   readonly pid: number;
   readonly exitCode: number;
   readonly oomKilled: boolean;
+  /** The time of the last exit. Absent on engines without real containers. */
+  readonly finishedAt?: string;
   /** The result of Engine.endedWithEngine. Absent until that method has been called. */
   readonly endedWithEngine?: boolean;
   /** The engine's error message, such as why the container could not start. Empty when there is no error. */

@@ -94,7 +94,7 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
   for (const container of stopped) {
     const { id, name, labels, imageId, stoppedAtMs } = container;
     const Reason = needed.has(labels[taskIdLabel] ?? '')
-      ? 'is a task that has not ended'
+      ? 'is a task that may run again'
       : reasonToKeep(container, nodeId);
     const fate: CleanupFate = Reason ? { Rule: 'keep', Reason } : fateAt(stoppedAtMs + limitMs);
     items.push({ Kind: 'container', Name: name, ...fate });

@@ -17,6 +17,7 @@ import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { type ErrorCode, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
+import { mayBeResumed } from '../model/services/kept-containers.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { RequestStreams } from '../node-streams/request-streams.ts';
@@ -78,7 +79,7 @@ export class Maintenance {
       images: images.filter(this.#isNeededImage),
       task_ids: task_ids.filter((id) => {
         const task = store.get('task', asId<TaskId>(id));
-        return task !== undefined && !isTerminal(task.Status.State);
+        return task !== undefined && (!isTerminal(task.Status.State) || mayBeResumed(store, task));
       }),
     };
   }

@@ -105,6 +105,7 @@ export function parseContainerState(answer: InspectAnswer, containerdHungAtMs = 
     phase: phaseOfStatus[State.Status] ?? 'exited',
     pid: State.Pid,
     exitCode: State.ExitCode,
+    ...(State.FinishedAt && { finishedAt: State.FinishedAt }),
     oomKilled: State.OOMKilled === true,
     error: State.Error ?? '',
     health: healthOf(answer, hasFailed),

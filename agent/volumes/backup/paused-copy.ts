@@ -58,9 +58,10 @@ export async function completeWithPause(
     // Skip containers that the user has paused, so that they stay paused after the copy.
     if (phase === 'running' && !(await pauses.isPaused(id))) running.push(id);
   }
+  const exits = await lastExits(context, writers);
   const copyRest = async (passSignal: AbortSignal): Promise<void> => {
     for (const copy of copies) await copyOnce({ ...context, signal: passSignal }, copy, 'last');
-    await requireNoOtherWriter(context, pauses, paused, writers);
+    await requireNoOtherWriter(context, pauses, paused, writers, exits);
   };
   if (running.length === 0) return copyRest(signal).then(() => 0);
   return journal.withPaused(running, () => whilePaused(pauses, running, maxPauseMs, signal, copyRest));
@@ -155,22 +156,34 @@ async function startedWriters(context: BackupContext, names: readonly string[]):
   }
 }
 
+/** Returns when each exited container has exited. Nothing else shows that a container in a crash loop has run in between. */
+async function lastExits({ engine }: BackupContext, containers: readonly VolumeContainer[]) {
+  const exits = new Map<string, string | undefined>();
+  for (const { id, phase } of containers)
+    if (phase === 'exited')
+      exits.set(id, (await engine.inspect(id).catch(ignoring('not-found')))?.finishedAt);
+  return exits;
+}
+
 /** Throws when a container was started, stopped or resumed since `before`. */
 async function requireNoOtherWriter(
   context: BackupContext,
   pauses: EnginePauses,
   names: readonly string[],
   before: readonly VolumeContainer[],
+  exitsBefore: ReadonlyMap<string, string | undefined>,
 ): Promise<void> {
   const phases = new Map(before.map(({ id, phase }) => [id, phase]));
   const after = await writersOf(context, names);
   const changed = before.filter(
     ({ id, phase }) => phase === 'running' && !after.some((one) => one.id === id),
   );
+  const exits = await lastExits(context, after);
   for (const container of after) {
     const { id, phase } = container;
     const isQuiet = phase !== 'running' || (await pauses.isPaused(id).catch(ignoring('not-found')));
-    if (!isQuiet || phase !== (phases.get(id) ?? 'created')) changed.push(container);
+    const hasRun = exits.get(id) !== exitsBefore.get(id);
+    if (!isQuiet || hasRun || phase !== (phases.get(id) ?? 'created')) changed.push(container);
   }
   if (changed[0])
     throw new ShoalError(

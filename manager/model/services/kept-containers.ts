@@ -45,6 +45,13 @@ export function keptTask(view: View, next: Successor): Task | undefined {
   return isUseless || differenceTest(view, spec)(task) === 'container' ? undefined : task;
 }
 
+/** Whether the task's container would run again if its slot got a task on the same node. */
+export function mayBeResumed(view: View, task: Task): boolean {
+  const { ID: _, ...next } = task;
+  const last = view.find('task', 'slot', slotKey(task)).at(-1);
+  return keptTask(view, last && !last.Status.ContainerStatus ? last : next) === task;
+}
+
 /** Returns the task that is resumed in place of `next` as soon as it has ended. */
 export function taskToResume(view: View, next: Task): Task | undefined {
   if (next.DesiredState !== 'ready' || !isAssigned(next) || isTerminal(next.Status.State)) return undefined;

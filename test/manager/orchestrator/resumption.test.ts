@@ -1,5 +1,6 @@
 /** Tests when a project's replica gets its ended task back, and when an interrupted one is replaced. */
 import assert from 'node:assert/strict';
+import { mayBeResumed } from '../../../manager/model/services/kept-containers.ts';
 import { restartRequest, startChanges, stopChanges } from '../../../manager/model/services/stop-start.ts';
 import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec, Task, TaskStatus } from '../../../proto/objects/objects.ts';
@@ -99,6 +100,16 @@ describe('the task of a project’s replica', () => {
       restart(world, before);
       assert.notEqual(world.only.ID, before.ID);
     }
+  });
+
+  it('is spared by the cleanup until its slot has another container', () => {
+    const world = worldOf();
+    const { ID } = world.only;
+    world.apply(stopChanges(world.store, world.service('s')));
+    assert.equal(mayBeResumed(world.run().store, world.task(ID)), true);
+    world.setNode(world.task(ID).NodeID!, { Spec: { Availability: 'drain' } });
+    world.apply(startChanges(world.store, world.service('s')));
+    assert.equal(mayBeResumed(world.runFor(20_000).store, world.task(ID)), false);
   });
 
   it('takes no report from an earlier round, and none that undoes its end', () => {
