@@ -27,7 +27,7 @@ import { delay, type Log } from '../proto/runtime/runtime.ts';
 import { withPlainCommands } from '../proto/syntax/recommended-commands.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientNames } from './daemon/audit/local-client.ts';
-import { pauseProgram, relayProgram } from './daemon/background-programs.ts';
+import { holdProgram, pauseProgram, relayProgram } from './daemon/background-programs.ts';
 import { Daemon } from './daemon/daemon.ts';
 import {
   daemonPortsOf,
@@ -61,7 +61,8 @@ const finishTimeoutMs = 2_000;
 
 async function engineOf(address: string, dataDir: string, log: Log): Promise<Engine> {
   if (address === 'simulated') return simulatedEngine(join(dataDir, 'simulated-engine.json'), log);
-  return new DockerEngine({ address, clock: realClock, random: realRandom, log, pauseProgram });
+  const hold = { program: [...holdProgram, '--engine', address], directory: runDirectoryOf(dataDir) };
+  return new DockerEngine({ address, clock: realClock, random: realRandom, log, pauseProgram, hold });
 }
 
 /**

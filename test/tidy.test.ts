@@ -118,7 +118,7 @@ function reachableFrom(nodes: ReadonlyMap<string, readonly string[]>, start: str
 }
 
 /** All other files of `cli/` belong to the client, which knows the cluster only through its API. */
-const daemonFile = /^cli\/(daemon\/|shoald|shoal-(names|pause|relay)\.ts)/;
+const daemonFile = /^cli\/(daemon\/|shoald|shoal-(hold|names|pause|relay)\.ts)/;
 
 function mayImport(from: string, to: string): boolean {
   const [floor, room] = from.split('/');
@@ -381,7 +381,7 @@ describe('architecture rules', () => {
   it('every file is imported, or is a test or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
-      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/(digest|forward)-program\.ts|test\/.*\.test\.ts|test\/(run|verify|record-corpus|simulate|faults|operator|compare-(compose|networks)|releases|mutants|scenarios|stored-state)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/(dashboard\/screenshots|power\/row-writer|volumes\/pointer-program)\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;
+      /^(cli\/(shoald?|shoal-(hold|names|pause|relay))\.ts|agent\/.*\/(digest|forward)-program\.ts|test\/.*\.test\.ts|test\/(run|verify|record-corpus|simulate|faults|operator|compare-(compose|networks)|releases|mutants|scenarios|stored-state)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/(dashboard\/screenshots|power\/row-writer|volumes\/pointer-program)\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;
     const usedByProduct = new Set(sources.flatMap((file) => file.imports));
     const dead = files
       .filter((file) => !programs.test(file.path) && file.path !== `${page}page.tsx`)

@@ -78,7 +78,7 @@ const commandGroups: Readonly<Record<string, Groups>> = {
   compose: {
     'Deploy the project': 'up down build pull',
     'Control its services': 'stop start restart kill',
-    'Work in containers': 'exec run cp',
+    'Work in containers': 'exec run attach cp',
     'Inspect the project': 'ps logs top stats config ls',
     'Other commands': 'help',
   },

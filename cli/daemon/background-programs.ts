@@ -12,6 +12,7 @@ function commandOf(program: string): readonly string[] {
   ];
 }
 
+export const holdProgram = commandOf('shoal-hold');
 export const namesProgram = commandOf('shoal-names');
 export const pauseProgram = commandOf('shoal-pause');
 export const relayProgram = commandOf('shoal-relay');

@@ -28,6 +28,7 @@ const startedByPath = [
   'dist/agent/engine/docker/forward-program.js',
   'dist/agent/network/probe/probe-program.js',
   'dist/agent/volumes/transfer/digest-program.js',
+  'dist/cli/shoal-hold.js',
   'dist/cli/shoal-names.js',
   'dist/cli/shoal-pause.js',
   'dist/cli/shoal-relay.js',

@@ -39,8 +39,9 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /services/run':
       'Creates a job for a one-off container from a `Service` or a `Spec`. Its task waits in the state `ready`.',
     'POST /services/:id/lease': 'Keeps that job for another 30 s.',
-    'POST /tasks/:id/attach': "Creates an exec session for the program of that job's task.",
-    'POST /tasks/:id/start': 'Starts that task.',
+    'POST /tasks/:id/attach':
+      "Creates an exec session for the program of that job's task, or of another service's running task. With `?resumable=true`, a job's session can continue an earlier one.",
+    'POST /tasks/:id/start': "Starts the task of a one-off container's job.",
     'GET /services/:id/why': 'Explains the state of a service.',
     'GET /tasks/:id/why': 'Explains the state of a task.',
     'POST /tasks/:id/restart':

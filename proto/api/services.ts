@@ -139,3 +139,10 @@ export type OneOffOverrides = Pick<
 
 /** The job of a one-off container is removed this long after its lease was last renewed. */
 export const oneOffLeaseMs = 30_000;
+
+/** The response to POST /tasks/{id}/attach. */
+export interface AttachSession {
+  readonly Id: string;
+  /** Set if the session carries a ResumableStream: how long the cluster waits for a daemon that restarts. */
+  readonly GraceMs?: number;
+}

@@ -20,8 +20,13 @@ export interface ExecCommand {
   readonly privileged: boolean;
 }
 
-/** `attach` connects to the container's own program. `engine` is a connection to the engine's API, for a request about the container. */
-export type ContainerStream = 'attach' | 'engine';
+/**
+ * - `held` carries the input and output of a one-off container as a ResumableStream, which a later session can continue.
+ * - `attach` carries them as the engine does, for clients and nodes of the previous release.
+ * - `running` connects to the program of a running container. The end of the input detaches.
+ * - `engine` is a connection to the engine's API, for a request about the container.
+ */
+export type ContainerStream = 'held' | 'attach' | 'running' | 'engine';
 
 /** The IDs of the cluster's exec sessions begin like this, so that the host's Docker socket can tell them from the engine's. */
 export const clusterExecPrefix = '5ea1c0de5ea1';

@@ -127,7 +127,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   },
   'lab/compose/compose': { seconds: 170, hasSpeedLimits: true, campaignTests: ['a slow first import'] },
   'lab/compose/daily-commands': {
-    seconds: 170,
+    seconds: 210,
     campaignTests: ['over tcp, `run`', '`cp` copies', 'interrupted or killed', '`up -V`', '`down` stops'],
   },
   'lab/compose/keys': { seconds: 100 },

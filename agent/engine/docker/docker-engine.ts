@@ -31,6 +31,7 @@ import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, isUnhealthyAfterTimeout, parseContainerState } from './container-state.ts';
 import { containerUser } from './container-user.ts';
 import { addressesInUse, connectedContainers, containersAt } from './docker-addresses.ts';
+import type { HoldOptions } from './docker-attachments.ts';
 import { connect, reconnect, splitEndpoints } from './docker-endpoints.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
@@ -67,6 +68,8 @@ export interface DockerEngineOptions {
   readonly log?: Log;
   /** The command line of shoal-pause. Without it, containers can't be paused. */
   readonly pauseProgram?: readonly string[];
+  /** Without this, one-off containers can't run. */
+  readonly hold?: HoldOptions;
 }
 
 export class DockerEngine implements Engine {
@@ -93,7 +96,7 @@ export class DockerEngine implements Engine {
   constructor(options: DockerEngineOptions) {
     this.#address = options.address;
     this.#api = new EngineClient({ clock: options.clock, connectEngine: () => this.connect() });
-    this.execs = new DockerExecs(this.#api);
+    this.execs = new DockerExecs(this.#api, options.hold);
     this.runtimeTests = new DockerRuntimeTests(this.#api, (container) => this.remove(container));
     this.host = new DockerHost(this.#api);
     this.meter = new DockerStats(this.#api);

@@ -5,35 +5,62 @@ import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
+import { attachTo, attachToRunning, connectToHold, type HoldOptions } from './docker-attachments.ts';
 import { forwardToPort } from './docker-forwards.ts';
 
 export class DockerExecs implements EngineExecs {
   readonly #api: EngineClient;
+  readonly #hold: HoldOptions | undefined;
 
-  constructor(api: EngineClient) {
+  constructor(api: EngineClient, hold: HoldOptions | undefined) {
     this.#api = api;
+    this.#hold = hold;
   }
 
-  /** A stream's id is its container's id. */
   forStream(stream: ContainerStream): EngineExecs {
     const api = this.#api;
-    const isAttach = stream === 'attach';
-    return {
-      create: async (id) => id,
-      start: (id) =>
-        isAttach ? api.hijack(`/containers/${id}/attach?stream=1&stdin=1&stdout=1&stderr=1`) : api.connect(),
-      startDetached: () =>
-        Promise.reject(new ShoalError('invalid-argument', 'only a command can be detached')),
-      resize: (id, h, w) => api.post(`/containers/${id}/resize`, undefined, { h, w }),
-      async inspect(id) {
-        const exit = isAttach ? await api.post<{ StatusCode: number }>(`/containers/${id}/wait`) : undefined;
-        return { isRunning: false, exitCode: exit?.StatusCode ?? 0 };
-      },
-    };
+    const hold = this.#hold;
+    if (stream === 'engine') return this.#streamOf(() => api.connect());
+    if (stream === 'running') return this.#forRunning();
+    if (stream === 'held' && hold) return this.#streamOf((id) => connectToHold(api, id, hold));
+    if (stream !== 'attach') throw new ShoalError('not-supported', `this node has no stream "${stream}"`);
+    return this.#streamOf(
+      (id) => attachTo(api, id),
+      async (id) => (await api.post<{ StatusCode: number }>(`/containers/${id}/wait`)).StatusCode,
+    );
   }
 
   forPort(port: number): EngineExecs {
-    return { ...this.forStream('engine'), start: (id) => forwardToPort(this.#api, id, port) };
+    return this.#streamOf((id) => forwardToPort(this.#api, id, port));
+  }
+
+  #forRunning(): EngineExecs {
+    let exitCode: Promise<number>;
+    const open = async (id: string, detachKeys: string) => {
+      const attachment = await attachToRunning(this.#api, id, detachKeys);
+      exitCode = attachment.exitCode;
+      return attachment.stream;
+    };
+    return this.#streamOf(open, () => exitCode);
+  }
+
+  /** A stream's id is its container's id. */
+  #streamOf(
+    open: (id: string, detachKeys: string) => Promise<Duplex>,
+    exitCodeOf = async (_id: string) => 0,
+  ): EngineExecs {
+    let detachKeys = '';
+    return {
+      async create(id, request) {
+        detachKeys = request.detachKeys;
+        return id;
+      },
+      start: (id) => open(id, detachKeys),
+      startDetached: () =>
+        Promise.reject(new ShoalError('invalid-argument', 'only a command can be detached')),
+      resize: (id, h, w) => this.#api.post(`/containers/${id}/resize`, undefined, { h, w }),
+      inspect: async (id) => ({ isRunning: false, exitCode: await exitCodeOf(id) }),
+    };
   }
 
   async create(containerId: string, request: ExecCommand): Promise<string> {

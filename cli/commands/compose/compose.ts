@@ -6,6 +6,7 @@ import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { recommendWith } from '../../output/output.ts';
 import { addHints } from '../docker-command-hints.ts';
+import { addAttach } from './attach.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { addCp } from './cp.ts';
 import { addDown } from './down.ts';
@@ -43,6 +44,7 @@ export function addComposeCommands(program: Command, context: Context): void {
   addPs(compose, context);
   addLogs(compose, context);
   addExec(compose, context);
+  addAttach(compose, context);
   addRun(compose, context);
   addLifecycleCommands(compose, context);
   addCp(compose, context);

@@ -1,10 +1,12 @@
 /** shoal service run: runs a one-off container of a service, attached to this process. `compose run` shares the flags and the run. */
 import { constants } from 'node:os';
+import type { Duplex } from 'node:stream';
 import { type Command, Option } from 'commander';
 import { type OneOffOverrides, oneOffLeaseMs } from '../../../proto/api/services.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { defaultRestartGraceMs } from '../../../proto/options/cluster-settings.ts';
+import { ignoring, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -12,16 +14,8 @@ import { parseDetachKeys } from '../../client/detach-keys.ts';
 import { printNote } from '../../output/output.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 import { refuseFlags } from '../../usage-error.ts';
-import {
-  attach,
-  type ExecFlags,
-  envOption,
-  exitCodeOf,
-  noTtyOption,
-  sendSize,
-  startSession,
-  variablesOf,
-} from './task-exec.ts';
+import { connectToRun } from './run-connection.ts';
+import { attach, type ExecFlags, envOption, noTtyOption, variablesOf } from './task-exec.ts';
 
 export interface RunFlags extends ExecFlags {
   readonly entrypoint?: string;
@@ -125,9 +119,15 @@ export async function runOneOff(
 async function preparedTask(context: Context, serviceId: string): Promise<ListedTask> {
   const { clock } = context;
   const startMs = clock.monotonicMs();
+  let answeredMs = startMs;
   let shown = '';
   const prepared = await poll({ clock, everyMs: pollMs }, async () => {
-    const [task] = await fetchTasks(context.client(), [`service=${serviceId}`]);
+    const tasks = await fetchTasks(context.client(), [`service=${serviceId}`]).catch((error: unknown) => {
+      if (!isOutage(error) || clock.monotonicMs() - answeredMs > defaultRestartGraceMs) throw error;
+    });
+    if (!tasks) return undefined;
+    answeredMs = clock.monotonicMs();
+    const [task] = tasks;
     if (!task) return undefined;
     const { State, Err = '' } = task.Status;
     if (State === 'ready' && isActive(task)) return task;
@@ -143,42 +143,48 @@ async function preparedTask(context: Context, serviceId: string): Promise<Listed
   return prepared!;
 }
 
+/** Whether the error may be due to a manager that restarts, or to an election. */
+function isOutage(error: unknown): boolean {
+  return isShoalError(error) && error.httpStatus === 503;
+}
+
 function notStarted({ Status }: ListedTask): ShoalError {
   return new ShoalError('failed-precondition', `the container can't start: ${Status.Err || Status.Message}`);
 }
 
 async function attachAndStart(context: Context, { ID }: ListedTask, tty: boolean): Promise<number> {
-  const client = context.client();
-  const flags = { tty, interactive: true };
-  const { Id } = await client.post<{ Id: string }>(`/tasks/${ID}/attach`);
-  const connection = await startSession(client, Id, flags);
+  const connection = await connectToRun(context, ID, tty);
+  const { stream } = connection;
+  const resize = () => connection.resize();
   try {
-    await client.post(`/tasks/${ID}/start`);
-    const started = waitForStart(context, ID).then(() => tty && sendSize(client, Id));
+    const started = start(context, ID, stream).then(() => tty && resize());
     // The engine doesn't end the stream of a container that the agent refuses to start.
-    started.catch(() => connection.destroy());
-    await attach(client, Id, connection, flags, parseDetachKeys(''));
+    started.catch(() => stream.destroy());
+    await attach(stream, { tty, interactive: true }, parseDetachKeys(''), resize);
     await started;
-    return await exitCodeOf(client, Id);
+    return await connection.exitCode();
   } finally {
-    connection.destroy();
+    stream.destroy();
   }
 }
 
-async function waitForStart(context: Context, id: string): Promise<void> {
-  await poll({ clock: context.clock, everyMs: pollMs }, async () => {
-    const task = await context
-      .client()
-      .get<ListedTask>(`/tasks/${id}`)
-      .catch((error: unknown) => {
-        // The container may be running well while the managers elect a leader.
-        if (!isShoalError(error) || !error.retriable) throw error;
-      });
-    if (!task) return false;
+/** Starts the task, and waits until its container has started. */
+async function start(context: Context, id: string, stream: Duplex): Promise<void> {
+  const client = context.client();
+  const hasStarted = async () => {
+    const task = await client.get<ListedTask>(`/tasks/${id}`);
     const { State, IsStartFailure } = task.Status;
     if (IsStartFailure || State === 'rejected') throw notStarted(task);
     if (hasRunningContainer(task) || State === 'complete' || State === 'failed') return true;
     if (!isActive(task)) throw notStarted(task);
+    if (task.DesiredState === 'ready') await client.post(`/tasks/${id}/start`).catch(ignoring('conflict'));
     return false;
-  });
+  };
+  await poll({ clock: context.clock, everyMs: pollMs }, () =>
+    hasStarted().catch((error: unknown) => {
+      if (!isOutage(error)) throw error;
+      // The container may be running well. The stream fails if the outage lasts too long.
+      return stream.destroyed;
+    }),
+  );
 }

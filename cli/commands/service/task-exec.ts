@@ -79,7 +79,7 @@ export async function execInTask(
     await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
     return print(Id);
   }
-  await attach(client, Id, await startSession(client, Id, flags), flags, keys);
+  await attach(await startSession(client, Id, flags), flags, keys, () => sendSize(client, Id));
   process.exitCode = await exitCodeOf(client, Id);
 }
 
@@ -95,11 +95,10 @@ export async function startSession(client: ApiClient, id: string, flags: ExecFla
 
 /** Connects this process's streams to the command until the command exits or the user detaches. */
 export async function attach(
-  client: ApiClient,
-  id: string,
   connection: Duplex,
-  flags: ExecFlags,
+  flags: Pick<ExecFlags, 'tty' | 'interactive'> & { readonly keepsInputOpen?: boolean },
   keys: Buffer,
+  resize: () => void,
 ): Promise<void> {
   let isDetached = false;
   const detach = (): void => {
@@ -107,10 +106,11 @@ export async function attach(
     connection.destroy();
   };
   const input = flags.tty ? new DetachFilter(keys, detach) : undefined;
-  const restore = flags.tty ? enterTerminal(client, id, flags.interactive === true) : () => {};
+  const restore = flags.tty ? enterTerminal(resize, flags.interactive === true) : () => {};
   const stdin = process.stdin;
   try {
-    if (flags.interactive) (input ? stdin.pipe(input) : stdin).pipe(connection);
+    if (flags.interactive)
+      (input ? stdin.pipe(input) : stdin).pipe(connection, { end: !flags.keepsInputOpen });
     if (flags.tty) connection.pipe(process.stdout);
     await (flags.tty
       ? finished(connection, { writable: false })
@@ -130,10 +130,9 @@ export async function attach(
 }
 
 /** Forwards every key press and the terminal's size to the command. Returns a function that restores the terminal. */
-function enterTerminal(client: ApiClient, id: string, isInteractive: boolean): () => void {
+function enterTerminal(resize: () => void, isInteractive: boolean): () => void {
   const { stdin, stdout } = process;
   const isRaw = isInteractive && stdin.isTTY === true;
-  const resize = () => sendSize(client, id);
   if (isRaw) stdin.setRawMode(true);
   stdout.on('resize', resize);
   resize();

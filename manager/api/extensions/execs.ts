@@ -154,6 +154,7 @@ export function createStream(
   task: Task,
   stream: ContainerStream,
   purpose: string,
+  DetachKeys = '',
 ): Promise<string> {
   const target = execTaskOf(cluster, task);
   if (!runsShoald(cluster.store.get('node', target.nodeId)!)) {
@@ -163,9 +164,12 @@ export function createStream(
     );
   }
   const tty =
-    stream === 'attach' &&
+    stream !== 'engine' &&
     cluster.store.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec.TTY;
-  return cluster.commands.create(target, { ...readCommand({ Cmd: [purpose], Tty: tty }), stream });
+  return cluster.commands.create(target, {
+    ...readCommand({ Cmd: [purpose], Tty: tty, DetachKeys }),
+    stream,
+  });
 }
 
 function requireForwarding({ store }: ManagedCluster, target: ExecTask): void {
@@ -265,6 +269,7 @@ export async function hijackExec(
 ): Promise<void> {
   connection.on('error', () => connection.destroy());
   connection.pause();
+  let isUpgraded = false;
   try {
     const input = await readBody(request, connection, rest);
     const onEnd = (release: () => void) => whenClosed(connection, release);
@@ -272,12 +277,15 @@ export async function hijackExec(
     connection.write(
       `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
     );
+    isUpgraded = true;
     output.pipe(connection);
     if (input.length > 0) await handle.input(input);
     for await (const chunk of connection.iterator({ destroyOnReturn: false })) await handle.input(chunk);
     handle.endInput();
   } catch (error) {
-    if (!connection.writableEnded && !connection.destroyed) refuseConnection(connection, error);
+    // After the upgrade, the client would take an HTTP response for output.
+    if (isUpgraded) connection.destroy();
+    else if (!connection.writableEnded && !connection.destroyed) refuseConnection(connection, error);
   }
 }
 
@@ -302,7 +310,7 @@ async function readBody(request: IncomingMessage, connection: Duplex, rest: Buff
 /** Starts a command. Its output waits in `output` until the caller has sent the response's headers. */
 export async function startAttached(commands: TaskExec, id: string, onEnd: (release: () => void) => void) {
   const { tty, stream, forwardedPort } = commands.inspect(id).command;
-  const isFramed = !tty && stream !== 'engine' && !forwardedPort;
+  const isFramed = !tty && stream !== 'engine' && stream !== 'held' && !forwardedPort;
   const output = new PassThrough();
   const write = async (bytes: Uint8Array): Promise<void> => {
     if (output.writable && !output.write(bytes)) await waitForDrain(output);

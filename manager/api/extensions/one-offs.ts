@@ -1,22 +1,27 @@
 /**
  * Handlers for one-off containers. Not part of Docker's API. A client creates a job, attaches to its task while the task waits in the state
  * `ready`, and only then starts the task, so that no output is lost. The client renews a lease until it removes the job.
+ * A client can also attach to the running task of any other service.
  */
 
 import type { Request, Router } from 'express';
 import * as z from 'zod';
-import type { OneOffOverrides } from '../../../proto/api/services.ts';
+import type { AttachSession, OneOffOverrides } from '../../../proto/api/services.ts';
 import { registryOf } from '../../../proto/images/references.ts';
 import { imageOf } from '../../../proto/images/resolution.ts';
+import { nodeName, runsShoald } from '../../../proto/objects/node.ts';
 import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { restartGraceMsOf } from '../../../proto/options/cluster-settings.ts';
 import { isOneOff } from '../../../proto/options/service-options.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { hasStack, stackOf } from '../../model/access/ownership.ts';
 import { oneOffSpec } from '../../model/services/one-off.ts';
 import { createServiceChanges } from '../../model/services/service-changes.ts';
 import type { View } from '../../model/view.ts';
 import { withIds } from '../../stack/references.ts';
-import type { ApiHost } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import {
   adminLimitsOf,
@@ -25,8 +30,10 @@ import {
   idMaker,
   managedCluster,
   pathParameter,
+  query,
   requireOwnStack,
   scopeOf,
+  strictFlag,
   uncheckedBody,
   unrestrictedCluster,
   warningInLog,
@@ -35,7 +42,7 @@ import { registryAuthOf, storedCredentials, withCredentials } from '../validatio
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { checkSpecLimits } from '../validation/spec-limits.ts';
 import { acceptServiceSpec } from '../validation/spec-validation.ts';
-import { createStream } from './execs.ts';
+import { createStream, notRunning } from './execs.ts';
 
 const words = z.array(z.string());
 const runRequest = z.strictObject({
@@ -69,9 +76,7 @@ export function addOneOffHandlers(router: Router, host: ApiHost): void {
     response.json({});
   });
   router.post('/tasks/:id/attach', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    const Id = await createStream(cluster, waitingTask(cluster.store, request), 'attach', 'run');
-    response.status(201).json({ Id });
+    response.status(201).json(await createAttachment(await managedCluster(host, request), request));
   });
   router.post('/tasks/:id/start', async (request, response) => {
     const cluster = await managedCluster(host, request);
@@ -79,6 +84,27 @@ export function addOneOffHandlers(router: Router, host: ApiHost): void {
     await commit(cluster, [{ op: 'merge', kind: 'task', id: ID, fields: { DesiredState: 'complete' } }]);
     response.json({});
   });
+}
+
+async function createAttachment(cluster: ManagedCluster, request: Request): Promise<AttachSession> {
+  const { store } = cluster;
+  const task = lookup(store, 'task', pathParameter(request, 'id'));
+  const node = store.get('node', task.NodeID);
+  // An agent of the previous release would take the streams that it doesn't know for `engine`.
+  const isOldNode = node !== undefined && runsShoald(node) && !isAgentUpgraded(node);
+  if (isOneOff(lookup(store, 'service', task.ServiceID).Spec)) {
+    if (isOldNode || !strictFlag(request, 'resumable'))
+      return { Id: await createStream(cluster, waitingTask(store, request), 'attach', 'run') };
+    const Id = await createStream(cluster, task, 'held', 'run');
+    return { Id, GraceMs: restartGraceMsOf(store.cluster()?.Spec) };
+  }
+  if (!hasRunningContainer(task)) throw notRunning(task.ID, task);
+  if (isOldNode)
+    throw new ShoalError(
+      'not-supported',
+      `attach needs a newer shoald on node ${nodeName(node)}: upgrade it (docs/upgrade.md), or use docker attach there`,
+    );
+  return { Id: await createStream(cluster, task, 'running', 'attach', query(request, 'detachKeys')) };
 }
 
 async function createJob(host: ApiHost, request: Request): Promise<Service> {

@@ -7,6 +7,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Mount, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { restartGraceMsOf } from '../../../proto/options/cluster-settings.ts';
 import { privilegeOptions } from '../../../proto/options/privilege-grants.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
@@ -37,6 +38,8 @@ export function oneOffSpec(
     Labels: {
       ...Object.fromEntries(Object.entries(spec.Labels).filter(([label]) => keptLabels.has(label))),
       [optionLabel('oneOff')]: isOwner ? 'single' : 'shared',
+      // A daemon that is killed can't announce its restart, and nothing could replace this container.
+      [optionLabel('partition')]: `wait:${restartGraceMsOf(view.cluster()?.Spec)}ms`,
     },
     Mode: { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } },
     TaskTemplate: {

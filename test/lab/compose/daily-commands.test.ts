@@ -1,6 +1,6 @@
 /** Tests run, cp, stop, start, forward and the other daily commands of a project, from a machine outside of the cluster. The tests build on each other. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { homeOn, Workstation, workstationMissing } from '../clients/workstation.ts';
@@ -31,6 +31,7 @@ const project = (over = {}) => ({
   },
   key: 'quiet',
 });
+const daemonOptions = { flags: ['--host', 'tcp://0.0.0.0:2376'] };
 const copiedMb = Number(process.env.SHOAL_COPY_MB ?? 150);
 
 describe('lab: the daily commands of a Compose project', () => {
@@ -47,10 +48,12 @@ describe('lab: the daily commands of a Compose project', () => {
   const states = () => compose("ps -a --format '{{.Service}} {{.State}} {{.ExitCode}}'");
   const oneOffs = async () =>
     (await worker.engine('ps', '-a', '--format', '{{.Names}}')).stdout.match(/-run-/g)?.length ?? 0;
+  const holdPids = async () =>
+    (await worker.exec('ps', '-eo', 'pid,comm')).stdout.match(/\d+(?= shoal-hold)/g) ?? [];
   const noneIsLeft = (timeoutMs: number) =>
     waitFor('no one-off container', timeoutMs, async () => {
       const services = await clientOf(manager).get<unknown[]>('/services');
-      return services.length === 2 && (await oneOffs()) === 0;
+      return services.length === 2 && (await oneOffs()) === 0 && (await holdPids()).length === 0;
     });
 
   before(async function () {
@@ -61,7 +64,7 @@ describe('lab: the daily commands of a Compose project', () => {
     writeFiles(join(laptop.home, 'shop'), project());
     [hosts.ssh] = await Promise.all([
       laptop.authorizeAt(manager),
-      formCluster({ hosts: [manager, worker] }, 1, { flags: ['--host', 'tcp://0.0.0.0:2376'] }),
+      formCluster({ hosts: [manager, worker] }, 1, daemonOptions),
     ]);
     hosts.tcp = await laptop.enrolAt(manager, 'ci', '--role', 'deploy', '--stack', 'shop');
   });
@@ -166,6 +169,83 @@ describe('lab: the daily commands of a Compose project', () => {
     await compose('exec -T app touch /data/go');
     assert.equal(await long, 'done\n');
     await noneIsLeft(20_000);
+  });
+
+  it('one-off containers keep their input, output and exit code while shoald restarts or is killed on either node', async () => {
+    const file = (name: string) => join(laptop.home, 'shop', name);
+    const copied = () => statSync(file('copy'), { throwIfNoEntry: false })?.size ?? 0;
+    const step = 6_000_000;
+    const faults = [worker, manager].flatMap((host) => [
+      { host, signal: 'SIGTERM' } as const,
+      { host, signal: 'SIGKILL' } as const,
+    ]);
+    const piped = shell(`head -c ${step} /dev/urandom >part
+      for n in 0 1 2 3; do cat part; until [ -e stopped$n ]; do sleep 0.1; done; done | tee sent |
+        shoal compose ${run} -T app cat >copy
+      cmp sent copy`);
+    const lastWords = 'echo first; until [ -e /end ]; do sleep 0.1; done; seq 3; exit 5';
+    const ending = shell(`shoal service run shop_app sh -c '${lastWords}' >ending || echo $?; cat ending`);
+    const terminal = laptop.terminal('shop', 'shoal', '-H', hosts.ssh, 'service', 'run', 'shop_app', 'sh');
+    await terminal.until(/# /);
+    await waitFor('the first line', 60_000, () => readFileSync(file('ending'), 'utf8') === 'first\n');
+    for (const [at, { host, signal }] of faults.entries()) {
+      await waitFor(`part ${at} to be under way`, 60_000, () => copied() > at * step);
+      await host.killShoald(signal);
+      writeFileSync(file(`stopped${at}`), '');
+      if (at === 1) {
+        const listed = await worker.engine('ps', '--no-trunc', '--format', '{{.ID}} {{.Command}}');
+        const id = /^(\w+) .*first/m.exec(listed.stdout)![1]!;
+        await worker.engine('cp', file('key'), `${id}:/end`);
+        await worker.engine('wait', id);
+      }
+      await host.startShoald(daemonOptions);
+      terminal.type(`echo answer$((${at} + 1))\n`);
+      await terminal.until(new RegExp(`answer${at + 1}`));
+    }
+    terminal.type('exit 7\n');
+    assert.equal(await terminal.ended, 7);
+    safety.equal(await ending, '5\nfirst\n1\n2\n3\n');
+    await piped;
+    safety.equal(copied(), faults.length * step);
+    await noneIsLeft(20_000);
+  });
+
+  it("`run` fails if its input and output can't be completed, although the program succeeds", async () => {
+    const cut = shell(
+      "shoal service run shop_app sh -c 'echo up; until [ -e /end ]; do sleep 0.1; done' >cut",
+    );
+    cut.catch(() => undefined);
+    await waitFor('the program', 30_000, () => readFileSync(join(laptop.home, 'shop/cut'), 'utf8') !== '');
+    await worker.exec('kill', '-KILL', ...(await holdPids()));
+    await assert.rejects(cut, { code: 1, stderr: /shoal-hold.*\n.*may be incomplete/ });
+    await noneIsLeft(20_000);
+  });
+
+  it('`attach` passes on keys, input, signals and the exit code, and detaching leaves the container running', async () => {
+    const shellService = { image: idle.image, command: 'sh', stdin_open: true, stop_signal: 'SIGKILL' };
+    const services = { plain: shellService, term: { ...shellService, tty: true } };
+    writeFiles(join(laptop.home, 'att'), { 'compose.yaml': { services } });
+    const inProject = (script: string) => shell(`cd ../att; ${script}`, hosts.ssh);
+    await inProject('shoal compose up --wait --no-resolve-image');
+    const attach = (...words: string[]) =>
+      laptop.terminal('att', 'shoal', '-H', hosts.ssh, 'compose', 'attach', ...words);
+    for (const [round, flags, keys] of [
+      [1, [], '\x10\x11'],
+      [2, ['--detach-keys', 'ctrl-x'], '\x18'],
+    ] as const) {
+      const terminal = attach(...flags, 'term');
+      terminal.type('until [ "$(stty size)" = "31 101" ]; do sleep 0.1; done; echo round$((n += 1))\n');
+      await terminal.until(new RegExp(`round${round}`));
+      terminal.type(keys);
+      assert.equal(await terminal.ended, 1);
+    }
+    await assert.rejects(inProject('shoal compose attach term'), /stdin is not a terminal/);
+    const program = 'trap "echo bye; exit 6" USR1; echo up; while :; do sleep 0.1; done';
+    assert.equal(
+      await inProject(`echo '${program}' | shoal compose attach plain >out &
+        until [ -s out ]; do sleep 0.1; done; kill -USR1 $!; wait $! || echo $?; cat out; shoal compose down >&2`),
+      '6\nup\nbye\n',
+    );
   });
 
   it("a user can't reach the containers of another stack", async () => {

@@ -6,6 +6,7 @@ import { claimsOfSlot } from '../../../manager/model/volumes/claims.ts';
 import { serviceProblems } from '../../../manager/problems/service-problems.ts';
 import { oneOffLeaseMs } from '../../../proto/api/services.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { defaultRestartGraceMs } from '../../../proto/options/cluster-settings.ts';
 import { makeSpec } from './world/objects.ts';
 import { World } from './world/world.ts';
 
@@ -125,7 +126,7 @@ describe('the job of a one-off container', () => {
     );
     assert.deepEqual(
       [Object.keys(job.Labels), job.EndpointSpec],
-      [['shoal.shm-size', 'shoal.one-off'], undefined],
+      [['shoal.shm-size', 'shoal.one-off', 'shoal.partition'], undefined],
     );
   });
 
@@ -158,5 +159,46 @@ describe('the job of a one-off container', () => {
       ['ready'],
     );
     assert.deepEqual(world.runFor(4_000).tasks('job'), []);
+  });
+
+  it('gets a new lease from a new leader, because no client could renew it without one', () => {
+    const world = worldWith({});
+    world.createService('job', jobOf(world)).runFor(oneOffLeaseMs - 2_000);
+    world.newLeader();
+    assert.equal(world.runFor(oneOffLeaseMs - 2_000).tasks('job').length, 1);
+    assert.deepEqual(world.runFor(4_000).tasks('job'), []);
+  });
+
+  function withAbsentManager(how: 'restarting' | 'killed'): World {
+    const world = worldWith({});
+    const node = world.createService('job', jobOf(world)).run().tasks('job')[0]!.NodeID;
+    const manager = world.store.list('node').find(({ ID }) => ID !== node)!.ID;
+    const RestartingUntil = new Date(world.now + defaultRestartGraceMs).toISOString();
+    return world.setNode(manager, {
+      Spec: { Role: 'manager' },
+      Status: how === 'killed' ? { State: 'down' } : { State: 'disconnected', RestartingUntil },
+      Private: how === 'killed' ? { DownSince: world.now } : {},
+    });
+  }
+
+  for (const how of ['restarting', 'killed'] as const) {
+    it(`stays while the daemon of a manager is ${how}, which may be the only one that its client knows`, () => {
+      const world = withAbsentManager(how).runFor(defaultRestartGraceMs - 2_000);
+      assert.equal(world.tasks('job').length, 1);
+    });
+  }
+
+  it('is removed although a manager stays down', () => {
+    const world = withAbsentManager('killed').runFor(defaultRestartGraceMs + oneOffLeaseMs);
+    assert.deepEqual(world.tasks('job'), []);
+  });
+
+  it('keeps its task on a node whose daemon was killed', () => {
+    const world = worldWith({});
+    const { ID, NodeID } = world.createService('job', jobOf(world)).run().tasks('job')[0]!;
+    world.apply([{ op: 'merge', kind: 'task', id: ID, fields: { DesiredState: 'complete' } }]);
+    world.report(ID, 'running');
+    world.setNode(NodeID!, { Status: { State: 'down' }, Private: { DownSince: world.now } });
+    assert.equal(world.pass(oneOffLeaseMs - 2_000).task(ID).DesiredState, 'complete');
   });
 });
