@@ -128,7 +128,7 @@ describe('lab: shoal compose compared with docker compose', () => {
 
   it('shows the logs of a container with a terminal, and the logs of a foreground run', async () => {
     assert.equal(await shoal('parts')('logs', 'terminal'), 'terminal-1  | one\r\nterminal-1  | two\r\n');
-    assert.match(await shoal('queue')('up', 'once'), /_once\n.*ForceUpdate.*\nonce-1 {2}\| 3\n$/);
+    assert.match(await shoal('queue')('up', 'once'), /Starting queue_once\.1 again\nonce-1 {2}\| 3\n$/);
   });
 
   it('`up` restarts a replica that has exited, and leaves the running replica alone', async () => {
@@ -139,8 +139,7 @@ describe('lab: shoal compose compared with docker compose', () => {
     await compose('exec', '-d', '--index', '2', 'worker', 'kill', '1');
     await waitFor('the second worker to exit', 30_000, async () => (await running()).length === 1);
     assert.match(await compose('up', '-d', 'worker'), /Starting queue_worker\.2 again/);
-    const after = await running();
-    assert.deepEqual([after.length, after[0], after[1] === second], [2, first, false]);
+    assert.deepEqual(await running(), [first, second]);
   });
 
   it('an anonymous volume keeps its data when the container is recreated, and is removed by down -v', async () => {
