@@ -31,6 +31,7 @@ import { FileTaskStore, type TaskStore } from './tasks/task-store.ts';
 import { HostDirectories } from './volumes/host-directories.ts';
 import { LocalVolumes } from './volumes/local-volumes.ts';
 import { Mirrors } from './volumes/mirrors/mirrors.ts';
+import { WrittenFiles } from './volumes/written-files.ts';
 
 const leaveTimeoutMs = 60_000;
 
@@ -40,6 +41,7 @@ export class Agent {
   readonly #options: AgentOptions;
   readonly #taskStore: TaskStore;
   readonly #files: TaskFiles;
+  readonly #writtenFiles: WrittenFiles | undefined;
   readonly #remotes: Remotes;
   readonly #describer: NodeDescriber;
   readonly #worker: Worker;
@@ -60,9 +62,6 @@ export class Agent {
     const { clock, random, log, engine } = options;
     this.#options = options;
     this.#taskStore = options.taskStore ?? new FileTaskStore(join(options.dataDir, 'agent'), log);
-    this.#files =
-      options.files ??
-      new TmpfsTaskFiles(join(options.runDir, 'files'), join(options.dataDir, 'agent', 'files'), engine);
     this.#remotes = new Remotes(random, options.managers);
     const nodeId = (): string => this.#nodeId;
     const reporter = new StatusReporter(clock, log, nodeId);
@@ -73,6 +72,9 @@ export class Agent {
     const directories = engine.host && new HostDirectories({ ...options, host: engine.host });
     this.#mirrors = options.mirrors && new Mirrors({ ...options, ...options.mirrors, nodeId });
     const volumes = new LocalVolumes(engine, directories, this.#mirrors);
+    const { files, writtenFiles } = taskFiles(options, volumes, () => this.#worker);
+    this.#files = files;
+    this.#writtenFiles = writtenFiles;
     const identity = () => this.#currentIdentity().identity;
     const { copies } = engine;
     const managers = () => this.#remotes.list();
@@ -85,7 +87,8 @@ export class Agent {
       clock,
       log,
       taskStore: this.#taskStore,
-      files: this.#files,
+      files,
+      writtenFiles,
       volumes,
       reporter,
       node: () => describer.forTasks(this.#nodeId),
@@ -95,6 +98,7 @@ export class Agent {
       onSilence: () => inquiry.ask(managers(), this.#nodeId),
     });
     this.#worker = worker;
+    worker.onTasks(() => writtenFiles?.onTasks());
     const network = this.#createNetwork();
     this.#network = network;
     this.#streams = agentStreams({
@@ -104,6 +108,7 @@ export class Agent {
       tasks: () => worker.tasks(),
       onTasks: (listener) => worker.onTasks(listener),
       isolated: worker.isolated,
+      writtenFiles,
       engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
       routes: network.routes?.stream,
@@ -170,6 +175,7 @@ export class Agent {
     await this.#network.entry?.restore();
     this.#mirrors?.start();
     this.#network.attachments?.start();
+    await this.#writtenFiles?.start();
     await this.#describer.describeEngine();
     if (!this.#isRunning) return;
     await this.#describer.awaitListing(this.#worker.start(tasks, lastContact));
@@ -203,6 +209,7 @@ export class Agent {
     this.#session.stop();
     for (const stream of this.#streams) stream.stop();
     this.#worker.stop();
+    this.#writtenFiles?.stop();
     this.#mirrors?.stop();
     this.#clusterImages?.stop();
     this.#dockerSocket?.stop();
@@ -343,4 +350,21 @@ export class Agent {
     this.#lastMessage = message;
     for (const listener of [...this.#listeners]) listener(message);
   }
+}
+
+function taskFiles(options: AgentOptions, volumes: LocalVolumes, worker: () => Worker) {
+  const { files, engine, clock, log, runDir, dataDir } = options;
+  if (files) return { files };
+  const folder = join(dataDir, 'agent', 'files');
+  const writtenFiles =
+    engine.host &&
+    new WrittenFiles({
+      clock,
+      log,
+      volumes,
+      folder,
+      tasks: () => worker().wantedWithContainer(),
+      config: (id) => worker().config(id),
+    });
+  return { files: new TmpfsTaskFiles(join(runDir, 'files'), folder, engine, writtenFiles), writtenFiles };
 }

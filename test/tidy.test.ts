@@ -459,6 +459,8 @@ describe('architecture rules', () => {
       /\/(certificate-files|left-swarms|data-swap|linked-data)\.ts$/,
       // These modules write only to a tmpfs, /proc, an input file for openssl, an empty file or the simulated engine's state.
       /\/(secret-files|stale-containers|process-name|access\/user|shoald-program)\.ts$/,
+      // This module overwrites files that containers have mounted, and keeps the source until it has flushed them.
+      /\/written-files\.ts$/,
       // These modules write only to staging directories.
       /\/backup\/(dump|restore)\.ts$/,
     ];

@@ -23,7 +23,7 @@ import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
 import type { TaskSource } from '../streams/task-source.ts';
 import type { LocalVolumes } from '../volumes/local-volumes.ts';
-import { StartGuard } from '../volumes/start-guard.ts';
+import { StartGuard, type StartGuardOptions } from '../volumes/start-guard.ts';
 import { IsolatedTasks } from './isolated-tasks.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
 import type { TaskSecrets } from './secret-files.ts';
@@ -43,6 +43,7 @@ const lateContainersMs = 60_000;
 export interface WorkerOptions
   extends Omit<TaskControllerOptions, 'mirrors' | 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
   readonly volumes: LocalVolumes;
+  readonly writtenFiles?: StartGuardOptions['writtenFiles'];
   readonly taskStore: TaskStore;
   readonly reporter: StatusReporter;
   /** Called with every event of the engine, after the tasks have handled it. */
@@ -169,6 +170,17 @@ export class Worker {
       containerId: startedContainerId,
       run: [status.round, status.setbacks, status.awaitsStart].join(),
     }));
+  }
+
+  /** Returns the tasks that may still run, and whose containers have been created. */
+  wantedWithContainer(): { task: WireTask; isRunning: boolean }[] {
+    return [...this.#tasks.values()].flatMap(({ task, status, isWanted, containerId }) =>
+      isWanted && containerId ? [{ task, isRunning: status.state === 'running' }] : [],
+    );
+  }
+
+  config(id: string): WireConfig | undefined {
+    return this.#configs.get(id);
   }
 
   /** Returns the first process of a task, or 0 if it has none. */

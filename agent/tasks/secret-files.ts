@@ -199,18 +199,28 @@ function encodingFor(contents: readonly Uint8Array[]): Encoding {
   };
 }
 
+/** Keeps what containers have written to their files from being lost (volumes/written-files.ts). */
+interface Keeper {
+  renew(source: string, write: () => Promise<void>): Promise<void>;
+  release<T>(taskId: string, work: () => Promise<T>): Promise<T>;
+}
+
+const noKeeper: Keeper = { renew: (_, write) => write(), release: (_, work) => work() };
+
 /** Keeps tasks' files in memory, mounting a tmpfs if necessary. Writable files are kept on disk. */
 export class TmpfsTaskFiles implements TaskFiles {
   readonly #folder: string;
   readonly #diskFolder: string;
   readonly #engine: Pick<Engine, 'describe'> | undefined;
+  readonly #keeper: Keeper;
   #ready: Promise<void> | undefined;
 
   /**
    * `folder` (e.g. /run/shoal/files) and `diskFolder` are directories that only the agent uses. `engine` tells how user and group ids in containers map
    * to ids on the host.
    */
-  constructor(folder: string, diskFolder: string, engine?: Pick<Engine, 'describe'>) {
+  constructor(folder: string, diskFolder: string, engine?: Pick<Engine, 'describe'>, keeper = noKeeper) {
+    this.#keeper = keeper;
     this.#engine = engine;
     this.#folder = folder;
     this.#diskFolder = diskFolder;
@@ -223,10 +233,14 @@ export class TmpfsTaskFiles implements TaskFiles {
       throw error;
     });
     await this.#ready;
+    return this.#keeper.release(taskId, () => this.#write(taskId, files));
+  }
+
+  async #write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]> {
     // The engine is asked each time, because it may have been restarted with other settings.
     const engine = await this.#engine?.describe();
     const root = engine?.remappedRoot ?? { uid: 0, gid: 0 };
-    await this.remove(taskId);
+    await this.#remove(taskId);
     const mounts: FileMount[] = [];
     for (const [index, file] of files.entries()) {
       if (file.replacesEngineFile && engine?.usesSelinux) continue;
@@ -241,21 +255,12 @@ export class TmpfsTaskFiles implements TaskFiles {
   }
 
   async rewrite(taskId: string, files: readonly PlannedFile[]): Promise<void> {
-    const isRoot = process.getuid?.() === 0;
-    for (const [index, { data, mode }] of files.entries()) {
+    for (const [index, file] of files.entries()) {
       // The service's labels may have changed since the file was written.
       const isWritable = existsSync(this.#sourceOf(taskId, index, { isWritable: true }));
       const source = this.#sourceOf(taskId, index, { isWritable });
-      // Write in place, because the container's bind mount would keep pointing to the old file if it were replaced.
-      if (!isRoot) await chmod(source, 0o600);
-      const file = await open(source, 'r+');
-      try {
-        await file.truncate(data.byteLength);
-        await file.write(data, 0, data.byteLength, 0);
-      } finally {
-        await file.close();
-      }
-      if (!isRoot) await chmod(source, mode);
+      const write = () => writeInPlace(source, file);
+      await (isWritable ? this.#keeper.renew(source, write) : write());
     }
   }
 
@@ -267,7 +272,11 @@ export class TmpfsTaskFiles implements TaskFiles {
         await chown(this.#sourceOf(taskId, index, file), root.uid + user.uid, root.gid + user.gid);
   }
 
-  async remove(taskId: string): Promise<void> {
+  remove(taskId: string): Promise<void> {
+    return this.#keeper.release(taskId, () => this.#remove(taskId));
+  }
+
+  async #remove(taskId: string): Promise<void> {
     for (const folder of [this.#folder, this.#diskFolder])
       await rm(join(folder, taskId), { recursive: true, force: true });
   }
@@ -287,6 +296,20 @@ export class TmpfsTaskFiles implements TaskFiles {
   #sourceOf(taskId: string, index: number, { isWritable }: Pick<PlannedFile, 'isWritable'>): string {
     return join(isWritable ? this.#diskFolder : this.#folder, taskId, String(index));
   }
+}
+
+/** The container's bind mount would keep pointing to the old file if it were replaced. */
+async function writeInPlace(source: string, { data, mode }: PlannedFile): Promise<void> {
+  const isRoot = process.getuid?.() === 0;
+  if (!isRoot) await chmod(source, 0o600);
+  const file = await open(source, 'r+');
+  try {
+    await file.truncate(data.byteLength);
+    await file.write(data, 0, data.byteLength, 0);
+  } finally {
+    await file.close();
+  }
+  if (!isRoot) await chmod(source, mode);
 }
 
 /** Creates a directory that only its owner can read, and mounts a tmpfs there unless it is in memory already. */

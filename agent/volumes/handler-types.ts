@@ -25,6 +25,8 @@ export interface VolumeContext extends Runtime {
   readonly runDir: string;
   /** Absent when this node can't run tasks. */
   readonly isolated?: IsolatedContainers | undefined;
+  /** Brings the volume of a mounted file up to date with the containers' copies (written-files.ts). */
+  readonly writtenFiles?: { share(volume: string): Promise<void> } | undefined;
 }
 
 export interface TaskAssignment {

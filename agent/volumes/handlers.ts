@@ -5,10 +5,12 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import { backupHandlers } from './backup/backup.ts';
 import { loadHandlers } from './backup/load.ts';
 import { examineTarget } from './backup-target.ts';
+import { compareVolume } from './comparison.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
 import { KeptImages } from './mirrors/kept-images.ts';
 import { mayMark } from './start-rules.ts';
+import { directoryOf } from './transfer/data-swap.ts';
 import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
@@ -26,6 +28,12 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
         if (size) sizes.push({ name, ...size });
       }
       return { sizes };
+    },
+    async compare({ name, ...comparison }, { signal }) {
+      await context.writtenFiles?.share(name);
+      const volume = await volumes.inspect(name);
+      if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
+      return compareVolume(name, directoryOf(volume), comparison, signal);
     },
     async mark({ name, marker }) {
       const isAllowed = (stored?: VolumeMarker) => mayMark(marker, stored, volumes.usedMarkers.get(name));

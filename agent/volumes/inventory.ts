@@ -9,6 +9,7 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { formerMarkerOf } from '../../proto/volumes/copy-names.ts';
 import { maxReportedVolumes } from '../../proto/volumes/messages.ts';
+import { sentVersionOf } from '../../proto/volumes/sent-files.ts';
 import type { EngineVolume } from '../engine/engine-volumes.ts';
 import type { LocalVolumes } from './local-volumes.ts';
 
@@ -161,6 +162,7 @@ export function copyOf({
   isFile,
 }: EngineVolume): VolumeCopy {
   const [Stack, FormerMarker] = [labels[stackLabel], formerMarkerOf(labels)];
+  const Sent = sentVersionOf(labels);
   return {
     Name: name,
     ...(isExternal && { IsExternal: true }),
@@ -169,6 +171,7 @@ export function copyOf({
     ...(Stack && { Stack }),
     ...(marker && { Marker: marker }),
     ...(FormerMarker && { FormerMarker }),
+    ...(Sent && { Sent }),
     ...(hostPath && { Path: hostPath }),
     ...(isFile && { IsFile: true }),
   };

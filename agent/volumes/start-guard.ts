@@ -25,6 +25,7 @@ import {
   waitMessage,
   withEarlierUse,
 } from './start-rules.ts';
+import { keptConfigsOf, type WrittenFiles } from './written-files.ts';
 
 const firstPollMs = 50;
 const longestPollMs = 1_000;
@@ -32,6 +33,8 @@ const longestPollMs = 1_000;
 export interface StartGuardOptions extends ClockAndLog {
   readonly engine: Engine;
   readonly volumes: LocalVolumes;
+  /** Absent on a simulated engine. */
+  readonly writtenFiles?: Pick<WrittenFiles, 'share'> | undefined;
   readonly node: () => NodeForTasks;
   /** Whether the managers may still want a task of this node to run. */
   readonly isWanted: (taskId: string) => boolean;
@@ -84,13 +87,14 @@ export class StartGuard {
   /** Resolves with the reason when the task must be rejected. Throws when the start fails or `signal` aborts. */
   async start(start: GuardedStart): Promise<string | undefined> {
     const names = namedVolumes(start.task(), this.#options.node()).map(({ name }) => name);
-    if (names.length === 0 && recordedVolumes(start.task()).length === 0) {
+    if (this.#volumesOf(start.task()).length === 0 && recordedVolumes(start.task()).length === 0) {
       await start.withEngine(start.start());
       return undefined;
     }
     try {
       await this.#awaitMirrors(start.task(), start);
       await this.#awaitWriters(start);
+      await this.#shareFiles(start.task());
       return await start.withEngine(this.#startInTurn(start, names));
     } finally {
       this.#starting.delete(start.containerId);
@@ -109,6 +113,8 @@ export class StartGuard {
    * volume repeats this step.
    */
   async onEnded(task: WireTask, containerId: string): Promise<void> {
+    // The managers accept a new volume only while they know its task. The next poll repeats a failed attempt.
+    this.#shareFiles(task).catch(() => {});
     try {
       if (this.#exclusiveVolumes(task).length > 0)
         await this.#options.engine.volumes.preventStart(containerId);
@@ -134,6 +140,17 @@ export class StartGuard {
         'can’t check a volume that a container has mounted',
       );
     }
+  }
+
+  /** Exchanges the changes to the task's mounted files with the other containers, whether the task has copies of the files or mounts their volumes. */
+  async #shareFiles(task: WireTask): Promise<void> {
+    const { writtenFiles } = this.#options;
+    if (writtenFiles) for (const name of this.#volumesOf(task)) await writtenFiles.share(name);
+  }
+
+  #volumesOf(task: WireTask): string[] {
+    const mounted = namedVolumes(task, this.#options.node()).map(({ name }) => name);
+    return [...mounted, ...keptConfigsOf(task).map(({ volume }) => volume)];
   }
 
   async #check(task: WireTask) {
@@ -187,9 +204,9 @@ export class StartGuard {
   }
 
   async #awaitMirrors(task: WireTask, { signal, onWait }: Waiting): Promise<void> {
-    const { volumes, clock, node } = this.#options;
+    const { volumes, clock } = this.#options;
     const { mirrors } = volumes;
-    for (const { name } of mirrors ? namedVolumes(task, node()) : []) {
+    for (const name of mirrors ? this.#volumesOf(task) : []) {
       const record = recordedVolumes(task).find((recorded) => recorded.name === name);
       const findObstacle = () => mirrors?.obstacle(name, record);
       for (let obstacle = await findObstacle(); obstacle; obstacle = await findObstacle()) {

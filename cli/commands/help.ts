@@ -58,8 +58,8 @@ const flagGroups: Readonly<Record<string, Groups>> = {
     Safeguards: 'backup-first no-backup-first',
   },
   'compose up': {
-    'Common options':
-      'detach wait wait-timeout dry-run show-values format plan-version import-mounts message yes help',
+    'Common options': 'detach wait wait-timeout dry-run show-values format plan-version message yes help',
+    'Mounted files': 'import-mounts use-local use-cluster',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
     Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes',
     Safeguards: safeguardFlags,

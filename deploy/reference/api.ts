@@ -75,7 +75,13 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /swarm/volumes/:name/update': 'Starts a conversion. The body has `Copies`, which is 1 or 2.',
     'POST /swarm/volumes/:name/cancel': "Cancels the volume's operation.",
     'POST /swarm/volumes/:name/import':
-      'Fills a volume from the tar file in the body. Takes `?node=N&force=true`, and `size=BYTES` to give a replicated volume room for the data.',
+      'Fills a volume from the tar file in the body. Takes `?node=N&force=true`, and `size=BYTES` to give a replicated volume room for the data. With `if-unwritten=MOUNT_POINTS`, a JSON list, it fails unless the volume still has the last sent version.',
+    'GET /swarm/volumes/:name/sent':
+      'Lists the versions of a mounted path that `compose up` has sent to the volume.',
+    'POST /swarm/volumes/:name/sent':
+      'Adds the body’s `Version` to that list. Without one, `compose up` keeps the volume’s data from now on.',
+    'POST /swarm/volumes/:name/compare':
+      'Returns the one of the body’s `Digests` that the data has. Empty files at the `MountPoints` don’t count.',
     'POST /swarm/volumes/:name/export': 'Returns the data as a tar file. Takes `?stop=true` or `?live=true`.',
     'POST /swarm/volumes/:name/backup':
       'Starts a backup. Takes `?check=all` or `?check=repair`. With `?deploy=true`, mounts without a record don’t fail it. `?with=A,B` adds volumes of the same node, if no service mounts any of them.',

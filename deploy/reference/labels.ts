@@ -70,6 +70,8 @@ const engineLabels = {
 const internalLabels = {
   'shoal.host-path': 'on a volume: the path of the host that it stands for',
   'shoal.project-directory': "on a volume for a relative path: hashes that identify the project's directory",
+  'shoal.volume.sent':
+    'on the volume of a mounted file that a container has written to: the digest and time of the file before',
   'shoal.volume.former-marker': 'on an old copy: the ID and generation of its data',
   'shoal.volume.mirror': "on an engine's volume: the ID of the replicated volume's copy that it points to",
   'shoal.volume.old-copy-of': 'on an old copy: the name of its volume',

@@ -81,6 +81,8 @@ const copy = message<VolumeInventoryEntry>({
   is_on_node: anyValue,
   former_marker_id: word,
   former_marker_generation: anyValue,
+  sent_digest: word,
+  sent_at: word,
   mirror: json(mirror, 16_384),
 });
 
@@ -189,6 +191,13 @@ export const replyForms: Record<VolumeRequestKind, z.ZodType> = {
     failed: z.object({ name, error: sentence }).array().optional(),
   }),
   'check-repository': checkResult,
+  compare: z.object({
+    Digest: name.optional(),
+    Owner: z
+      .string()
+      .regex(/^\d{1,10}:\d{1,10}$/)
+      .optional(),
+  }),
   'create-staging': nothing,
   'describe-source': source,
   'digest-source': digest,

@@ -11,6 +11,7 @@ import { compareTaskStates, isLive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../proto/syntax/host-directory.ts';
+import { writtenVolumesOf } from '../../proto/volumes/sent-files.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import type { Reconciler } from '../model/reconciler-interface.ts';
@@ -141,7 +142,10 @@ function settleRemovals(view: View, name: string): Change[] {
 
 /** Creates a record for a volume that tasks already use, if all those tasks are on one node. */
 function adopt(view: View, name: string, newId: NewId): Change[] {
-  const uses = [...(isDirectoryName(name) ? usesOfDirectory(view, name) : []), ...lastUses(view, name)];
+  const uses = [
+    ...(isDirectoryName(name) ? usesOfDirectory(view, name) : usesOfWrittenFile(view, name)),
+    ...lastUses(view, name),
+  ];
   const node = view.get('node', uses[0]?.nodeId);
   if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
   const volume = {
@@ -150,6 +154,17 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   };
   const isUsed = uses.some(({ isCertain }) => isCertain);
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
+}
+
+/** Returns the node on which a task has written to its mounted file. If replicas have done so on several nodes, one of them wins, as on one host. */
+function usesOfWrittenFile(view: View, name: string): VolumeUse[] {
+  const holders = nodesWithData(view, name).filter((node) => copyOn(node, name)?.Sent);
+  const mayHaveWritten = ({ RevisionID }: Task) => {
+    const spec = view.get('revision', RevisionID)?.Spec;
+    return spec !== undefined && writtenVolumesOf(spec).includes(name);
+  };
+  const writer = holders.find(({ ID }) => view.find('task', 'node', ID).some(mayHaveWritten));
+  return writer ? [{ nodeId: writer.ID, isCertain: true }] : [];
 }
 
 /** Returns the nodes where tasks use a host path and the path is known to be a directory. */

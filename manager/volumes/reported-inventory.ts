@@ -20,6 +20,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
       ...(options && { Options: options }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id && { Marker: { ID: asId<VolumeId>(id), Generation } }),
+      ...(entry.sent_digest && { Sent: { Digest: entry.sent_digest, At: entry.sent_at ?? '' } }),
       ...(formerId && { FormerMarker: { ID: asId<VolumeId>(formerId), Generation: formerGeneration } }),
     });
   }

@@ -48,6 +48,26 @@ export interface Volume extends Meta<VolumeId> {
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
   Backup?: BackupState;
+  /** Set once `compose up` has compared the volume with the file or directory that it replaces. */
+  Sent?: SentFiles;
+}
+
+export interface SentFiles {
+  /** The states of the clients' files that the volume has had, oldest first. If its data differs from the last one, a container has written to it. */
+  Versions: SentVersion[];
+  /** Set when a user has chosen the cluster's data for good. */
+  IsKept?: true;
+}
+
+export interface SentVersion {
+  /** See proto/volumes/content-digest.ts. */
+  Digest: string;
+  /** When the cluster got this version, in RFC 3339. */
+  At: string;
+  /** Identifies the client's machine and path. */
+  Checkout?: string | undefined;
+  /** The latest change of any of the files in that checkout, by the client's clock. */
+  ChangedAtMs?: number | undefined;
 }
 
 /** One attempt to start a replicated volume's service on the secondary instead. */
@@ -189,6 +209,8 @@ export interface VolumeCopy {
   Marker?: VolumeMarker;
   /** The marker that the data had when it became an old copy. Set only for old copies. */
   FormerMarker?: VolumeMarker;
+  /** The config that a container has changed. Set only for the volume that keeps those changes. */
+  Sent?: SentVersion;
   /** Set when the data is on a DRBD device. */
   Mirror?: MirrorStatus;
 }

@@ -132,7 +132,7 @@ const table = {
   'files.writable': list(
     '<paths>',
     values.parseMountTargets,
-    'targets of configs of which each new container gets its own writable copy, separated by commas; `compose up` sets this label',
+    'targets of configs of which each container gets a writable copy, separated by commas; `compose up` sets this label',
     null,
   ),
   'files.userOwned': list(

@@ -11,7 +11,7 @@ export function wireInventory(copies: readonly VolumeCopy[], freeBytes?: number)
   return {
     ...(freeBytes !== undefined && { disk: { free_bytes: freeBytes } }),
     volumes: copies.map(
-      ({ Name, IsExternal, Options, Stack, Marker, FormerMarker, Path, IsFile, IsOnNode, Mirror }) => ({
+      ({ Name, IsExternal, Options, Stack, Marker, FormerMarker, Path, IsFile, IsOnNode, Mirror, Sent }) => ({
         name: Name,
         ...(Mirror && { mirror: JSON.stringify(Mirror) }),
         ...(IsExternal && { is_external: true }),
@@ -21,6 +21,7 @@ export function wireInventory(copies: readonly VolumeCopy[], freeBytes?: number)
         ...(Options && { options: Options }),
         ...(Stack && { stack: Stack }),
         ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
+        ...(Sent && { sent_digest: Sent.Digest, sent_at: Sent.At }),
         ...(FormerMarker && {
           former_marker_id: FormerMarker.ID,
           former_marker_generation: FormerMarker.Generation,

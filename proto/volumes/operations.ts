@@ -31,6 +31,8 @@ export interface ImportOperation extends ReplaceOperation {
   DataBytes?: number;
   /** Set once the relaying manager has forwarded the whole upload. */
   IsUploaded?: true;
+  /** If set, the import fails unless the volume still has the last version that was sent. The paths are those of a Comparison. */
+  IfUnwritten?: { MountPoints: string[] };
 }
 
 export interface ExportOperation extends VolumeOperation {

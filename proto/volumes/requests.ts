@@ -6,6 +6,7 @@ import type { BackupRequests } from './backup-requests.ts';
 import type { HostPathsRequest, HostReport } from './host-paths.ts';
 import type { LoadRequests } from './load-requests.ts';
 import type { MirrorRequests } from './mirror-requests.ts';
+import type { Comparison, ComparisonResult } from './sent-files.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
@@ -62,6 +63,7 @@ export interface VolumeRequests extends TransferRequests, BackupRequests, LoadRe
     };
     response: Record<string, never>;
   };
+  compare: { request: Comparison & { readonly name: string }; response: ComparisonResult };
   /** Reports which data of a Compose project the host has. */
   paths: { request: HostPathsRequest; response: HostReport };
   /** Examines the directory of a backup target, and leaves the node's mark in it unless it is on a network share. */

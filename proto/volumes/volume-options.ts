@@ -8,7 +8,7 @@ export const unprunableOptions: Labels = { size: '0' };
 
 /** Whether the name is one that `compose up` gives to a relative path, such as `shop_data-d888200a`. A long project name leaves room only for the hash. */
 export function replacesBindMount(name: string): boolean {
-  return /(_[^_]+-|^.{55,56})[0-9a-f]{8}(\.file)?$/.test(name) && !isDirectoryName(name);
+  return /(_[^_]+-|^.{55,56})[0-9a-f]{8}(\.file|\.written)?$/.test(name) && !isDirectoryName(name);
 }
 
 /** Returns undefined for a plain local volume. Nodes report only this short hash, because options can contain a password. */

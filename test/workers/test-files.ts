@@ -269,7 +269,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/upgrade/feature-version': { seconds: 40 },
   'lab/upgrade/rolling-upgrade': { seconds: 110, needsQuiet: true, isCampaign: true },
   'lab/volumes/backups': { seconds: 130, campaignTests: ['the dashboard backs up'] },
-  'lab/volumes/compose-mounts': { seconds: 90, campaignTests: ['mounts an absolute path'] },
+  'lab/volumes/compose-mounts': { seconds: 140, campaignTests: ['mounts an absolute path'] },
   'lab/volumes/engine-mounts': { seconds: 25, hasTwoEngines: true },
   'lab/volumes/moves': { seconds: 66 },
   'lab/volumes/options': { seconds: 90, hasTwoEngines: true },

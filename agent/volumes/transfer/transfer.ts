@@ -86,6 +86,8 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof T
       done(
         inTurn(staging, () =>
           inTurn(name, async () => {
+            // Otherwise a task's last changes would be saved into the new data.
+            await context.writtenFiles?.share(name);
             await activate(context, name, staging, marker);
             await volumes.protect(name, context.log);
           }),
@@ -114,6 +116,7 @@ class Transfers {
   }
 
   async source({ name, marker }: SourceVolume): Promise<EngineVolume> {
+    await this.#context.writtenFiles?.share(name);
     const volume = await this.#context.volumes.inspect(name);
     if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
     directoryOf(volume);

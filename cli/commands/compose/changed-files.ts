@@ -1,13 +1,15 @@
 /** Under Compose, a container that starts again sees the current content of its mounted files. In a cluster, only `up` sends them. */
+
 import { type DeployAnswer, deployBody } from '../../../proto/api/stacks.ts';
 import type { Config, Secret, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
-import { originLabel } from '../../../proto/volumes/host-paths.ts';
+import { replacesBindMount } from '../../../proto/volumes/volume-options.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
 import type { ComposePlugin } from './compose-plugin.ts';
+import { warnOfEdits } from './mounts/edits.ts';
 import { compileServices } from './preparation.ts';
 import type { ServiceState, StackState } from './stack-state.ts';
 
@@ -22,7 +24,7 @@ function filesOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec) {
 /** Whether the service has a volume in place of a relative path. */
 function mountsProjectPath({ TaskTemplate }: ServiceSpec): boolean {
   const { Mounts = [] } = TaskTemplate.ContainerSpec;
-  return Mounts.some(({ VolumeOptions }) => VolumeOptions?.Labels?.[originLabel] !== undefined);
+  return Mounts.some(({ Type, Source = '' }) => Type === 'volume' && replacesBindMount(Source));
 }
 
 export async function warnOfChangedFiles(
@@ -43,8 +45,8 @@ export async function warnOfChangedFiles(
     );
     if (!whole || services.length === 0) return;
     const chosen = { ...whole, services: Object.fromEntries(services) };
-    const { compiled, hiddenFileNotes } = await compileServices(context, plugin, stack, chosen, whole);
-    printWarnings(hiddenFileNotes);
+    const { compiled, copied } = await compileServices(context, plugin, stack, chosen, whole);
+    await warnOfEdits(context, copied);
     const { Created, Updated } = await context
       .client()
       .post<DeployAnswer>(`${stackPath(stack.name)}/plan`, deployBody(compiled, false));

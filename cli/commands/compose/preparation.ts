@@ -7,7 +7,6 @@ import type { CompiledStack, DeployRecord } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -31,7 +30,8 @@ import type { InputFlags } from '../stack/last-inputs.ts';
 import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, type BuildRequest, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
-import { type ImportConsent, type ImportFlags, importConsent, runImports } from './mounts/imports.ts';
+import { applyEdits, type Edit, type EditFlags, isSent, planEdits } from './mounts/edits.ts';
+import { type ImportConsent, importConsent, runImports } from './mounts/imports.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
 import { checkProjectInputs, type Extent } from './project-inputs.ts';
@@ -39,10 +39,9 @@ import { fetchStack, hasEnded, lacksImage, needsNewRun, type StackState } from '
 
 const copiesLabel = optionLabel('volume.copies');
 
-export interface PreparationFlags extends BuildFlags, ImportFlags, InputFlags {
+export interface PreparationFlags extends BuildFlags, EditFlags, InputFlags {
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
-  readonly recreate: boolean;
   readonly deps: boolean;
   readonly scale?: string[];
   readonly volumeCopies?: string;
@@ -85,16 +84,14 @@ export async function prepareStack(
   const whole = plugin.withAllProfiles();
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
-  const isPart = named.length > 0 || !flags.recreate;
-  const extent = oneOff ? extentOfRun(chosen, before, oneOff) : isPart ? 'part' : 'whole';
+  const extent = oneOff ? extentOfRun(chosen, before, oneOff) : extentOfUp(named, flags);
   const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
   const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
   const options = { named, oneOff, allowsImports: importConsent(context, flags) };
   const translated = await compileServices(context, plugin, before, chosen, largest, options);
-  const { project, notes, known, imports, compiled, allServices } = translated;
+  const { project, known, imports, compiled, allServices } = translated;
   let { deployed } = translated;
-  await checkExternalVolumes(context, project, compiled.services);
-  printWarnings([...compiled.warnings, ...notes]);
+  const edits = await checkData(context, translated, flags);
 
   const selected = Object.keys(project.services);
   const isNamed = (name: string) => named.length === 0 || named.includes(name);
@@ -125,9 +122,10 @@ export async function prepareStack(
     specs: built.filter((spec) => spec !== oneOffSpec),
     pulled: inCluster(pulledServices(project, before, flags, oneOff)),
   });
-  const hasUploads = hasNewImages || imports.length > 0;
+  const hasUploads = hasNewImages || imports.length > 0 || edits.some(isSent);
+  // The copies come after the builds, so that a failed build changes no data.
+  if (!flags.dryRun) await applyEdits(context, edits);
   if (hasUploads && !flags.dryRun) {
-    // The copies come after the builds, so that a failed build leaves no volume that would hide later edits.
     await runImports(context, imports);
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
@@ -162,6 +160,21 @@ export async function prepareStack(
     oneOffSpec,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
+}
+
+/** Prints what happens to the project's data, and throws if the deploy would lack or overwrite any. */
+async function checkData(
+  context: Context,
+  { project, compiled, notes, copied }: Awaited<ReturnType<typeof compileServices>>,
+  flags: PreparationFlags,
+): Promise<Edit[]> {
+  await checkExternalVolumes(context, project, compiled.services);
+  printWarnings([...compiled.warnings, ...notes]);
+  return planEdits(context, copied, flags);
+}
+
+function extentOfUp(named: readonly string[], { recreate }: PreparationFlags): Extent {
+  return named.length > 0 || !recreate ? 'part' : 'whole';
 }
 
 function extentOfRun({ services }: Project, stack: StackState, oneOff: string): Extent {
@@ -354,7 +367,7 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
   const nameOf = (target: string) => networks.find(({ Id }) => Id === target)?.Name ?? target;
   return new Map(
     stack.services.map((state) => {
-      const { service, progress, tasks } = state;
+      const { service, progress } = state;
       const { Spec, IsStopped } = service;
       const Networks = (Spec.TaskTemplate.Networks ?? []).map((one) => ({
         ...one,
@@ -363,8 +376,7 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
       const hasExited = needsNewRun(state) && (progress.IsJob || !IsStopped);
       const isUnready = IsStopped === true || progress.Done === 0;
-      const isRunningJob = progress.IsJob && tasks.some(hasRunningContainer);
-      return [Spec.Name, { spec, hasExited, isUnready, isRunningJob }];
+      return [Spec.Name, { spec, hasExited, isUnready }];
     }),
   );
 }

@@ -75,6 +75,16 @@ export function addUp(compose: Command, context: Context): void {
     )
     .option(...messageOption)
     .option('--no-recreate', 'do not change the containers of services that exist')
+    .addOption(
+      new Option('--use-local <path>', 'replace the cluster’s data of a mounted path with this machine’s')
+        .argParser(collect)
+        .conflicts(['recreate', 'planVersion']),
+    )
+    .addOption(
+      new Option('--use-cluster <path>', 'keep the cluster’s data of a mounted path, and never send it again')
+        .argParser(collect)
+        .conflicts('recreate'),
+    )
     .option('--scale <service=replicas>', 'set the number of replicas of a service', collect)
     .addOption(
       new Option(

@@ -13,10 +13,12 @@ import { followOperation } from './operation-progress.ts';
 import { RestartedServices } from './restarted-services.ts';
 import { volumePath } from './volume-requests.ts';
 
-interface ImportFlags extends WaitFlags {
+export interface ImportOptions extends WaitFlags {
   readonly node?: string;
   readonly force?: boolean;
   readonly owner?: string | undefined;
+  /** Makes the import fail if a container has changed the last version that was sent. It lists the mount points in the volume. */
+  readonly ifUnwritten?: readonly string[] | undefined;
 }
 
 interface ExportFlags {
@@ -42,7 +44,7 @@ export function addImport(volume: Command, context: Context): void {
       'give all files of a directory this owner (default: the owners on this machine)',
     )
     .option('-q, --quiet', 'suppress progress output')
-    .action(async (name: string, path: string, flags: ImportFlags) => {
+    .action(async (name: string, path: string, flags: ImportOptions) => {
       const services = await RestartedServices.of(context, name);
       print(await importVolume(context, name, path, flags));
       if (!flags.detach) await services.requireRunning([name], flags);
@@ -54,7 +56,7 @@ export async function importVolume(
   context: Context,
   name: string,
   path: string,
-  flags: ImportFlags,
+  flags: ImportOptions,
 ): Promise<string> {
   const line = progressLine(context, flags);
   const body = Readable.from(counted(await readArchive(path, flags.owner), `sending ${name}`, line), {
@@ -64,6 +66,7 @@ export async function importVolume(
     node: flags.node,
     force: String(flags.force === true),
     size: String(estimatedSize(path)),
+    'if-unwritten': flags.ifUnwritten && JSON.stringify(flags.ifUnwritten),
   };
   const { ID, Node } = await context
     .client()

@@ -30,16 +30,19 @@ import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source, usesOf } from './sources.ts';
 import {
   asFiles,
+  type CopiedPath,
   type Decided,
   type Decision,
   deployedNode,
   deployedSpec,
   hostsWithVolume,
   missingBelow,
+  type PathCopy,
   type PlannedImport,
   recordOf,
   refuse,
   type Survey,
+  serviceOf,
   servicesOf,
   type Tie,
 } from './survey.ts';
@@ -47,8 +50,8 @@ import {
 export interface ResolvedMounts {
   readonly project: Project;
   readonly notes: readonly string[];
-  /** Those of the notes that say that files on this machine don't reach their volume. */
-  readonly hiddenFileNotes: readonly string[];
+  /** The paths whose volumes exist, and may lack the client's edits. */
+  readonly copied: readonly CopiedPath[];
   readonly refusals: readonly string[];
   readonly imports: readonly PlannedImport[];
 }
@@ -102,9 +105,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   };
   const { stackName } = survey;
   const decided = decideSources(survey, attempt);
-  const noteOf = ({ source, note }: Decided) => `${subjectOf(source)} ${note}`;
-  const notes = decided.map(noteOf);
-  const hiddenFileNotes = decided.filter(({ hidesFiles }) => hidesFiles).map(noteOf);
+  const notes = decided.map(({ source, note }) => `${subjectOf(source)} ${note}`);
   for (const [name, uses] of localVolumesOf(survey.project, stackName)) {
     attempt(`volume ${name}`, () => requireKnownVolume(survey, name, uses));
     const found = recordOf(survey, name) ? [] : hostsWithVolume(survey, name);
@@ -158,7 +159,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   return {
     project: withPins(project, pins),
     notes,
-    hiddenFileNotes,
+    copied: decided.flatMap((one) => copiedPath(survey, one) ?? []),
     refusals,
     imports: survey.imports ?? [],
   };
@@ -171,13 +172,34 @@ function planImport(survey: Survey, source: Source, pins: readonly Pin[]): Plann
     refuse(
       'can’t be copied into a volume, because no node meets the placement constraints. Change the constraints',
     );
+  return { ...copyOf(survey, source, nameFor(survey.stackName, source.relative)), host };
+}
+
+function copyOf(survey: Survey, source: Source, volume: string): PathCopy {
+  return { source, volume, owner: macOwner(survey, source), missing: missingBelow(survey, source.path) };
+}
+
+/** A path that is missing or empty on the client is no edit, because a checkout usually lacks the data. */
+function copiedPath(survey: Survey, { source, choice, keptIn }: Decided): CopiedPath | undefined {
+  if (!keptIn || survey.local.get(source.path)?.Kind !== (keptIn.fileName ? 'file' : 'directory'))
+    return undefined;
   return {
-    source,
-    volume: nameFor(survey.stackName, source.relative),
-    host,
-    owner: macOwner(survey, source),
-    missing: missingBelow(survey, source.path),
+    ...copyOf(survey, source, keptIn.volume),
+    fileName: keptIn.fileName,
+    isMounted: (recordOf(survey, keptIn.volume)?.Users.length ?? 0) > 0,
+    mountPoints: mountPointsIn(survey, source),
+    isFirstCheckout: choice.kind !== 'volume' || (choice.origin ?? survey.origin) === survey.origin,
   };
+}
+
+function mountPointsIn(survey: Survey, source: Source): string[] {
+  const uses = usesOf(survey.whole ?? survey.project);
+  const paths = source.uses.flatMap(({ service, target }) => {
+    const { configs = [], secrets = [] } = serviceOf(survey, service);
+    const others = [...uses.filter((use) => use.service === service), ...configs, ...secrets];
+    return others.flatMap((other) => below(target, other.target ?? '') ?? []);
+  });
+  return [...new Set(paths)].map((path) => `/${path}`);
 }
 
 function afterImports(survey: Survey, imports: readonly PlannedImport[]): Survey {

@@ -3,6 +3,7 @@
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
 import { describeUnaskedHosts, hasData, isSameFile } from '../../../proto/volumes/path-holders.ts';
+import { writtenFileName } from '../../../proto/volumes/sent-files.ts';
 import { hashOf, runsAnywhere, serviceName } from '../project/project.ts';
 import { macOwner, numericUser, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
@@ -45,10 +46,10 @@ interface Place {
 /** The first Docker Engine version that supports a mount's `subpath`. Older engines would mount the whole volume. */
 const firstEngineWithSubpaths = 26;
 
-/** Returns a source's volume names: for a directory, for a single file, and the prefix for paths that are used in place. */
+/** Returns a source's volume names: for a directory, for an imported file, for a file that a container has written to, and the prefix for paths that are used in place. */
 function volumeNames({ stackName }: Survey, { relative }: Source) {
   const name = nameFor(stackName, relative);
-  return { name, fileName: `${name}.file`, inPlace: `${name}.at-` };
+  return { name, fileName: `${name}.file`, written: `${name}.written`, inPlace: `${name}.at-` };
 }
 
 /** `parent` is the nearest mounted directory above the source that has data. */
@@ -57,6 +58,7 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
   const local = survey.local.get(source.path);
   const decision =
     importedVolume(survey, source) ??
+    fileVolume(survey, source) ??
     existingVolume(survey, source) ??
     keptInPlace(survey, source) ??
     (silentHolder(survey, source) ? undefined : sentFiles(survey, source)) ??
@@ -83,11 +85,12 @@ export function decideRelative(survey: Survey, source: Source, parent: Decided |
   };
 }
 
-/** Adds the command that keeps a program's changes to a mounted file. */
+/** Adds the command that makes a private file writable, which also stores it on a node's disk. */
 function sentFiles(survey: Survey, source: Source): Decision | undefined {
   const decision = asFiles(survey, source);
   const state = survey.local.get(source.path);
-  if (!decision || !isTextFile(state) || !source.uses.some(({ isWritable }) => isWritable)) return decision;
+  const isReadOnly = decision?.choice.kind === 'files' && !decision.choice.isWritable;
+  if (!isReadOnly || !isTextFile(state) || !source.uses.some(({ isWritable }) => isWritable)) return decision;
   // The deploy is about to create the services' other volumes, on a node that is not chosen yet.
   const hasVolumes = source.uses.some(({ service }) =>
     serviceOf(survey, service).volumes?.some(({ type }) => type === 'volume'),
@@ -97,7 +100,7 @@ function sentFiles(survey: Survey, source: Source): Decision | undefined {
   const command = importCommand(survey, source, { path: source.path, state }, lacksNode ? 'NODE' : undefined);
   return {
     ...decision,
-    note: `${decision.note}. To keep later changes, put this machine’s file into a volume, where it gets the owner in the archive: \`${command}\`${hint}`,
+    note: `${decision.note}. To make it writable, put it into a volume: \`${command}\`${hint}`,
   };
 }
 
@@ -106,22 +109,33 @@ function importedVolume(survey: Survey, source: Source): Decision | undefined {
   return (
     planned && {
       choice: volumeChoice(survey, source, false),
-      note: `is copied into volume ${planned.volume} on node ${planned.host.name}. Later edits on this machine don’t reach the volume`,
+      note: `is copied into volume ${planned.volume} on node ${planned.host.name}`,
     }
   );
 }
 
+/** Reuses the volume of a single file, which a user has imported or a container has written to. */
+function fileVolume(survey: Survey, source: Source): Decision | undefined {
+  const names = volumeNames(survey, source);
+  const isImported = recordOf(survey, names.fileName) !== undefined;
+  const volume = isImported ? names.fileName : names.written;
+  const nodeId = recordOf(survey, volume)?.NodeID ?? hostsWithVolume(survey, volume)[0]?.id;
+  if (!nodeId) return undefined;
+  const fileName = isImported ? splitPath(source.path).name : writtenFileName;
+  const keptIn = { volume, fileName };
+  const note = `is in volume ${volume}${unusedPlace(survey, source)}`;
+  // A node also gives a written file to containers that can't mount its volume.
+  const roams = servicesOf(source.uses).some((key) => runsAnywhere(serviceOf(survey, key)));
+  const files = !isImported && (roams || hostWithoutSubpaths(survey, nodeId)) && asFiles(survey, source);
+  if (files) return { ...files, note, keptIn };
+  requireSubpaths(survey, nodeId);
+  return { choice: { kind: 'volume', name: volume, subpath: fileName }, note, keptIn };
+}
+
 /** Reuses the volume from an import or an earlier deploy. A volume without writers has no data, and is ignored. */
 function existingVolume(survey: Survey, source: Source): Decision | undefined {
-  const { name, fileName } = volumeNames(survey, source);
+  const { name } = volumeNames(survey, source);
   const local = survey.local.get(source.path);
-  const hidesFiles = hasData(local) && local?.files !== undefined;
-  const file = recordOf(survey, fileName);
-  if (file) {
-    requireSubpaths(survey, file.NodeID);
-    const choice = { kind: 'volume', name: fileName, subpath: splitPath(source.path).name } as const;
-    return { choice, note: `is in volume ${fileName}${unusedData(survey, source, fileName)}`, hidesFiles };
-  }
   const copies = hostsWithVolume(survey, name);
   const isMounted = deployedMounts(survey, source.uses).some(({ Source }) => Source === name);
   // If the earlier deploy's tasks never started, its volume is empty and must not hide the client's data.
@@ -134,8 +148,8 @@ function existingVolume(survey: Survey, source: Source): Decision | undefined {
   const isNew = copies.length === 0 && (!record || record.State === 'ready');
   return {
     choice: volumeChoice(survey, source, isNew),
-    note: `is volume ${name}${unusedData(survey, source, name)}`,
-    hidesFiles,
+    note: `is volume ${name}${unusedPlace(survey, source)}`,
+    keptIn: { volume: name },
   };
 }
 
@@ -147,29 +161,13 @@ function volumeChoice(survey: Survey, source: Source, isNew: boolean): Choice {
   return { kind: 'volume', name, isNew, copiesImage: copiesImage(survey, source), origin };
 }
 
-/**
- * Describes the data that is ignored in favour of the volume, and how to use that data instead. The user must choose, because services may have written
- * to the volume.
- */
-function unusedData(survey: Survey, source: Source, name: string): string {
-  const local = survey.local.get(source.path);
-  const replace = (place: Parameters<typeof importCommand>[2]) =>
-    `To replace the volume’s data with it, run \`${importCommand(survey, source, place)}\``;
-  if (!hasData(local)) {
-    const [place] = earlierPlaces(survey, source).flatMap(({ host, path = '' }) =>
-      hasData(host.report.Paths[path]) ? [{ host, path, state: host.report.Paths[path] }] : [],
-    );
-    return place
-      ? `, and the data in ${place.path} on node ${place.host.name} is not used. ${replace(place)}`
-      : '';
-  }
-  const unused = `, and the data on this machine is not used. ${replace({ path: source.path, state: local })}`;
-  const record = recordOf(survey, name);
-  if (!record || !asFiles(survey, source)) return unused;
-  const deployed = servicesOf(source.uses).flatMap((key) => deployedSpec(survey, key)?.Name ?? []);
-  const users = [...new Set([...deployed, ...record.Users.map(({ Service }) => Service)])];
-  const removal = `${users.length > 0 ? `${shoal} service rm ${users.join(' ')} && ` : ''}${shoal} volume rm ${name}`;
-  return `${unused}. To send the files along with each deploy instead, remove the volume and its data with \`${removal}\`, and deploy again`;
+/** Describes a node's data that is ignored in favour of the volume. The user must choose, because services may have written to the volume. */
+function unusedPlace(survey: Survey, source: Source): string {
+  const [place] = earlierPlaces(survey, source).flatMap(({ host, path = '' }) =>
+    hasData(host.report.Paths[path]) ? [{ host, path, state: host.report.Paths[path] }] : [],
+  );
+  if (!place) return '';
+  return `, and the data in ${place.path} on node ${place.host.name} is not used. To replace the volume’s data with it, run \`${importCommand(survey, source, place)}\``;
 }
 
 /**
@@ -262,9 +260,13 @@ function partOfParent(survey: Survey, source: Source, parent: Decided): Decision
   };
 }
 
-function requireSubpaths({ hosts }: Survey, nodeId: string | undefined): void {
-  const host = hosts.find(({ id }) => id === nodeId);
-  if (host && isEngineBefore(host, firstEngineWithSubpaths))
+function hostWithoutSubpaths({ hosts }: Survey, nodeId: string | undefined): Host | undefined {
+  return hosts.find((host) => host.id === nodeId && isEngineBefore(host, firstEngineWithSubpaths));
+}
+
+function requireSubpaths(survey: Survey, nodeId: string | undefined): void {
+  const host = hostWithoutSubpaths(survey, nodeId);
+  if (host)
     refuse(
       `is a single file or a part of a volume, which the Docker Engine of node ${host.name} can’t mount. Upgrade it to ${firstEngineWithSubpaths} or newer, or mount the whole directory`,
     );
@@ -408,7 +410,7 @@ function importCommand(
   const node = nodeOfOtherData(survey, source) ?? placeholder;
   const nodeFlag = node ? `--node ${node} ` : '';
   const command = `${shoal} volume import ${holder || record ? '--force ' : nodeFlag}${name}`;
-  // Until its import, a writable file belongs to the container's user.
+  // A writable file belongs to the container's user.
   const owner = (isFile ? numericUser : macOwner)(survey, source);
   if (!isFile && !host)
     return [...first, `${command} ${owner ? `--owner ${owner} ` : ''}${quoted(path)}`].join(' && ');

@@ -4,16 +4,14 @@ import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { runsShoald } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../proto/syntax/host-directory.ts';
-import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
 import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
-import { type Project, type ProjectService, serviceName } from '../project/project.ts';
+import { type Project, type ProjectService, runsAnywhere, serviceName } from '../project/project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
 
 export interface LocalFile {
@@ -78,13 +76,29 @@ export interface Survey {
   readonly imports?: readonly PlannedImport[];
 }
 
-export interface PlannedImport {
+/** How a path on the client is copied into its volume. */
+export interface PathCopy {
   readonly source: Source;
   readonly volume: string;
-  readonly host: Host;
+  /** The name of a single file in its volume. */
+  readonly fileName?: string | undefined;
   readonly owner: string | undefined;
   /** Mounted directories inside the source that have to be created first. */
   readonly missing: readonly string[];
+}
+
+/** A path that has data on the client, and whose volume follows the client's edits. */
+export interface CopiedPath extends PathCopy {
+  /** Whether a deployed service uses the volume. */
+  readonly isMounted: boolean;
+  /** The paths inside the source that other mounts cover. */
+  readonly mountPoints: readonly string[];
+  /** Whether the volume was created from this directory. */
+  readonly isFirstCheckout: boolean;
+}
+
+export interface PlannedImport extends PathCopy {
+  readonly host: Host;
 }
 
 /** Data that keeps services on the node where it is stored, or a proxy that keeps them together. */
@@ -101,7 +115,7 @@ export interface Tie {
 }
 
 export type Choice =
-  /** With `isWritable`, each container that mounts the file without `:ro` gets its own copy. */
+  /** With `isWritable`, each container that mounts the file without `:ro` gets a copy, whose changes its node keeps. */
   | { readonly kind: 'files'; readonly files: readonly LocalFile[]; readonly isWritable?: boolean }
   /** `isNew` means that nothing has written to the volume. With `copiesImage`, the engine fills the volume from the image. */
   | {
@@ -123,8 +137,8 @@ export interface Decision {
   readonly tie?: Tie | undefined;
   /** Whether the client's directory has to be copied into the volume, whose node is not chosen yet. */
   readonly needsImport?: boolean;
-  /** Whether a volume is used although this machine has a few files at the path, which the user may be editing. */
-  readonly hidesFiles?: boolean;
+  /** The existing volume that has the path's data. */
+  readonly keptIn?: Pick<CopiedPath, 'volume' | 'fileName'>;
 }
 
 export interface Decided extends Decision {
@@ -264,7 +278,7 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
     return asWritableFile(survey, source, local.files);
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what = local.Kind === 'file' ? 'a read-only file' : counted(count, 'read-only file');
-  const note = `is sent with the deploy as ${what}${restartAdvice(survey, source)}`;
+  const note = `is sent with the deploy as ${what}`;
   return { choice: { kind: 'files', files: local.files }, note };
 }
 
@@ -278,9 +292,14 @@ function asWritableFile(survey: Survey, source: Source, files: readonly LocalFil
     };
   const stock = allowedHosts(survey, servicesOf(writers)).filter(({ node }) => !runsShoald(node));
   const except = stock.length > 0 ? `. It is read-only on ${hostNames(stock)}, without shoald` : '';
+  const roaming = servicesOf(writers).filter((key) => runsAnywhere(serviceOf(survey, key)));
+  const changes =
+    roaming.length > 0
+      ? `The containers of ${roaming.join(', ')} run on any node, so their changes to it are not kept`
+      : 'If a container writes to it, it becomes a volume on that node';
   return {
     choice: { kind: 'files', files, isWritable: true },
-    note: `is sent with the deploy. Each container can write to its own copy, and loses the changes when it is replaced${except}${restartAdvice(survey, source)}`,
+    note: `is sent with the deploy. ${changes}${except}`,
   };
 }
 
@@ -293,18 +312,6 @@ function whyReadOnly(writers: readonly Use[], files: readonly LocalFile[]): stri
 
 export function fitsIntoList(target: string): boolean {
   return !/,|\s$/.test(target);
-}
-
-/** A label makes a file writable, so that the change restarts nothing. Running containers therefore keep their mounts. */
-function restartAdvice(survey: Survey, source: Source): string {
-  const outdated = source.uses.filter((use) => {
-    const { Labels = {} } = deployedSpec(survey, use.service) ?? {};
-    const wasWritable = serviceOption(Labels, 'files.writable').includes(use.target);
-    const isFile = survey.local.get(source.path)?.Kind === 'file';
-    return isFile && wasWritable !== use.isWritable && isDeployedAsFiles(survey, { ...source, uses: [use] });
-  });
-  if (outdated.length === 0) return '';
-  return `. This applies to new containers: \`${shoal} compose restart ${servicesOf(outdated).join(' ')}\` replaces the running ones`;
 }
 
 /** Returns the mounted paths below `path` that the client lacks. A task can mount a part of a volume only if that part exists. */

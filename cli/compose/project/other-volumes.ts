@@ -54,7 +54,7 @@ export function knownVolumes(
 ): KnownVolume[] {
   const isWanted = (name: string) =>
     volumes.includes(name) ||
-    volumes.includes(name.replace(/\.(file|at-\w{8})$/, '')) ||
+    volumes.includes(name.replace(/\.(file|written|at-\w{8})$/, '')) ||
     services.some((service) => isAnonymousVolumeOf(stackName, service, name));
   const known = ({ Name, Stack, Node }: Listed, isRecorded: boolean, isMounted: boolean) => {
     const stack = projectOf({ Name, Stack }, [stackName]);

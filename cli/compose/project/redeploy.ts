@@ -13,7 +13,6 @@ export interface DeployedService {
   readonly hasExited: boolean;
   /** Whether it is stopped, or has no replica that is healthy or has completed. */
   readonly isUnready?: boolean;
-  readonly isRunningJob?: boolean;
 }
 
 /** The rules for a redeploy. Each function receives a service's name in the cluster. */
@@ -41,8 +40,7 @@ export function specsToDeploy(
     const next = recreate === 'never' ? kept : spec;
     // Compose restarts exited containers. A scheduled job waits for its next run instead.
     const isDue = before.hasExited && !(optionLabel('cron') in next.Labels);
-    if (recreate !== 'always' && !isDue)
-      return before.isRunningJob ? withFileLabelsOf(before.spec, next) : next;
+    if (recreate !== 'always' && !isDue && hasSameWritableFiles(before.spec, next)) return next;
     const ForceUpdate = (before.spec.TaskTemplate.ForceUpdate ?? 0) + 1;
     return { ...next, TaskTemplate: { ...next.TaskTemplate, ForceUpdate } };
   });
@@ -58,11 +56,8 @@ function withoutCount(spec: ServiceSpec): ServiceSpec {
   return spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec;
 }
 
-/** Any change of a job's spec ends its run. So the labels that `up` adds for mounted files wait for a deploy while the job doesn't run. */
-function withFileLabelsOf(deployed: ServiceSpec, spec: ServiceSpec): ServiceSpec {
-  const labels = [optionLabel('files.writable'), optionLabel('files.userOwned')];
-  const kept = Object.entries(spec.Labels).filter(
-    ([label]) => !labels.includes(label) || label in deployed.Labels,
-  );
-  return { ...spec, Labels: Object.fromEntries(kept) };
+/** A label says which files lack `:ro`, and a changed label alone replaces no container. */
+function hasSameWritableFiles(deployed: ServiceSpec, spec: ServiceSpec): boolean {
+  const label = optionLabel('files.writable');
+  return deployed.Labels[label] === spec.Labels[label];
 }

@@ -59,6 +59,9 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/:name/cancel': 'deploy',
   'POST /swarm/volumes/:name/import': 'deploy',
   'POST /swarm/volumes/:name/export': 'deploy',
+  'GET /swarm/volumes/:name/sent': 'deploy',
+  'POST /swarm/volumes/:name/sent': 'deploy',
+  'POST /swarm/volumes/:name/compare': 'deploy',
   'POST /swarm/volumes/host-paths': 'deploy',
   'POST /swarm/volumes/of-images': 'deploy',
   'POST /swarm/volumes/of-images/pull': 'deploy',
@@ -251,7 +254,7 @@ export function isChange(method: string, path: string): boolean {
   // These requests only change the store, and their audit records are part of their log entries.
   if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/(images|webhooks))/.test(path))
     return false;
-  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/(host-paths|of-images))$/.test(
+  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/(host-paths|of-images|[^/]+\/compare))$/.test(
     path,
   );
 }

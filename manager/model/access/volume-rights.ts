@@ -6,6 +6,7 @@ import type { Need } from '../../../proto/options/host-access.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { copyOn } from '../volumes/copies.ts';
@@ -32,9 +33,10 @@ export function directoryNeeds(name: string): Need[] {
 }
 
 function sourcesOf(spec: ServiceSpec): string[] {
-  return (spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap(({ Type, Source }) =>
+  const mounted = (spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap(({ Type, Source }) =>
     Type === 'volume' && Source ? [Source] : [],
   );
+  return [...mounted, ...writtenVolumesOf(spec)];
 }
 
 /** The volume name of a mount's source, or a pattern if the name differs between tasks. */

@@ -7,6 +7,7 @@ import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto
 import { dependencyNames, isOneOff, routeSecretNames } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import { auditedDifferences, redactedRevision, redactedService } from '../services/redaction.ts';
 import {
   type Attributes,
@@ -55,12 +56,13 @@ export const service: StoredKind<Service> = {
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
     /** Indexes services by the names of the volumes that they mount and of their paths' pins, or by volumeKey if the name depends on the task. */
     volume: by(['ID', 'Spec'], ({ ID, Spec }) =>
-      unique(
-        volumeMountsOf(Spec, ID).flatMap(({ scope, nameIn, pin }) => [
+      unique([
+        ...volumeMountsOf(Spec, ID).flatMap(({ scope, nameIn, pin }) => [
           scope === 'service' ? nameIn(1) : volumeKey(nameIn(1)),
           ...(pin ? [pin] : []),
         ]),
-      ),
+        ...writtenVolumesOf(Spec),
+      ]),
     ),
     mode: by(['Spec'], ({ Spec }) => [modeName(Spec.Mode)]),
   },

@@ -4,6 +4,7 @@
  */
 
 import type { Service, ServiceSpec, Task, Volume } from '../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
   hostPathOf,
@@ -12,9 +13,10 @@ import {
   volumeMountsOf,
   writableBinds,
 } from '../../../proto/options/volume-mounts.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import type { View } from '../view.ts';
 import { isExternal, isStoredOnNodes, nodesWithData } from './copies.ts';
-import { isSingle, pathTieOf, type RuledService, spreadsPaths, tieOf } from './rules.ts';
+import { isSingle, isSpread, pathTieOf, type RuledService, spreadsPaths, tieOf } from './rules.ts';
 
 const noNames: readonly string[] = [];
 
@@ -40,6 +42,31 @@ export function claimsOfSlot(
   spec: ServiceSpec,
 ): readonly string[] {
   if (Slot === undefined) return noNames;
+  const mounted = claimsOfMounts(view, ServiceID, Slot, spec);
+  const written = writtenVolumesOf(spec).filter((name) => followsFile(view, spec, name, mounted));
+  return written.length === 0 ? mounted : [...new Set([...mounted, ...written])];
+}
+
+/**
+ * Whether a task must run on the node of a written file. Any container may have written it, and that must not stop a service that can't run on
+ * that node. Such a service goes on with its own copy, until `compose up` reports the contradiction.
+ */
+function followsFile(view: View, spec: ServiceSpec, name: string, mounted: readonly string[]): boolean {
+  const volume = volumeNamed(view, name);
+  if (!volume || (isSpread(spec) && !isSingle(spec))) return false;
+  const owner = view.get('node', volume.NodeID);
+  if (!owner || view.find('service', 'volume', name).length <= 1) return true;
+  const constraints = parseConstraints(spec.TaskTemplate.Placement?.Constraints ?? []);
+  const isElsewhere = (other: string) => (volumeNamed(view, other)?.NodeID ?? owner.ID) !== owner.ID;
+  return matchesConstraints(constraints, owner) && !mounted.some(isElsewhere);
+}
+
+function claimsOfMounts(
+  view: View,
+  ServiceID: Task['ServiceID'],
+  Slot: number,
+  spec: ServiceSpec,
+): readonly string[] {
   const service = view.get('service', ServiceID) ?? { Spec: spec };
   const present = service.Spec;
   const sticky = serviceOption(present.Labels, 'volume.sticky');
@@ -105,18 +132,19 @@ export function directoryOf(view: View, { path, nameIn }: VolumeMount): Volume |
 }
 
 /** Returns false if the service's tasks can never claim a volume, whichever records exist. */
-export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
+export function mayClaim(spec: ServiceSpec): boolean {
+  const { Labels, TaskTemplate } = spec;
   const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(
     (mount) => mount.Type === 'volume' || hostPathOf(mount),
   );
-  return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
+  return hasVolume || serviceOption(Labels, 'volume.sticky') === true || writtenVolumesOf(spec).length > 0;
 }
 
 /** Returns every volume name that a slot could claim, regardless of labels, replica count and existing records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
   const mounts = volumeMountsOf(Spec, ID).filter((mount) => hasFixedName(mount) || mount.path);
   const pins = [slotPinName(Spec.Name, slot), ...mounts.flatMap(({ pin }) => pin ?? [])];
-  return [...mounts.map(({ nameIn }) => nameIn(slot)), ...pins];
+  return [...mounts.map(({ nameIn }) => nameIn(slot)), ...pins, ...writtenVolumesOf(Spec)];
 }
 
 export function mayBeRecorded(mount: VolumeMount): boolean {

@@ -37,7 +37,7 @@ export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
 }
 
 /** Whether the spec asks for replicas on different nodes. Two replicas can't publish one port of their host. */
-function isSpread({ Labels, TaskTemplate: { Placement }, EndpointSpec }: ServiceSpec): boolean {
+export function isSpread({ Labels, TaskTemplate: { Placement }, EndpointSpec }: ServiceSpec): boolean {
   const hasHostPort = EndpointSpec?.Ports?.some((port) => port.PublishMode === 'host' && port.PublishedPort);
   const isSticky = serviceOption(Labels, 'volume.sticky');
   return Boolean(Placement?.MaxReplicas || Placement?.Preferences?.length || hasHostPort || isSticky);

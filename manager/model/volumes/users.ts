@@ -1,8 +1,10 @@
 /** Finds the services and tasks that use a volume, and the other volumes that must be on the same node. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isSlotPin, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import type { Change } from '../change.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -30,7 +32,10 @@ export function usersOf(view: View, name: string): VolumeUser[] {
       (one) => slotWith(one, name) !== undefined,
     );
     const [first] = mounts;
-    if (!first) return [];
+    if (!first)
+      return writtenVolumesOf(service.Spec).includes(name)
+        ? [{ service, slot: undefined, isWritable: true }]
+        : [];
     const slot = first.scope === 'slot' ? slotWith(first, name) : undefined;
     return [{ service, slot, isWritable: mounts.some(({ isWritable }) => isWritable) }];
   });

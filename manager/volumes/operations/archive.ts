@@ -20,7 +20,22 @@ export async function runImport(run: OperationRun<ImportOperation>): Promise<voi
       if (!(await run.until(() => run.operation.IsUploaded === true, run.unreachableMs)))
         throw new ShoalError('unavailable', 'the upload was interrupted');
     },
+    finish: () => requireUnwritten(run),
   });
+}
+
+/** The client has compared the data too, but only now the tasks have stopped. */
+async function requireUnwritten(run: OperationRun<ImportOperation>): Promise<void> {
+  const { IfUnwritten, Source } = run.operation;
+  if (!IfUnwritten) return;
+  const { Spec, Sent } = run.volumes()[0]!;
+  const Digests = Sent?.Versions.slice(-1).map(({ Digest }) => Digest) ?? [];
+  const { Digest } = await run.request(Source, 'compare', { name: Spec.Name, Digests, ...IfUnwritten });
+  if (Digest === undefined)
+    throw new ShoalError(
+      'conflict',
+      'a container has written to it meanwhile, so its data was kept. Repeat the command to see the ways to continue',
+    );
 }
 
 export async function runExport(run: OperationRun<ExportOperation>): Promise<void> {

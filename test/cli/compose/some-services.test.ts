@@ -64,15 +64,17 @@ describe('shoal compose: some services of a project', function () {
     assert.equal(await images(), 'web:2\nweb:2');
   });
 
-  it('a file that becomes writable doesn’t end a job’s run', async () => {
+  it('a file that loses :ro replaces the containers once', async () => {
     const fileWith = (mode: string) => ({
       services: {
-        long: { image: 'web', volumes: [`./a.ini:/a.ini${mode}`], deploy: { mode: 'replicated-job' } },
+        web: { image: 'web', volumes: [`./a.ini:/a.ini${mode}`] },
       },
     });
     project = new HealthyProject('running', { 'compose.yaml': fileWith(':ro'), 'a.ini': 'a=1' });
     await out('up -d');
     project.write('compose.yaml', fileWith(''));
+    assert.match(await out('up --dry-run'), /restarts running_web/);
+    await out('up -d');
     assert.equal(await out('up -d'), 'Nothing to change.');
   });
 

@@ -12,6 +12,7 @@ import { formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { idle, nodeNamed, runInContainer, waitForRunning } from '../requests.ts';
 import { safety } from '../safety.ts';
+import { addEditTests } from './compose-edits.ts';
 
 const run = promisify(execFile);
 
@@ -137,47 +138,63 @@ describe('lab: mounts of Compose projects', () => {
     );
   });
 
-  it('a file without :ro becomes writable for the container’s user, which restarts nothing', async () => {
+  it('a file without :ro becomes writable for the container’s user, who shares it with the other containers', async () => {
     const accounts = 'echo guest:x:405:100::/:/bin/sh > /etc/passwd; echo staff:x:50: > /etc/group';
     await h1.engine('run', '--name=guest', '--network=none', idle[0]!, 'sh', '-c', accounts);
     await h1.engine('commit', '--change=USER guest:staff', 'guest', 'guest:lab');
-    const guest = { image: 'guest:lab', deploy: { placement: { constraints: ['node.hostname==h1'] } } };
+    const guest = {
+      image: 'guest:lab',
+      stop_grace_period: '0s',
+      deploy: { placement: { constraints: ['node.hostname==h1'] } },
+    };
     const write = (mode: string) => {
       const volumes = [`./app.ini:/app.ini${mode}`, './app.ini:/fixed.ini:ro'];
       return project(
         `${own}/written`,
-        { root: service(volumes), named: service(volumes, guest) },
+        { root: service(volumes, { ...guest, image: idle[0] }), named: service(volumes, guest) },
         { 'app.ini': 'a=1' },
       );
     };
-    const taskId = async () => (await waitForRunning(h1, 'written_root', 1))[0]!.ID;
-    // With :ro, the specs are those that 0.5.0 made for both forms.
     await up(write(':ro'));
-    const first = await taskId();
     const directory = write('');
-    assert.doesNotMatch(await up(directory, '--dry-run'), /restarts written/);
-    assert.match(await up(directory), /loses the changes .*compose restart named root.*volume import/);
-    assert.equal(await taskId(), first);
-    assert.equal((await shoalIn(directory, 'restart')).status, 0);
+    await up(directory);
     const script =
       'echo b >> /app.ini; stat -c " %u:%g " /app.ini; cat /app.ini; (: >> /fixed.ini) 2>/dev/null || echo " fixed"';
     const words = async (name: string) => (await inTask(name, script)).split(/\s+/).join(' ');
     assert.equal(await words('written_root'), '0:0 a=1b fixed');
-    assert.equal(await words('written_named'), '405:50 a=1b fixed');
+    await waitFor(
+      'the other copy',
+      10_000,
+      async () => (await inTask('written_named', 'cat /app.ini')) === 'a=1b',
+    );
+    assert.equal(await words('written_named'), '405:50 a=1b b fixed');
     const oneOff = await shoalIn(
       directory,
       'run',
       '-T',
       '--no-resolve-image',
       '--user',
-      '7',
+      '405',
       'root',
       'sh',
       '-c',
       'echo c >> /app.ini; cat /app.ini',
     );
-    assert.equal(oneOff.stdout, 'a=1c\n', oneOff.stderr);
-    assert.match(await up(directory), /Nothing to change/);
+    assert.equal(oneOff.stdout, 'a=1b\nb\nc\n', oneOff.stderr);
+    await waitFor('the one-off’s change', 10_000, async () =>
+      (await inTask('written_root', 'cat /app.ini')).endsWith('c'),
+    );
+  });
+
+  addEditTests({
+    manager: () => h1,
+    project: (path, services, files) => project(`${own}/${path}`, services, files),
+    service,
+    shoalIn,
+    up,
+    refusal,
+    inTask,
+    inTasks,
   });
 
   it('a missing directory becomes one shared volume, and a deploy from another directory reuses that volume', async () => {
@@ -219,8 +236,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(directory, '--import-mounts'), /has the imported data on node h2/);
     const script = 'echo b > /new/file; cat /config/app.yml /config/new/file';
     safety.deepEqual(await inTasks('offered_app', script), ['h2 a: 1b']);
-    assert.match(await up(directory, '--import-mounts'), /is not used.*Nothing to change/s);
-    assert.match((await shoalIn(directory, 'restart')).stderr, /config is volume .* is not used/);
+    assert.match(await up(directory, '--import-mounts'), /Nothing to change/);
   });
 
   it('the files of a Mac belong to the service’s user', async () => {
@@ -261,7 +277,7 @@ describe('lab: mounts of Compose projects', () => {
     safety.equal(await inTask('asked_app', 'cat /config/app.yml'), 'a: 1');
   });
 
-  it('the suggested commands undo the import of a directory, and recover the data after the project directory is renamed', async () => {
+  it('an imported directory follows the edits, and the suggested command recovers the data after the project directory is renamed', async () => {
     const write = (name: string, mode: string, style: string) =>
       project(
         `${own}/${name}`,
@@ -271,9 +287,7 @@ describe('lab: mounts of Compose projects', () => {
     await follow(await refusal(write('before', '', 'v1')));
     await up(`${own}/before`);
     await inTask('before_app', 'echo rows > /db/rows');
-    const note = await up(write('before', ':ro', 'v2'));
-    await follow(note.slice(note.indexOf('To send the files along')));
-    await up(`${own}/before`);
+    await up(write('before', ':ro', 'v2'));
     safety.equal(await inTask('before_app', 'cat /theme/style'), 'v2');
     await down('before');
     fs.renameSync(`${own}/before`, `${own}/after`);

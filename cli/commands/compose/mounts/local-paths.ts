@@ -1,8 +1,17 @@
 /** Examines the client's files at a mounted path, and decides whether they can be sent as configs. */
+
 import { isUtf8 } from 'node:buffer';
 import type { Stats } from 'node:fs';
 import { lstat, readdir, readFile, realpath, stat } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { join, sep } from 'node:path';
+import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
+import {
+  digestOfEntries,
+  digestOfListing,
+  type Entry,
+  listEntries,
+} from '../../../../proto/volumes/content-digest.ts';
 import { pathState, readIdentity } from '../../../../proto/volumes/path-state.ts';
 import { hashOf } from '../../../compose/project/project.ts';
 import { isPrivate, type LocalFile, type LocalPath } from '../../../compose/project-mounts/survey.ts';
@@ -29,6 +38,44 @@ export async function readOrigin(directory: string): Promise<string | undefined>
   const found = await stat(directory, { bigint: true }).catch(() => undefined);
   if (!found?.birthtimeNs) return undefined;
   return `${hashOf(`${found.ino}:${found.birthtimeNs}`)}-${hashOf(await realpath(directory))}`;
+}
+
+/** The present state of a mounted file or directory. Only `read` opens the files. */
+export class LocalVersion {
+  readonly checkout: string;
+  /** Unlike the time of modification, the ctime also shows renames, and no program can set it back. */
+  readonly changedAtMs: number;
+  readonly #path: string;
+  readonly #entries: readonly Entry[];
+  #digest: Promise<string> | undefined;
+
+  private constructor(path: string, entries: readonly Entry[]) {
+    this.checkout = hashOf(`${hostname()}:${path}`);
+    this.changedAtMs = entries.reduce((latest, { stats }) => Math.max(latest, stats.ctimeMs), 0);
+    this.#path = path;
+    this.#entries = entries;
+  }
+
+  static async of(path: string): Promise<LocalVersion> {
+    return new LocalVersion(path, await listEntries(path).catch(unreadable(path)));
+  }
+
+  get listing(): string {
+    return digestOfListing(this.#entries);
+  }
+
+  async read() {
+    this.#digest ??= digestOfEntries(this.#entries).catch(unreadable(this.#path));
+    return { Digest: await this.#digest, Checkout: this.checkout, ChangedAtMs: this.changedAtMs };
+  }
+}
+
+function unreadable(path: string) {
+  return (cause: NodeJS.ErrnoException): never => {
+    const code = cause.code === 'EACCES' ? 'permission-denied' : 'failed-precondition';
+    const remedy = 'Make its files readable, and stop the programs that write to them';
+    throw new ShoalError(code, `can’t read ${path}: ${messageOf(cause)}. ${remedy}`, { cause });
+  };
 }
 
 class Walk {

@@ -32,6 +32,7 @@ export interface ImportOptions {
   readonly node: ClusterNode | undefined;
   readonly isForced: boolean;
   readonly dataBytes?: number | undefined;
+  readonly ifUnwritten?: ImportOperation['IfUnwritten'] | undefined;
   /** The id to use if the volume has no record yet. */
   readonly newId: VolumeId;
 }
@@ -43,7 +44,7 @@ function requireData(name: string): void {
 export function importChange(
   view: View,
   start: ArchiveStart,
-  { node, isForced, dataBytes, newId }: ImportOptions,
+  { node, isForced, dataBytes, ifUnwritten, newId }: ImportOptions,
 ): Change {
   const { name, id, relay, now } = start;
   requireData(name);
@@ -79,6 +80,7 @@ export function importChange(
     Step: 'prepare',
     ...(isForced && { Force: true }),
     ...(dataBytes && { DataBytes: dataBytes }),
+    ...(ifUnwritten && { IfUnwritten: ifUnwritten }),
     // A service that is deployed meanwhile must not start on an empty volume.
     ...(!recorded && { StopsUsers: true }),
   };

@@ -24,6 +24,7 @@ import { commit, idMaker, managedCluster, pathParameter, query, strictFlag } fro
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
 import { type ArchiveStart, exportChange, importChange } from './archive-plan.ts';
 import { cancelOperation } from './moves.ts';
+import { importCondition } from './sent-files.ts';
 import { volumeNameOf } from './volume-lookup.ts';
 
 const outcomeWaitMs = 3_000;
@@ -38,6 +39,7 @@ export function addVolumeArchiveHandlers(router: Router, host: ApiHost): void {
       node,
       isForced: strictFlag(request, 'force'),
       dataBytes: sizeOf(request),
+      ifUnwritten: importCondition(cluster.store, query(request, 'if-unwritten')),
       newId: idMaker(host)<VolumeId>(),
     };
     await streamResponse(response, async (stream) => {

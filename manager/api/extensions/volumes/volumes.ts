@@ -35,6 +35,7 @@ import { addHostPathHandlers } from './host-paths.ts';
 import { addImageVolumeHandlers } from './image-volumes.ts';
 import { addMoveHandlers } from './moves.ts';
 import { addRemovalHandlers } from './removal.ts';
+import { addSentFileHandlers } from './sent-files.ts';
 import { parseBody, refuse, visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
@@ -49,6 +50,7 @@ const groups = [
   addBackupUploadHandlers,
   addHostPathHandlers,
   addImageVolumeHandlers,
+  addSentFileHandlers,
 ];
 
 export function addVolumeHandlers(router: Router, host: ApiHost): void {

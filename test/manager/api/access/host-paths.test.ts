@@ -46,6 +46,23 @@ describe('access: inspecting host paths', () => {
       assert.doesNotMatch((await succeeds(answer)).text, /feedc0de/);
   });
 
+  it('lets a user without that grant record what was sent to the own volumes, and lists no digest', async () => {
+    const user = await stacks.user({ Stacks: ['shop'] });
+    const Version = { Digest: 'feedc0de' };
+    await succeeds(user.post('/swarm/volumes/shop_data/sent', { Version }));
+    assert.match((await succeeds(user.get('/swarm/volumes/shop_data/sent'))).text, /feedc0de/);
+    for (const read of ['/swarm/volumes', '/swarm/volumes/shop_data'])
+      assert.doesNotMatch((await succeeds(user.get(read))).text, /feedc0de/);
+    const other = '/swarm/volumes/bank_data';
+    const comparison = { Digests: [], MountPoints: [] };
+    const refused = [
+      user.get(`${other}/sent`),
+      user.post(`${other}/sent`, {}),
+      user.post(`${other}/compare`, comparison),
+    ];
+    for (const answer of refused) assert.equal((await answer).status, 403);
+  });
+
   it('rejects relative paths', async () => {
     assert.equal((await stacks.local.post(path, { ...body, Paths: ['data'] })).status, 400);
   });

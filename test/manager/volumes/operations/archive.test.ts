@@ -16,6 +16,7 @@ import { PassThrough, Readable } from 'node:stream';
 import type { Mirrors } from '../../../../agent/volumes/mirrors/mirrors.ts';
 import { copyOn } from '../../../../manager/model/volumes/copies.ts';
 import { lastUseOfCopy } from '../../../../manager/model/volumes/records.ts';
+import { digestOfEntries, listEntries } from '../../../../proto/volumes/content-digest.ts';
 import { bytesPerInode } from '../../../../proto/volumes/mirror-requests.ts';
 import type { ImportOperation } from '../../../../proto/volumes/operations.ts';
 import { waitFor } from '../../../agent/wait.ts';
@@ -53,6 +54,19 @@ describe('importing and exporting a volume', () => {
     });
     await cluster.shoal('volume', 'import', '--force', 'data', local);
     assert.deepEqual([...sizes], [103 * bytesPerInode]);
+  });
+
+  it('the edits of a mounted directory don’t replace what a task writes as it is stopped', async () => {
+    const { source, client } = cluster;
+    cluster.onRequest = async (_node, kind) => {
+      if (kind !== 'create-staging') return;
+      const Digest = await digestOfEntries(await listEntries(source.engine.path('data')));
+      await client.post('/swarm/volumes/data/sent', { Version: { Digest } });
+    };
+    const query = { force: 'true', 'if-unwritten': '[]' };
+    await client.post('/swarm/volumes/data/import', Readable.from([tar('.')]), query).catch(() => {});
+    assert.match((await cluster.ended()) ?? '', /a container has written to it meanwhile/);
+    await cluster.isCompleteOn(source);
   });
 
   it('an import that fills a replicated volume names the headroom instead of the disk', async function () {

@@ -10,10 +10,10 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { volumeHandlers } from '../../../../agent/volumes/handlers.ts';
 import { copyOf } from '../../../../agent/volumes/inventory.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
 import type { Mirrors } from '../../../../agent/volumes/mirrors/mirrors.ts';
-import { transferHandlers } from '../../../../agent/volumes/transfer/transfer.ts';
 import { ApiClient } from '../../../../cli/client/api-client.ts';
 import { realClock as clock } from '../../../../cli/runtime.ts';
 import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
@@ -96,7 +96,7 @@ export class TransferNode {
       log: silentLog,
     };
     this.daemon = new AbortController();
-    this.handlers = transferHandlers(context) as unknown as Record<string, Handler>;
+    this.handlers = volumeHandlers(context) as unknown as Record<string, Handler>;
   }
 
   kill(): void {

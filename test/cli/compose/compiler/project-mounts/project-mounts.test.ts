@@ -97,20 +97,13 @@ describe('mounts of a Compose project: relative paths', () => {
     assert.match(notes.join('\n'), /\.\/next holds data, and is mounted in place: \/app\/next/);
   });
 
-  it('suggests commands to replace or remove a volume that hides this machine’s files', () => {
-    const situation = {
-      local: { '/app/data': smallDirectory },
-      records: { [volume]: 'h2' },
-      copies: { h1: [volume] },
-    };
-    assert.match(
-      plain(decide({ app }, situation).notes[0]!),
-      /run `shoal volume import --force \S+ \/app\/data`$/,
-    );
-    assert.match(
-      plain(decide({ app: `${app}:ro` }, situation).notes[0]!),
-      /`shoal volume rm shop_data-d888200a`/,
-    );
+  it('follows the edits of a copied directory, unless this machine lacks it', () => {
+    const records = { [volume]: 'h2' };
+    const local = { '/app/data': smallDirectory };
+    const [copied] = decide({ app: `${app} other:/data/a/b` }, { local, records }).copied;
+    assert.deepEqual([copied?.volume, copied?.mountPoints], [volume, ['/a/b']]);
+    assert.deepEqual(decide({ app }, { records }).copied, []);
+    assert.deepEqual(decide({ app }, { records, local: { '/app/data': { Kind: 'empty' } } }).copied, []);
   });
 
   it('treats a small directory as data when any service writes to it or to an enclosing directory', () => {
@@ -356,23 +349,33 @@ describe('imports of mounted directories', () => {
 describe('a mounted file without :ro', () => {
   function sent(mode: number, situation: Situation = {}) {
     const local = { '/app/a.ini': { Kind: 'file', isText: true, files: [{ ...file, mode }] } } as const;
-    const { app, notes } = decide({ app: './a.ini:/a.ini' }, { local, ...situation });
-    return { label: app.deploy?.labels?.['shoal.files.writable'], note: notes.join() };
+    const { app, notes, mount, copied } = decide({ app: './a.ini:/a.ini' }, { local, ...situation });
+    return { mount, copied, label: app.deploy?.labels?.['shoal.files.writable'], note: notes.join() };
   }
 
   it('is writable, except on stock engines', () => {
     const { label, note } = sent(0o644, { stock: 'h2' });
     assert.equal(label, '/a.ini');
-    assert.match(note, /loses the changes.*read-only on node h2.*volume import/);
+    assert.match(note, /becomes a volume.*read-only on node h2/);
   });
 
-  it('stays writable for the service’s user after the advised import', () => {
-    assert.match(sent(0o644, { user: '1000:100' }).note, /tar --owner 1000 --group 100 -C/);
-    assert.match(sent(0o644, { user: '1000', isMac: true }).note, /tar --uid 1000 --gid 1000 -C/);
+  it('is mounted from its volume once a container has written to it, if the engine can', () => {
+    const name = `${nameFor('shop', './a.ini')}.written`;
+    for (const situation of [{ records: { [name]: 'h2' } }, { copies: { h2: [name] } }]) {
+      const { mount, label, copied } = sent(0o644, situation);
+      assert.deepEqual([mount?.volume?.subpath, label, copied[0]?.volume], ['file', undefined, name]);
+      const old = sent(0o644, { ...situation, old: 'h2' });
+      assert.deepEqual([old.mount, old.label, old.copied[0]?.volume], [undefined, '/a.ini', name]);
+    }
+  });
+
+  it('is writable for the service’s user after the advised import of a private file', () => {
+    assert.match(sent(0o600, { user: '1000:100' }).note, /tar --owner 1000 --group 100 -C/);
+    assert.match(sent(0o600, { user: '1000', isMac: true }).note, /tar --uid 1000 --gid 1000 -C/);
   });
 
   it('is imported on the node of the service’s other volumes', () => {
-    const text = { Kind: 'file', isText: true, files: [file] } as const;
+    const text = { Kind: 'file', isText: true, files: [{ ...file, mode: 0o600 }] } as const;
     const local = { '/app/a.ini': text, '/app/html': smallDirectory };
     const importing = decide(
       { app: ['./a.ini:/a.ini ./html:/html', on('node.hostname==h2')] },
