@@ -260,12 +260,7 @@ export const entries: readonly Mutant[] = [
     'if (!this.#hasNewClaims)\n            return undefined;',
     'return undefined;',
   ),
-  model(
-    'a status goes backwards',
-    'change',
-    'compareTaskStates(Status.State, task.Status.State) < 0',
-    'false',
-  ),
+  model('a status goes backwards', 'change', '!mayFollow(task.Status, Status)', 'false'),
   model(
     'a stopped task is started again',
     'change',

@@ -49,7 +49,7 @@ const quickFiles = [
 /** Slow files in all other folders, grouped by folder. The simulation's files open no sockets, but they take too long. */
 const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   agent: ['execs', 'grpc', 'reconnecting-stream', 'returning'],
-  'agent/engine': ['socket-table', 'docker-engine', 'out-of-memory'],
+  'agent/engine': ['socket-table', 'docker-attachments', 'docker-engine', 'out-of-memory'],
   'agent/entry-address': ['keepalived'],
   'agent/migrations': ['migrations'],
   'agent/network': ['bound-ports', 'capability-probe', 'data-plane', 'data-plane-plan'],
@@ -83,8 +83,10 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
     'bad-deploys',
     'commands',
     'env-file',
+    'keys',
     'lost-node',
     'renamed',
+    'restarts',
     'shared-project',
     'some-services',
     'translation',

@@ -160,8 +160,7 @@ async function startedWriters(context: BackupContext, names: readonly string[]):
 async function lastExits({ engine }: BackupContext, containers: readonly VolumeContainer[]) {
   const exits = new Map<string, string | undefined>();
   for (const { id, phase } of containers)
-    if (phase === 'ended')
-      exits.set(id, (await engine.inspect(id).catch(ignoring('not-found')))?.finishedAt);
+    if (phase === 'ended') exits.set(id, (await engine.inspect(id).catch(ignoring('not-found')))?.finishedAt);
   return exits;
 }
 
