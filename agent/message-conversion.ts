@@ -1,4 +1,5 @@
 /** Converts between SwarmKit's worker protocol and the agent's own types. Pure. */
+
 import type { AssignmentsMessage__Output } from '../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { Config__Output } from '../proto/generated/docker/swarmkit/v1/Config.ts';
 import type { Network__Output } from '../proto/generated/docker/swarmkit/v1/Network.ts';
@@ -16,6 +17,7 @@ import {
   taskStateRank,
   wireTaskState,
 } from '../proto/objects/task-state.ts';
+import type { HookKind } from '../proto/options/hooks.ts';
 import { millisecondsOf, wireTime } from '../proto/rpc/wire-values.ts';
 import type { ContainerState, Listening } from './engine/engine.ts';
 
@@ -64,6 +66,8 @@ export interface AgentStatus {
   readonly lastExit?: Exit;
   /** Set while the container's exit is dealt with, and its next start is due. Only the node stores this field. */
   readonly awaitsStart?: true;
+  /** Absent once the `post_start` hooks have succeeded. Only the node stores this field. */
+  readonly hooks?: HookProgress | undefined;
   /** Only for a task with routes. */
   readonly listening?: Listening;
   /** How many values `listening` has had. Only the node stores this field. */
@@ -72,10 +76,23 @@ export interface AgentStatus {
   readonly isolationLimitMs?: number;
 }
 
+interface HookProgress {
+  readonly kind: HookKind;
+  /** The index of the first hook that has not finished. */
+  readonly next: number;
+  /** The engine's id for that hook, once it has started. */
+  readonly execId?: string;
+  readonly failure?: string;
+}
+
 /** The status with which a task would have ended, had its container not been started again. */
 export interface Exit extends Pick<AgentStatus, 'state' | 'err' | 'isCleanExit'> {
   /** How long the task had been running. */
   readonly ranMs: number;
+}
+
+export function awaitsPostStart({ hooks }: AgentStatus): boolean {
+  return hooks?.kind === 'post_start' && hooks.failure === undefined;
 }
 
 /** Negative when the status `a` comes before `b`. */
@@ -150,13 +167,14 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
     timestamp: wireTime(status.atMs),
     state: wireTaskState(status.state),
     message: status.message,
-    err: status.err,
+    err: status.err || (status.hooks?.failure ?? ''),
     applied_by: nodeId,
     applied_at: wireTime(status.atMs),
   };
   if (status.container !== undefined) {
     const { id, pid, exitCode } = status.container;
-    wire.container = { container_id: id, pid, exit_code: exitCode };
+    // Without a process, the container doesn't count as started, so `compose up` and dependent services wait for the hooks.
+    wire.container = { container_id: id, pid: awaitsPostStart(status) ? 0 : pid, exit_code: exitCode };
     wire.runtime_status = 'container';
   }
   if (status.imageDigests !== undefined) wire.image_digests = [...status.imageDigests];
@@ -164,6 +182,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.isStartFailure) wire.is_start_failure = true;
   if (status.isUnhealthy) wire.is_unhealthy = true;
+  if (status.hooks?.kind === 'post_start' && status.hooks.failure) wire.has_failed_hook = true;
   if (status.hasHealthCheck) wire.has_health_check = true;
   if (status.isCleanExit) wire.is_clean_exit = true;
   if (status.isInterrupted) wire.is_interrupted = true;

@@ -71,7 +71,7 @@ export async function runHealthCheck(
 }
 
 /** Returns the last part of a command's output. */
-async function outputOf(stream: Duplex): Promise<string> {
+export async function outputOf(stream: Duplex): Promise<string> {
   let output = '';
   const decoder = new TextDecoder();
   try {

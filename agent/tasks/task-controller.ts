@@ -2,6 +2,7 @@
  * Controls one task by executing the actions from next-action.ts, one at a time. In: the desired state, and the container's events. Out: the container,
  * and a status for every change. The controller waits while the engine does not answer, so a task never fails because the engine is unavailable.
  */
+
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isTerminal, powerCutExitCode, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
@@ -14,6 +15,7 @@ import { containerOf, namedVolumes, stopGraceMs } from '../engine/container-spec
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import {
   type AgentStatus,
+  awaitsPostStart,
   desiredTaskState,
   type Exit,
   statusOfWire,
@@ -26,6 +28,7 @@ import { type Action, type ContainerView, type DesiredTask, unhealthyReason } fr
 import { PortMonitor } from './port-monitor.ts';
 import { nextActionInPlace, Restarts } from './restarts.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
+import { TaskHooks } from './task-hooks.ts';
 import { TaskStatus } from './task-status.ts';
 
 const firstRetryMs = 250;
@@ -64,6 +67,7 @@ export class TaskController {
   readonly #ports: PortMonitor;
   readonly #starter: ContainerStarter;
   readonly #restarts: Restarts;
+  readonly #hooks: TaskHooks;
   /** Whether the task's secrets or configs have changed since their files were written. */
   #isRotated = false;
   #hasContainerEnded = false;
@@ -88,6 +92,7 @@ export class TaskController {
     this.#options = options;
     this.#listener = listener;
     this.#restarts = new Restarts(options.clock, status);
+    this.#hooks = new TaskHooks(options, this.#status, () => this.#task);
     this.#starter = new ContainerStarter(options, this.#status, {
       task: () => this.#task,
       view: () => this.#view,
@@ -163,6 +168,7 @@ export class TaskController {
 
   /** Stops the task permanently, even if the managers later want it to run. To be called when the node has been isolated for too long. */
   isolate(): void {
+    this.#hooks.skipPreStop();
     if (this.#desired !== 'gone' && this.#desired !== 'shutdown') this.#setDesired('isolated');
   }
 
@@ -205,6 +211,7 @@ export class TaskController {
     this.#retry?.cancel();
     this.#health.stop();
     this.#ports.stop();
+    this.#hooks.cancelPostStart();
     this.#starter.cancel('the daemon is stopping');
   }
 
@@ -240,6 +247,7 @@ export class TaskController {
       if (this.#view !== 'unknown') this.#status.clearWaiting();
       this.#watchHealth();
       this.#ports.watch();
+      this.#runPostStart();
     } catch (error) {
       this.#isBusy = false;
       if (!this.#isForgotten) this.#waitForEngine(error);
@@ -247,11 +255,13 @@ export class TaskController {
   }
 
   #nextAction(): Action {
-    return nextActionInPlace(this.status, this.#desired, this.#view, {
+    const action = nextActionInPlace(this.status, this.#desired, this.#view, {
       isOfProject: this.#isOfProject(),
       policy: this.#restarts.policyOf(this.#task, this.status),
       isEndUnseen: this.#absent !== undefined,
     });
+    const isEarly = action.kind === 'advance' && action.state === 'running' && awaitsPostStart(this.status);
+    return isEarly ? { kind: 'rest' } : action;
   }
 
   /** Runs an action. It throws only retryable errors: the engine did not answer, or it rejected a stop or a removal. */
@@ -274,6 +284,7 @@ export class TaskController {
         return await this.#starter.prepare();
       case 'start':
         this.#hasContainerEnded = false;
+        this.#hooks.beforeStart(false);
         return await this.#starter.start(this.#restarts.takeDelayMs());
       case 'stop':
         return await this.#stop();
@@ -302,9 +313,18 @@ export class TaskController {
     if (isInOrder && typeof view === 'object' && view.health !== 'unhealthy') {
       await this.#options.networks.waitForEmptyBacklog(this.id, view.pid);
     }
+    this.#hooks.cancelPostStart();
+    if (isInOrder && typeof view === 'object') await this.#hooks.runPreStop(view.id);
+    if (this.#isForgotten) return;
     if (this.containerId !== undefined)
       await this.#options.engine.stop(this.containerId, stopGraceMs(this.#task)).catch(ignoring('not-found'));
     await this.#inspect();
+  }
+
+  #runPostStart(): void {
+    const view = this.#view;
+    if (this.isWanted && !this.#isForgotten && typeof view === 'object' && view.phase === 'running')
+      this.#hooks.runPostStart(view.id, () => this.#inspectAgain());
   }
 
   #reportProgress(message: string): void {
@@ -319,7 +339,7 @@ export class TaskController {
     if (this.status.state !== 'starting' || typeof view !== 'object') return;
     if (view.health === 'unhealthy') this.#status.setUnhealthy(unhealthyReason(view));
     else if (view.health !== 'starting') return;
-    if (view.health === 'starting')
+    if (view.health === 'starting' && !awaitsPostStart(this.status))
       this.#reportProgress(`waiting for the health check to pass${quotedOutput(view.healthOutput)}`);
     const isAwaited = this.#isOfProject() || this.#hasReplicatedVolume();
     this.#health.watch(view, containerOf(this.#task).healthcheck, isAwaited);

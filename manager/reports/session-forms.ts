@@ -115,6 +115,7 @@ const taskStatus = message<TaskStatus>({
   pull_warning: text(1_024),
   is_start_failure: anyValue,
   is_unhealthy: anyValue,
+  has_failed_hook: anyValue,
   has_health_check: anyValue,
   is_clean_exit: anyValue,
   listening: message<ListeningPorts>({

@@ -15,7 +15,7 @@ import {
 import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { hasDeviceRequests, missingDevice } from '../../proto/options/privileges.ts';
-import { serviceOption } from '../../proto/options/service-options.ts';
+import { agentOptionsOf, serviceOption } from '../../proto/options/service-options.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
 import { plural } from '../../proto/syntax/wording.ts';
@@ -44,6 +44,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   containerSettings,
   devices,
   clusterImage,
+  agentOptions,
   portAddresses,
   routes,
   routingMesh,
@@ -112,10 +113,7 @@ function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
 
 function containerSettings({ spec }: PlacementRequest): NodeFilter | undefined {
   if (!areMandatory(serviceOption(spec.Labels, 'container'))) return undefined;
-  const lackOf = ({ node }: NodeEntry) =>
-    isAgentUpgraded(node) ? undefined : runsShoald(node) ? 'an older shoald' : stockAgent;
-  const rule = 'cpuset, blkio_config, cgroup and device_cgroup_rules require a node with a current shoald';
-  return obstacleFilter('static', lackOf, (why, entries) => `${rule}, and ${nodesHave(entries)} ${why}`);
+  return withCurrentShoald('static', 'cpuset, blkio_config, cgroup and device_cgroup_rules');
 }
 
 function devices({ spec }: PlacementRequest): NodeFilter | undefined {
@@ -128,6 +126,20 @@ function devices({ spec }: PlacementRequest): NodeFilter | undefined {
 function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
   if (!isClusterImage(spec.TaskTemplate.ContainerSpec.Image)) return undefined;
   return withShoald('an image that the cluster keeps requires a node that runs shoald');
+}
+
+/** The filter is not static, because staticFilterKey doesn't include these labels. */
+function agentOptions({ spec }: PlacementRequest): NodeFilter | undefined {
+  if (Object.keys(agentOptionsOf(spec.Labels)).length === 0) return undefined;
+  return withCurrentShoald('dynamic', 'post_start and pre_stop');
+}
+
+/** Other agents would silently ignore `keys`. */
+function withCurrentShoald(kind: 'static' | 'dynamic', keys: string): NodeFilter {
+  const lackOf = ({ node }: NodeEntry) =>
+    isAgentUpgraded(node) ? undefined : runsShoald(node) ? 'an older shoald' : stockAgent;
+  const rule = `${keys} require a node with a current shoald`;
+  return obstacleFilter(kind, lackOf, (why, entries) => `${rule}, and ${nodesHave(entries)} ${why}`);
 }
 
 function platform({ spec }: PlacementRequest): NodeFilter | undefined {

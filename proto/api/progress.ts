@@ -43,6 +43,7 @@ export type FaultKind =
   | 'gave-up'
   | 'stays-down'
   | 'cannot-start'
+  | 'hook-failed'
   | 'exited'
   | 'keeps-exiting'
   | 'closed-port'

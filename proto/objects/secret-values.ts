@@ -15,7 +15,7 @@ export interface Hiding {
   readonly keepsLabels?: boolean;
 }
 
-const commandLabels = ['shoal.backup.dump', 'shoal.backup.load', 'shoal.acme.dns.command'];
+const commandLabels = ['shoal.backup.dump', 'shoal.backup.load', 'shoal.hooks', 'shoal.acme.dns.command'];
 const knownLabel = /^(shoal|com\.docker)\./;
 /** The first word of a health check says what kind it is. */
 const checkKinds = ['NONE', 'CMD', 'CMD-SHELL'];

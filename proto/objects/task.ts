@@ -36,6 +36,8 @@ export interface TaskStatus {
   IsStartFailure?: true;
   /** Set while a project's container keeps running although it has failed its health check. */
   IsUnhealthy?: true;
+  /** Set when a `post_start` hook has failed. The container keeps running. */
+  HasFailedHook?: true;
   /** Set if a rollback has completed a job's task without running it. */
   IsSkipped?: true;
   /** Set if the container has a health check, of its spec or its image. The API does not return it. */

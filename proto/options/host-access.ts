@@ -2,7 +2,7 @@
 import type { hostGrants } from '../objects/access.ts';
 import type { Mount, NetworkSpec, ServiceSpec } from '../objects/objects.ts';
 import { privilegedSetting } from './container-settings.ts';
-import { grantsFor, privilegesOf } from './privilege-grants.ts';
+import { grantsOfService, privilegesOf } from './privilege-grants.ts';
 
 type HostGrant = (typeof hostGrants)[number];
 
@@ -26,9 +26,8 @@ const plainNetworkOptions = ['encrypted', 'com.docker.network.driver.mtu'];
 export function hostAccessOfContainers(spec: ServiceSpec): Need[] {
   const { ContainerSpec, LogDriver, Networks = [] } = spec.TaskTemplate;
   const { Mounts = [], CapabilityAdd = [], Privileges = {}, OomScoreAdj = 0, Labels = {} } = ContainerSpec;
-  const asked = privilegesOf(spec.Labels) ?? {};
-  const options = grantsFor(asked);
-  const setting = privilegedSetting(asked.settings);
+  const options = grantsOfService(spec.Labels);
+  const setting = privilegedSetting(privilegesOf(spec.Labels)?.settings);
   const capability = CapabilityAdd.find((name) => !defaultCapability.test(name));
   const profile = Object.keys(Privileges).find(
     (name) => name !== 'NoNewPrivileges' && !isDefault(Privileges[name]),

@@ -1,4 +1,5 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
+
 import {
   parseEntries,
   quotedRoute,
@@ -12,6 +13,7 @@ import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
 import { readContainerSettings } from './container-settings.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';
+import { type Hooks, readHooks } from './hooks.ts';
 import { isolationForm, parseIsolation } from './isolation.ts';
 import { cdiName, parseDevice, parseGpus, parseSecurityOption } from './privileges.ts';
 import { parseRotation } from './rotation.ts';
@@ -171,6 +173,13 @@ export const parseMaxPause = durationFrom(1, 3_600_000, 'an hour, such as 10s or
 export const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 
 export const parseServiceName = accepting((name) => serviceName.test(name), 'must be the name of a service');
+
+/** The error leaves out the value, which may hold passwords. */
+export function parseHooks(value: string): Hooks {
+  const hooks = readHooks(value);
+  if (hooks === undefined) throw new BadEntry('must be JSON as `compose up` writes it');
+  return hooks;
+}
 
 export function parsePath(value: string): string {
   if (/^\/[\w./~%?&=+-]{0,200}$/.test(value)) return value;

@@ -2,9 +2,11 @@
  * Compares the host privileges that a service requests with those that the cluster allows. By default it allows none. The setting
  * is a label in the cluster's spec, because Docker's API has no field for it.
  */
+
 import type { Labels, SwarmSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { shoal } from '../syntax/recommended-commands.ts';
+import { hasPrivilegedHook } from './hooks.ts';
 import { hasDeviceRequests, type Privileges } from './privileges.ts';
 import { optionLabel, type ServiceOptions, serviceOption } from './service-options.ts';
 
@@ -71,6 +73,12 @@ export function grantsFor(asked: Privileges): Grant[] {
   return grants.filter((grant) => needs[grant]);
 }
 
+/** The grants that a service's containers and their hooks require. */
+export function grantsOfService(labels: Labels): Grant[] {
+  const isPrivileged = hasPrivilegedHook(serviceOption(labels, 'hooks'));
+  return grantsFor({ ...privilegesOf(labels), ...(isPrivileged && { privileged: true }) });
+}
+
 /** Parses the setting. Throws 'invalid-argument' when it is not valid. */
 export function readGrants(value: string): Grant[] {
   const words = value.split(',').map((word) => word.trim());
@@ -86,10 +94,8 @@ export function readGrants(value: string): Grant[] {
 
 /** Throws 'permission-denied' when a service asks for privileges that the cluster does not allow. */
 export function requireGrants(cluster: SwarmSpec | undefined, labels: Labels): void {
-  const asked = privilegesOf(labels);
-  if (asked === undefined) return;
   const allowed = allowedBy(cluster);
-  const missing = grantsFor(asked).filter((grant) => !allowed.includes(grant));
+  const missing = grantsOfService(labels).filter((grant) => !allowed.includes(grant));
   if (missing.length === 0) return;
   const all = grants.filter((grant) => allowed.includes(grant) || missing.includes(grant));
   throw new ShoalError(

@@ -123,6 +123,12 @@ const table = {
     'marks the job of a one-off container, which is removed without a client; `run` sets it to shared for a service with several replicas',
     null,
   ),
+  hooks: optional(
+    '<json>',
+    values.parseHooks,
+    'commands that run in each container after its start and before its stop; `compose up` sets this label',
+    null,
+  ),
   rotate: withDefault(
     '<how>',
     values.parseRotate,
@@ -482,6 +488,12 @@ export function routeSecretsOf(labels: Labels): string[] {
 /** Returns the full names that those secrets may have. */
 export function routeSecretNames(labels: Labels): string[] {
   return routeSecretsOf(labels).flatMap((service) => namesOfDependency(labels, { service }));
+}
+
+/** Returns the labels for what only a current agent does with a container. They belong to the container, so a change replaces it. */
+export function agentOptionsOf(labels: Labels): Labels {
+  const present = [labelOf.hooks].filter((label) => label in labels);
+  return Object.fromEntries(present.map((label) => [label, labels[label]!]));
 }
 
 export function isOneOff({ Labels }: { readonly Labels: Labels }): boolean {

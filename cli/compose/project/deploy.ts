@@ -1,4 +1,5 @@
 /** Translates a service's replicas, placement, dependencies and restart policy. */
+
 import { interruptionLabel } from '../../../proto/options/restarts.ts';
 import {
   type DependencyCondition,
@@ -6,6 +7,7 @@ import {
   optionLabel,
 } from '../../../proto/options/service-options.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import { hooksLabel } from './hooks.ts';
 import {
   type ProjectService,
   projectServiceLabel,
@@ -36,6 +38,7 @@ export function translateDeploy(translation: Translation, name: string, service:
     labels: {
       ...deploy.labels,
       ...dependencyLabel(translation, service),
+      ...hooksLabel(translation, name, service),
       ...(!isJob && needsInterruptionLabel(service, condition) && { [interruptionLabel]: 'true' }),
       [projectServiceLabel]: name,
     },

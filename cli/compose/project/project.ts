@@ -88,6 +88,8 @@ export interface ProjectService extends Section {
   readonly pids_limit?: number;
   readonly platform?: string;
   readonly ports?: readonly ProjectPort[];
+  readonly post_start?: readonly ProjectHook[];
+  readonly pre_stop?: readonly ProjectHook[];
   readonly profiles?: readonly string[];
   readonly pull_policy?: string;
   readonly restart?: string;
@@ -112,6 +114,12 @@ interface BlockDevices {
 }
 
 export type ProjectPort = Section & { readonly published?: string | number };
+
+export interface ProjectHook extends Pick<ProjectService, 'command' | 'environment'> {
+  readonly privileged?: boolean;
+  readonly user?: string;
+  readonly working_dir?: string;
+}
 
 export interface ProjectMount {
   readonly type: string;

@@ -36,6 +36,7 @@ const consumedKeys = new Set([
   ...['container_name', 'depends_on', 'links', 'network_mode', 'platform', 'restart', 'scale'],
   ...['cpu_period', 'cpu_quota', 'cpus', 'mem_limit', 'mem_reservation', 'pids_limit'],
   ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
+  ...['post_start', 'pre_stop'],
 ]);
 
 /** Keys that engines on Linux ignore too. */

@@ -27,7 +27,7 @@ import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { checkBackupOptions, checkOptionsForMode } from '../../../proto/options/option-conflicts.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
-import { readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
+import { agentOptionsOf, readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
@@ -99,6 +99,14 @@ export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
   checkPrivileges(view, spec);
   requirePortAddresses(view, spec);
+  checkAgentOptions(view, spec);
+}
+
+/** An older leader would put the tasks on nodes that ignore these labels. */
+function checkAgentOptions(view: View, spec: ServiceSpec): void {
+  const [label] = Object.keys(agentOptionsOf(spec.Labels));
+  if (label && !areManagersUpgraded(view))
+    throw invalid(`ServiceSpec.Labels: ${label} needs newer managers: upgrade all (docs/upgrade.md)`);
 }
 
 /** A service may have as many replicas as the cluster allows, or keep its current number if that is higher. */

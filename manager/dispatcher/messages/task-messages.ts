@@ -244,6 +244,7 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
     ...(status.is_start_failure && { IsStartFailure: true }),
     ...(status.is_unhealthy && { IsUnhealthy: true }),
+    ...(status.has_failed_hook && { HasFailedHook: true }),
     ...(status.has_health_check && { HasHealthCheck: true }),
     ...(status.is_clean_exit && { IsCleanExit: true }),
     ...(listening && {

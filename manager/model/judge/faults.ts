@@ -62,6 +62,7 @@ export const faultFinders: Record<FaultKind, (scene: Scene) => Fault | undefined
   'gave-up': gaveUp,
   'stays-down': staysDown,
   'cannot-start': cannotStart,
+  'hook-failed': hookFailed,
   exited,
   'keeps-exiting': keepsExiting,
   'closed-port': closedPort,
@@ -231,6 +232,15 @@ function cannotStart(scene: Scene): Fault | undefined {
     return isSecondTry || refusingPolicy(view, replica.slot!) ? failed : undefined;
   });
   return task && { reason: failuresWith(task).Last.Text, task };
+}
+
+/** As with Compose, only the command that has started the container fails. */
+function hookFailed({ replicas, sinceMs }: Scene): Fault | undefined {
+  const task = firstOf(replicas, ({ tasks }) =>
+    tasks.find((task) => task.Status.HasFailedHook && begunAtMs(task) >= sinceMs),
+  );
+  const Text = 'the container keeps running, and runs its hooks again when it is restarted';
+  return task && { reason: task.Status.Err ?? 'a post_start hook has failed', task, advice: [{ Text }] };
 }
 
 function exited(scene: Scene): Fault | undefined {

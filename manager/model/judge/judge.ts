@@ -57,13 +57,17 @@ const faultsOfDeploy: readonly FaultKind[] = [
   'update-failed',
   'gave-up',
   'cannot-start',
+  'hook-failed',
   'keeps-exiting',
   'unreachable',
   'closed-port',
 ];
 
 export const standards: Readonly<Record<Standard, Rules>> = {
-  started: { isReached: hasStarted, faults: ['rolled-back', 'update-failed', 'cannot-start', 'unreachable'] },
+  started: {
+    isReached: hasStarted,
+    faults: ['rolled-back', 'update-failed', 'cannot-start', 'hook-failed', 'unreachable'],
+  },
   // A replica that was down before the deploy is not held against the deployment, because `compose up` is about to start it.
   healthy: {
     isReached: isReady,

@@ -19,6 +19,7 @@ import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/o
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
+import { agentOptionsOf } from '../../../proto/options/service-options.ts';
 import type { View } from '../view.ts';
 import { placedSpec } from '../volumes/directories.ts';
 
@@ -102,5 +103,6 @@ function partsOf(spec: ServiceSpec): { endpoint: unknown; container: unknown; pl
     ipv4Only: hostPorts.filter(ipv4OnlyTest(spec)),
     isOnIngress: needsIngress(spec),
   };
-  return { endpoint, container: { ...rest, container, privileges }, placement: Placement };
+  const options = agentOptionsOf(spec.Labels ?? {});
+  return { endpoint, container: { ...rest, container, privileges, options }, placement: Placement };
 }

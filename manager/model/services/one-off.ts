@@ -15,7 +15,13 @@ import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
 import { isSingle } from '../volumes/rules.ts';
 
-const keptOptions = [...privilegeOptions, 'dockerSocket', 'files.writable', 'files.userOwned'] as const;
+const keptOptions = [
+  ...privilegeOptions,
+  'hooks',
+  'dockerSocket',
+  'files.writable',
+  'files.userOwned',
+] as const;
 /** Other labels are left out, because proxies such as Traefik read them and would send the container requests. */
 const keptLabels = new Set([stackLabel, projectServiceLabel, ...keptOptions.map(optionLabel)]);
 const maximumNameLength = 63;

@@ -6,6 +6,8 @@
 import type { Task } from '../../../proto/objects/objects.ts';
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { currentTask, isActive, isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
+import { preStopLimitMs } from '../../../proto/options/hooks.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { type Change, markTask } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
@@ -368,7 +370,9 @@ function startWaiting(
 function stopWaitMs(context: ServiceContext): number {
   const { Spec } = context.service;
   // Requests in progress get a grace period before the stop signal, and the program gets another after it.
-  return Math.max(minimumStopWaitMs, graceMsOf(Spec) * (hasRoutes(Spec) ? 2 : 1) + stopWaitMarginMs);
+  const graceMs = graceMsOf(Spec) * (hasRoutes(Spec) ? 2 : 1);
+  const hooksMs = preStopLimitMs(serviceOption(Spec.Labels, 'hooks'), graceMsOf(Spec));
+  return Math.max(minimumStopWaitMs, graceMs + hooksMs + stopWaitMarginMs);
 }
 
 function restState(context: ServiceContext, slot: Slot): 'finished' | 'dead' {

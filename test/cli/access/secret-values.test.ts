@@ -37,6 +37,7 @@ const services = {
       labels: {
         'shoal.backup.dump': 'PGPASSWORD=${PASSWORD} pg_dump shop',
         'shoal.backup.load': 'PGPASSWORD=${PASSWORD} psql shop',
+        'shoal.hooks': '{"pre_stop":[{"command":["flush"],"environment":["KEY=${PASSWORD}"]}]}',
         'shoal.backup.dump-of': '/data',
       },
     },

@@ -1,12 +1,18 @@
 /** Tests how a project's keys are translated to a stack. The real Compose reads each project. */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { compileProject } from '../../../cli/compose/project/compile-project.ts';
 import type { Project } from '../../../cli/compose/project/project.ts';
 import type { ClusterSupport } from '../../../cli/compose/project/translation.ts';
+import { compareSpecs } from '../../../manager/model/services/dirty-task.ts';
+import { serviceWithoutSecrets } from '../../../proto/objects/secret-values.ts';
+import { hostAccessOfContainers } from '../../../proto/options/host-access.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isPlatform } from '../../../proto/options/platforms.ts';
+import { requireGrants } from '../../../proto/options/privilege-grants.ts';
+import { readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
 import { exampleValues, expand } from '../../../proto/syntax/template.ts';
 import { makeNode } from '../../manager/orchestrator/world/objects.ts';
 import { planCorpus } from './corpus.ts';
@@ -330,4 +336,41 @@ describe('the translation of a Compose project', () => {
       assert.ok((await planCorpus()) >= 0.95);
     }).timeout(0);
   }
+});
+
+describe('the hooks of a Compose project', () => {
+  needsCompose();
+  const specWith = (hook: object) => compile({ web: { post_start: [hook] } }).spec('web');
+
+  it('keep each form of their settings', () => {
+    const post_start = [
+      { command: `sh -c 'echo $$HOME {{x}}'`, user: 'root', working_dir: '/etc', privileged: 'true' },
+      { command: ['true'], environment: { A: 1, B: null, C: '' } },
+    ];
+    const pre_stop = [{ command: ['flush'], environment: ['A=x=y'], 'x-note': 1 }];
+    const { Labels } = compile({ web: { post_start, pre_stop } }).spec('web');
+    assert.deepEqual(serviceOption(Labels, 'hooks'), {
+      post_start: [
+        { command: ['sh', '-c', 'echo $HOME {{x}}'], user: 'root', working_dir: '/etc', privileged: true },
+        { command: ['true'], environment: ['A=1', 'B', 'C='] },
+      ],
+      pre_stop: [{ command: ['flush'], environment: ['A=x=y'] }],
+    });
+    assert.throws(() => specWith({ command: [] }), /post_start.*command: is empty/);
+  });
+
+  it('belong to the container, and are hidden like commands', () => {
+    const spec = specWith({ command: 'login quiet' });
+    assert.equal(compareSpecs(spec, specWith({ command: 'login' })), 'container');
+    assert.doesNotMatch(JSON.stringify(serviceWithoutSecrets(spec, { keepsLabels: true })), /quiet/);
+    for (const wrong of ['quiet', '{"post_start":["quiet"]}', '{"quiet":[]}', '{"pre_stop":[{"quiet":1}]}'])
+      assert.throws(() => readServiceOptions({ 'shoal.hooks': wrong }), /^(?!.*quiet).*must be JSON/);
+  });
+
+  it('need the grants of a privileged container if they are privileged', () => {
+    const spec = specWith({ command: 'true', privileged: true });
+    assert.throws(() => requireGrants(undefined, spec.Labels), /--allow-privileges privileged/);
+    assert.match(JSON.stringify(hostAccessOfContainers(spec)), /asks for privileged/);
+    assert.deepEqual(hostAccessOfContainers(specWith({ command: 'true', user: 'root' })), []);
+  });
 });

@@ -39,18 +39,10 @@ x-refused: [pre_start]
 services:
   app: { pre_start: [{ command: [chown, "1000", /data], user: root }] }
 ---
-x-refused: [post_start, pre_stop]
+x-refused: [command]
 services:
-  app:
-    post_start: &hooks
-      - command: "true"
-        user: root
-        privileged: false
-        working_dir: /
-        environment: { text: a, number: 1, flag: true, empty: null }
-      - { command: ["true"], privileged: "false", environment: [a=1] }
-      - { command: null }
-    pre_stop: *hooks
+  app: { post_start: [{ command: null }] }
+  stopping: { pre_stop: [{ command: null }] }
 ---
 x-refused: [type]
 services:

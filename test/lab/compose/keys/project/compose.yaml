@@ -12,6 +12,20 @@ x-idle: &idle { image: "busybox:lab", init: true, command: sleep 1000000 }
 x-map: &map { text: "a b", number: 1.5, flag: true, empty: null }
 
 services:
+  hooks:
+    <<: *idle
+    user: "1000"
+    environment: { empty: of the container }
+    post_start: &hooks
+      - command: sh -c '{ id; pwd; env | grep -v ^HOSTNAME= | sort; } >/hooked; chmod 666 /hooked'
+        user: root
+        privileged: false
+        working_dir: /bin
+        environment: *map
+      - { command: [sh, -c, "echo $$(id -u) $$PWD $$a $$empty >>/hooked"], privileged: "false", environment: [a=1] }
+    pre_stop: *hooks
+    x-probe: cat /hooked
+
   process:
     <<: *idle
     entrypoint: [sh, -c]
