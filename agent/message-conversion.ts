@@ -18,6 +18,7 @@ import {
   wireTaskState,
 } from '../proto/objects/task-state.ts';
 import type { HookKind } from '../proto/options/hooks.ts';
+import { mayTunnel } from '../proto/options/shared-network.ts';
 import { millisecondsOf, wireTime } from '../proto/rpc/wire-values.ts';
 import type { ContainerState, Listening } from './engine/engine.ts';
 
@@ -68,6 +69,8 @@ export interface AgentStatus {
   readonly awaitsStart?: true;
   /** Absent once the `post_start` hooks have succeeded. Only the node stores this field. */
   readonly hooks?: HookProgress | undefined;
+  /** The run of the sidecar in which a guest's container was last started; empty once it must leave that run. Only the node stores this field. */
+  readonly sidecarRun?: string;
   /** Only for a task with routes. */
   readonly listening?: Listening;
   /** How many values `listening` has had. Only the node stores this field. */
@@ -112,6 +115,10 @@ export function desiredTaskState(task: WireTask): Desired {
   const desired = taskStateRank[taskStateOfWire(task.desired_state)];
   if (desired >= taskStateRank.shutdown) return 'shutdown';
   return desired >= taskStateRank.running ? 'running' : 'ready';
+}
+
+export function isTunnel({ service_annotations, spec }: WireTask): boolean {
+  return mayTunnel(service_annotations?.labels ?? {}, spec?.container?.capability_add);
 }
 
 /** Converts the task status that the managers last stored. */

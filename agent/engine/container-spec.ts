@@ -73,6 +73,8 @@ export type Attachment =
       readonly kind: 'networks';
       readonly networks: readonly AttachedNetwork[];
       readonly resolvConf?: OwnResolvConf;
+      /** DNS servers to use in place of the service's own. */
+      readonly upstreams?: readonly string[];
     }
   | { readonly kind: 'mode'; readonly mode: string };
 
@@ -342,7 +344,10 @@ function portConfigOf(port: WirePort): PortConfig {
 function nameservers(attachment: Attachment, own: readonly string[]): readonly string[] {
   return attachment.kind === 'mode'
     ? own
-    : [...attachment.networks.flatMap((one) => one.nameservers).slice(0, 1), ...own];
+    : [
+        ...attachment.networks.flatMap((one) => one.nameservers).slice(0, 1),
+        ...(attachment.upstreams ?? own),
+      ];
 }
 
 function endpoints(task: WireTask, attachment: Attachment): Record<string, unknown> {

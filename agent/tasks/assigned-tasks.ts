@@ -3,6 +3,7 @@
  * reporter, and the contents of secrets and configs (in memory only). After a daemon restart, it finds the containers with this node's id and reports
  * their state, without restarting them.
  */
+
 import pLimit from 'p-limit';
 import { nodeIdLabel, taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
@@ -27,6 +28,7 @@ import { StartGuard, type StartGuardOptions } from '../volumes/start-guard.ts';
 import { IsolatedTasks } from './isolated-tasks.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
 import type { TaskSecrets } from './secret-files.ts';
+import { SharedNetworks } from './shared-networks.ts';
 import { TaskController, type TaskControllerOptions } from './task-controller.ts';
 import type { StoredTask, TaskStore } from './task-store.ts';
 
@@ -41,7 +43,10 @@ const lastRetryMs = 5_000;
 const lateContainersMs = 60_000;
 
 export interface WorkerOptions
-  extends Omit<TaskControllerOptions, 'mirrors' | 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
+  extends Omit<
+    TaskControllerOptions,
+    'mirrors' | 'networks' | 'payloads' | 'semaphore' | 'sharedNetworks' | 'volumeGuard'
+  > {
   readonly volumes: LocalVolumes;
   readonly writtenFiles?: StartGuardOptions['writtenFiles'];
   readonly taskStore: TaskStore;
@@ -123,6 +128,7 @@ export class Worker {
       networks: this.networks,
       payloads,
       semaphore,
+      sharedNetworks: new SharedNetworks(options.engine, clock),
       volumeGuard,
       mirrors,
     };

@@ -2,6 +2,7 @@
  * Prepares everything that a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
  * files, image and container. To add a preparation step, add an entry to `work`.
  */
+
 import { clusterDigestOf, engineImageName } from '../../proto/images/cluster-images.ts';
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { ignoring, isShoalError } from '../../proto/runtime/errors.ts';
@@ -25,6 +26,7 @@ import type { GuardedStart, StartGuard } from '../volumes/start-guard.ts';
 import { hostsFile } from './hosts-file.ts';
 import type { ProgressReporter } from './progress-reporter.ts';
 import { networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
+import { inNetworkOf, type SharedNetworks } from './shared-networks.ts';
 
 const shortIdLength = 12;
 /** The managers answer within a few log entries, and the poll reads only memory. */
@@ -38,6 +40,7 @@ export interface PreparationOptions {
   readonly files: TaskFiles;
   readonly payloads: TaskSecrets;
   readonly volumeGuard: StartGuard;
+  readonly sharedNetworks: SharedNetworks;
   /** Absent when the engine has no images. */
   readonly clusterImages?: ClusterImages | undefined;
   /** Absent when tasks get the engine's own socket. */
@@ -56,6 +59,8 @@ interface Preparing {
   readonly signal: AbortSignal;
   /** Reports the paths that the image declares with `VOLUME`. Absent for a container that the managers don't know as a task. */
   readonly onImageVolumes?: (paths: readonly string[]) => void;
+  /** Set for the task's own container, as opposed to one that a restore runs from its spec. */
+  readonly isTask?: true;
   /** Set for a container that exists, and so has its image. */
   readonly isKept?: boolean;
 }
@@ -102,7 +107,10 @@ export async function prepareContainer(
   // Wait for all steps, because a file or network that is created after the task was abandoned would never be removed.
   await Promise.allSettled(work);
   const [attachment, mounts, pulled, taskWithSocket] = await Promise.all(work);
-  const request = containerRequest(taskWithSocket ?? currentTask(), node, attachment, mounts);
+  const own = containerRequest(taskWithSocket ?? currentTask(), node, attachment, mounts);
+  // A guest whose sidecar has gone meanwhile gets a container without a network, which is never started.
+  const sidecar = preparing.isTask ? options.sharedNetworks.sidecarOf(task) : 'absent';
+  const request = typeof sidecar === 'object' ? inNetworkOf(sidecar.containerId, own) : own;
   const onCreated = async (containerId: string): Promise<void> => {
     const hostname = String(request.config.Hostname || containerId.slice(0, shortIdLength));
     const complete = allFiles(attachment, hostname);

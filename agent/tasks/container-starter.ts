@@ -35,6 +35,8 @@ interface Controller {
   /** Has the container inspected before the next action. */
   inspectLater(): void;
   removeContainer(): Promise<void>;
+  /** Resolves with false if the container can't start yet. */
+  startContainer(containerId: string): Promise<boolean>;
   advance(state: AgentStatus['state'], message: string, err: string): void;
   reportProgress(message: string): void;
 }
@@ -71,6 +73,7 @@ export class ContainerStarter {
     try {
       const prepared = await prepareContainer(task, this.#options, this.#progress, {
         signal,
+        isTask: true,
         onImageVolumes: (imageVolumes) => this.#status.update({ imageVolumes }),
         isKept: typeof kept === 'object',
       });
@@ -116,7 +119,6 @@ export class ContainerStarter {
       if (this.#status.current.setbacks) await this.#options.networks.attach(task());
       const refusal = await this.#startGuarded(container.id, signal);
       if (refusal !== undefined) return advance('rejected', 'starting', refusal);
-      this.#status.clearAwaitedStart();
       await inspect();
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
@@ -129,14 +131,17 @@ export class ContainerStarter {
 
   /** Starts the container. If the task's volumes don't allow the start, resolves with the reason instead. */
   #startGuarded(containerId: string, signal: AbortSignal): Promise<string | undefined> {
-    const { engine, semaphore, volumeGuard } = this.#options;
+    const { semaphore, volumeGuard } = this.#options;
     return volumeGuard.start({
       task: this.#controller.task,
       containerId,
       signal,
       onWait: this.#controller.reportProgress,
       withEngine: (work) => this.#progress.during('waiting for the engine to start its container', work),
-      start: () => semaphore(() => engine.start(containerId)),
+      start: async () => {
+        if (await semaphore(() => this.#controller.startContainer(containerId)))
+          this.#status.clearAwaitedStart();
+      },
     });
   }
 

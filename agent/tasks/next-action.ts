@@ -33,6 +33,10 @@ export type Action =
   | { readonly kind: 'restart'; readonly exit: Omit<Exit, 'ranMs'> }
   /** Go back to `starting`, which takes the running container out of the traffic. */
   | { readonly kind: 'withdraw' }
+  /** Stop a guest, because its sidecar has stopped or is about to. */
+  | { readonly kind: 'leave-network' }
+  /** Report that a guest waits for its sidecar, and rest. */
+  | { readonly kind: 'wait-for-network' }
   /** Pull the image, and create the networks, files and container. The task is then ready. */
   | { readonly kind: 'prepare' }
   | { readonly kind: 'start' }

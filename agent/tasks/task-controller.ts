@@ -6,6 +6,7 @@
 import { taskIdLabel } from '../../proto/objects/container-labels.ts';
 import { isTerminal, powerCutExitCode, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
+import { sidecarNameOf } from '../../proto/options/shared-network.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Timer } from '../../proto/runtime/runtime.ts';
@@ -17,7 +18,7 @@ import {
   type AgentStatus,
   awaitsPostStart,
   desiredTaskState,
-  type Exit,
+  isTunnel,
   statusOfWire,
   type WireTask,
 } from '../message-conversion.ts';
@@ -28,6 +29,7 @@ import { type Action, type ContainerView, type DesiredTask, unhealthyReason } fr
 import { PortMonitor } from './port-monitor.ts';
 import { nextActionInPlace, Restarts } from './restarts.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
+import { actionOfGuest, isGuest } from './shared-networks.ts';
 import { TaskHooks } from './task-hooks.ts';
 import { TaskStatus } from './task-status.ts';
 
@@ -100,6 +102,8 @@ export class TaskController {
       inspect: () => this.#inspect(),
       inspectLater: () => this.#inspectAgain(),
       removeContainer: () => this.#removeContainer(),
+      startContainer: (id) =>
+        options.sharedNetworks.start(this, id, (sidecarRun) => this.#status.update({ sidecarRun })),
       advance: (state, message, err) => this.#advance(state, message, err),
       reportProgress: (message) => this.#reportProgress(message),
     });
@@ -111,6 +115,11 @@ export class TaskController {
     );
     if (view !== 'absent') options.networks.adopt(task);
     this.#setView(view);
+    options.sharedNetworks.add(this);
+  }
+
+  get view(): ContainerView {
+    return this.#view;
   }
 
   get status(): AgentStatus {
@@ -212,6 +221,7 @@ export class TaskController {
     this.#health.stop();
     this.#ports.stop();
     this.#hooks.cancelPostStart();
+    this.#options.sharedNetworks.delete(this);
     this.#starter.cancel('the daemon is stopping');
   }
 
@@ -239,8 +249,10 @@ export class TaskController {
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         if (this.#isEndUnexplained()) await this.#explainEnd();
+        this.#options.sharedNetworks.onChange(this);
         const action = this.#nextAction();
-        if (action.kind === 'rest' && !this.#isStale) break;
+        if (action.kind === 'wait-for-network') this.#awaitNetwork();
+        if ((action.kind === 'rest' || action.kind === 'wait-for-network') && !this.#isStale) break;
         await this.#execute(action);
       }
       this.#isBusy = false;
@@ -261,13 +273,21 @@ export class TaskController {
       isEndUnseen: this.#absent !== undefined,
     });
     const isEarly = action.kind === 'advance' && action.state === 'running' && awaitsPostStart(this.status);
-    return isEarly ? { kind: 'rest' } : action;
+    const own: Action = isEarly ? { kind: 'rest' } : action;
+    if (!isGuest(this.#task) || !this.isWanted) return own;
+    return actionOfGuest(
+      own,
+      this,
+      this.#options.sharedNetworks.sidecarOf(this.#task),
+      this.#task.restarts_in_place === true,
+    );
   }
 
   /** Runs an action. It throws only retryable errors: the engine did not answer, or it rejected a stop or a removal. */
   async #execute(action: Action): Promise<void> {
     switch (action.kind) {
       case 'rest':
+      case 'wait-for-network':
         return;
       case 'advance':
         if (action.state === 'running')
@@ -276,7 +296,7 @@ export class TaskController {
         if (action.isInterrupted) this.#status.markEnd('isInterrupted');
         return this.#advance(action.state, action.message, action.err ?? '');
       case 'restart':
-        return this.#restart(action.exit);
+        return this.#goBack(this.#restarts.begin(this.#task, this.status, action.exit));
       case 'withdraw':
         this.#ports.stop();
         return this.#status.goBack({ message: 'waiting for the health check to pass again' });
@@ -284,8 +304,12 @@ export class TaskController {
         return await this.#starter.prepare();
       case 'start':
         this.#hasContainerEnded = false;
-        this.#hooks.beforeStart(false);
+        // A sidecar's hooks may set up its tunnel or firewall, and a guest that has left it has run `pre_stop`.
+        this.#hooks.beforeStart(isTunnel(this.#task) || this.status.sidecarRun === '');
         return await this.#starter.start(this.#restarts.takeDelayMs());
+      case 'leave-network':
+        this.#status.update({ sidecarRun: '' });
+        return await this.#stop();
       case 'stop':
         return await this.#stop();
       case 'remove':
@@ -295,11 +319,21 @@ export class TaskController {
     }
   }
 
-  #restart(exit: Omit<Exit, 'ranMs'>): void {
+  #awaitNetwork(): void {
+    const message = `waiting for the network of ${sidecarNameOf(this.#task.service_annotations?.labels ?? {})}`;
+    const { sidecarRun, awaitsStart } = this.status;
+    if (sidecarRun === '' && !awaitsStart) {
+      this.#goBack({ message, awaitsStart: true });
+      // The sidecar may be ready again already.
+      this.#isStale = true;
+    } else this.#reportProgress(message);
+  }
+
+  #goBack(fields: Partial<AgentStatus>): void {
     this.#health.stop();
     this.#health = this.#newHealthMonitor();
     this.#ports.stop();
-    this.#status.goBack(this.#restarts.begin(this.#task, this.status, exit));
+    this.#status.goBack(fields);
   }
 
   #newHealthMonitor(): HealthMonitor {
@@ -314,7 +348,9 @@ export class TaskController {
       await this.#options.networks.waitForEmptyBacklog(this.id, view.pid);
     }
     this.#hooks.cancelPostStart();
-    if (isInOrder && typeof view === 'object') await this.#hooks.runPreStop(view.id);
+    await this.#options.sharedNetworks.stopGuests(this, () => this.#hooks.isUrgent);
+    if ((isInOrder || this.status.sidecarRun === '') && typeof view === 'object')
+      await this.#hooks.runPreStop(view.id);
     if (this.#isForgotten) return;
     if (this.containerId !== undefined)
       await this.#options.engine.stop(this.containerId, stopGraceMs(this.#task)).catch(ignoring('not-found'));
@@ -388,6 +424,7 @@ export class TaskController {
     this.#options.networks.release(this.id);
     this.#health.stop();
     this.#isForgotten = true;
+    this.#options.sharedNetworks.delete(this);
     this.#listener.onForgotten();
   }
 

@@ -95,6 +95,10 @@ export class TaskHooks {
     this.#preStop.abort('the node has lost contact with the managers');
   }
 
+  get isUrgent(): boolean {
+    return this.#preStop.signal.aborted;
+  }
+
   cancelPostStart(): void {
     this.#postStart?.abort();
     this.#postStart = undefined;

@@ -81,6 +81,7 @@ const internalLabels = {
   'shoal.network.gateway': "on an engine's network: its gateway address",
   'shoal.network.gateway-mode': "on an engine's network: the gateway mode that it was created with",
   'shoal.privileges': 'on a task: its devices and privileges, as JSON',
+  'shoal.sidecar': 'on a container: the id of the container whose network it uses',
   'shoal.task.volumes': 'on a task: the records of its volumes, as JSON',
 };
 

@@ -1,6 +1,8 @@
 /** Decides which services to reconcile again because one of their dependencies changed. */
+
 import type { Service, ServiceMode } from '../../proto/objects/objects.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
+import { sidecarOf } from '../model/network-groups.ts';
 import { dependentsOf, isResponsive } from '../model/services/dependencies.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
@@ -19,6 +21,10 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
       return dependentsOf(view, event.object);
     case 'task': {
       const { object, previous } = event;
+      // A guest that finds no node may need its sidecar to move.
+      const waiting = object.Status.State === 'pending' ? view.get('service', object.ServiceID) : undefined;
+      const sidecar = waiting && sidecarOf(view, waiting.Spec);
+      if (sidecar) return [sidecar, ...dependentsOf(view, waiting)];
       const hasChanged =
         object.Status.State !== previous?.Status.State ||
         object.Status.Setbacks !== previous.Status.Setbacks ||

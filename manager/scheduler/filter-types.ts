@@ -10,6 +10,8 @@ export interface PlacementRequest {
   readonly table: NodeTable;
   readonly task: Task;
   readonly spec: ServiceSpec;
+  /** Set if the services that share the task's network namespace would move too, and the caller checks each of them. */
+  readonly movesWithGroup?: true;
 }
 
 /** A filter for one request. */

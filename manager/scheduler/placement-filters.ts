@@ -30,6 +30,7 @@ import {
   workingNetworks,
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
+import { withGuests, withSidecar } from './sidecar-filters.ts';
 import { nodes, nodesHave, stockAgent } from './unschedulable-reason.ts';
 import { removedData, sameStorage } from './volume-placement.ts';
 
@@ -45,6 +46,8 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   devices,
   clusterImage,
   agentOptions,
+  withSidecar,
+  (request) => withGuests(request, filtersFor),
   portAddresses,
   routes,
   routingMesh,
@@ -131,7 +134,7 @@ function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
 /** The filter is not static, because staticFilterKey doesn't include these labels. */
 function agentOptions({ spec }: PlacementRequest): NodeFilter | undefined {
   if (Object.keys(agentOptionsOf(spec.Labels)).length === 0) return undefined;
-  return withCurrentShoald('dynamic', 'post_start and pre_stop');
+  return withCurrentShoald('dynamic', 'post_start, pre_stop and a shared network');
 }
 
 /** Other agents would silently ignore `keys`. */

@@ -129,6 +129,19 @@ const table = {
     'commands that run in each container after its start and before its stop; `compose up` sets this label',
     null,
   ),
+  'network.of': optional(
+    '<service>',
+    values.parseServiceName,
+    'service of the same stack in whose network namespace the container runs; `compose up` sets this label',
+    null,
+  ),
+  'network.shared': withDefault(
+    '<true|false>',
+    values.parseBoolean,
+    'false',
+    'let other services of the stack run in the container’s network namespace; `compose up` sets this label',
+    null,
+  ),
   rotate: withDefault(
     '<how>',
     values.parseRotate,
@@ -476,7 +489,9 @@ export function namesOfDependency(labels: Labels, dependency: Pick<Dependency, '
 
 /** All service names that a service with `labels` may depend on. */
 export function dependencyNames(labels: Labels): string[] {
-  return serviceOption(labels, 'dependsOn').flatMap((one) => namesOfDependency(labels, one));
+  const sidecar = serviceOption(labels, 'network.of');
+  const all = [...serviceOption(labels, 'dependsOn'), ...(sidecar ? [{ service: sidecar }] : [])];
+  return [...new Set(all.flatMap((one) => namesOfDependency(labels, one)))];
 }
 
 /** Returns the secrets with the certificates and passwords of a service's routes, as the labels name them. */
@@ -492,7 +507,9 @@ export function routeSecretNames(labels: Labels): string[] {
 
 /** Returns the labels for what only a current agent does with a container. They belong to the container, so a change replaces it. */
 export function agentOptionsOf(labels: Labels): Labels {
-  const present = [labelOf.hooks].filter((label) => label in labels);
+  const present = [labelOf.hooks, labelOf['network.of'], labelOf['network.shared']].filter(
+    (label) => label in labels,
+  );
   return Object.fromEntries(present.map((label) => [label, labels[label]!]));
 }
 

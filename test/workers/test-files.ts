@@ -253,7 +253,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/services': { seconds: 51, feature: 'services' },
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
   'lab/services/three-managers': { seconds: 270 },
-  'lab/services/two-nodes': { seconds: 240, hasSpeedLimits: true },
+  'lab/services/two-nodes': { seconds: 290, hasSpeedLimits: true },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/from-swarm': { seconds: 300, campaignTests: ['moves the worker'] },
   'lab/setup/from-swarm-full': { seconds: 450, needsQuiet: true, isCampaign: true },

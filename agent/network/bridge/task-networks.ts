@@ -35,6 +35,7 @@ import {
 } from './bridge-plan.ts';
 import { ingressRedirectionCommands } from './ingress-redirection.ts';
 import { ingressReplyCommands, needsIngressAsGateway, replyAttachment } from './ingress-replies.ts';
+import { tunnelExitCommands } from './tunnel-exits.ts';
 
 /**
  * How long a network is kept after its last task is gone. The service's next task often follows within seconds, and creating a
@@ -129,7 +130,8 @@ export class TaskNetworks {
     if (!networks.some(({ nameservers }) => nameservers.length > 0)) return { kind: 'networks', networks };
     await this.#resolvers?.prepare(task, networks);
     const resolvConf = await this.#resolvers?.resolvConfOf(task);
-    return { kind: 'networks', networks, ...(resolvConf && { resolvConf }) };
+    const upstreams = await this.#resolvers?.upstreamsOf(task);
+    return { kind: 'networks', networks, ...(resolvConf && { resolvConf }), ...(upstreams && { upstreams }) };
   }
 
   /** Records the networks of a task whose container already exists. */
@@ -155,6 +157,7 @@ export class TaskNetworks {
     const ready = ingress && (await this.#dataPlane.network(ingress.network?.id ?? ''));
     const commands = [
       ...(ready ? ingressReplyCommands(task, ready.gateways) : []),
+      ...tunnelExitCommands(task),
       // A container that manages its own firewall, such as a VPN, has its own uses for marks.
       ...(network?.isAdmin ? [] : ingressRedirectionCommands(task)),
     ];

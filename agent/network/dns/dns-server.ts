@@ -3,6 +3,7 @@
  * from each container. In: the desired state and this node's containers. Out: responses (see dns-zone.ts). Queries for external names go to the client's
  * upstream servers, or by default to the upstream servers of the engine or the host.
  */
+
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';
 import packet from 'dns-packet';
@@ -15,6 +16,7 @@ import { type DesiredDataPlane, emptyDataPlane, nameserversOf } from '../desired
 import { encodeAnswer, encodeFailure, isFailure, typeOf } from './dns-messages.ts';
 import { type ContainerKind, DnsZone, type LocalContainer } from './dns-zone.ts';
 import { HostResolver } from './host-resolver.ts';
+import { isLoopbackServer } from './resolver-settings.ts';
 
 const dnsPort = 53;
 const upstreamTimeoutMs = 2_000;
@@ -202,7 +204,8 @@ export class DnsServer implements DnsResponder {
       return;
     }
     const upstreams = this.#zone.upstreamsOf(client);
-    const servers = upstreams === 'host' ? await this.#hostServers() : upstreams;
+    const all = typeof upstreams === 'string' ? await this.#hostServers() : upstreams;
+    const servers = upstreams === 'host-loopback' ? all.filter(isLoopbackServer) : all;
     reply((await this.#forward(servers, message, transport)) ?? encodeFailure(query));
   }
 

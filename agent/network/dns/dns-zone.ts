@@ -15,6 +15,7 @@
  * a container's id or host name   its address; also a standalone container's name and aliases
  * 10.2.0.192.in-addr.arpa         PTR: the task or service of an address
  */
+
 import { formatAddress, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   type DesiredDataPlane,
@@ -23,6 +24,7 @@ import {
   type Endpoint,
   nameserversOf,
 } from '../desired-state.ts';
+import { isLoopbackServer } from './resolver-settings.ts';
 
 export type QuestionType = 'A' | 'AAAA' | 'SRV' | 'PTR' | 'MX' | 'other';
 
@@ -54,6 +56,8 @@ export interface LocalContainer {
   readonly addresses: Readonly<Record<string, readonly string[]>>;
   /** The container's own upstream DNS servers (`--dns`). */
   readonly nameservers: readonly string[];
+  /** Set for a container whose queries may have to pass a tunnel. As under Compose, the engine's resolver sends them from inside it. */
+  readonly isTunnel?: true;
   /** The container's names in the engine's resolver. Empty unless the container runs. They resolve whatever the state of its task. */
   readonly names?: readonly string[];
   /** The id of the container's service, if the container is a task with a health check. */
@@ -180,12 +184,13 @@ export class DnsZone {
   }
 
   /** Returns the upstream servers for the client's external names. There are none when all of its networks are internal. */
-  upstreamsOf(client: DnsClient): 'host' | readonly string[] {
+  upstreamsOf(client: DnsClient): 'host' | 'host-loopback' | readonly string[] {
     if (this.#networksOf(client).every(({ isInternal }) => isInternal)) return [];
     const ours = this.#networks.flatMap(nameserversOf);
     const own = (this.#containerOf(client)?.nameservers ?? []).filter((server) => !ours.includes(server));
+    if (this.#containerOf(client)?.isTunnel) return own.length === 0 ? 'host-loopback' : [];
     // Servers on the container's loopback address are skipped. The engine's resolver queries them itself when we give no answer.
-    return own.length === 0 ? 'host' : own.filter((server) => !/^(?:127\.|::1$)/.test(server));
+    return own.length === 0 ? 'host' : own.filter((server) => !isLoopbackServer(server));
   }
 
   /** Answers a question with the records that `client` may see. */

@@ -85,3 +85,7 @@ export function ownResolvConf({ search, options }: ResolverSettings): OwnResolvC
   // Pass a dummy option, which the container never sees, so that the engine does not fall back to the host's options.
   return { target: resolvConfPath, text: `${lines.join('\n')}\n`, engineOptions: ['edns0'] };
 }
+
+export function isLoopbackServer(server: string): boolean {
+  return /^(?:127\.|::1$)/.test(server);
+}

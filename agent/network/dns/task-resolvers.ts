@@ -13,13 +13,13 @@ import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { type AttachedNetwork, hasOwnFileAt, type OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
-import { desiredTaskState, type WireTask } from '../../message-conversion.ts';
+import { desiredTaskState, isTunnel, type WireTask } from '../../message-conversion.ts';
 import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
 import { disableDirectQueries, enableDirectQueries } from './direct-queries.ts';
 import type { DnsResponder } from './dns-server.ts';
 import type { LocalContainer } from './dns-zone.ts';
 import type { HostResolver } from './host-resolver.ts';
-import { overridden, ownResolvConf, resolvConfPath } from './resolver-settings.ts';
+import { isLoopbackServer, overridden, ownResolvConf, resolvConfPath } from './resolver-settings.ts';
 
 const shortIdLength = 12;
 
@@ -83,6 +83,13 @@ export class TaskResolvers {
     return this.#list.get();
   }
 
+  /** Returns the host's servers that the engine must ask from inside the container, because our server doesn't forward a tunnel's queries to them. */
+  async upstreamsOf(task: WireTask): Promise<string[] | undefined> {
+    if (!isTunnel(task) || isConfined(task) || task.spec?.container?.dns_config?.nameservers?.length)
+      return undefined;
+    return (await this.#host.settings()).nameservers.filter((server) => !isLoopbackServer(server));
+  }
+
   /** Returns undefined when the task uses the engine's resolv.conf or mounts its own. */
   async resolvConfOf(task: WireTask): Promise<OwnResolvConf | undefined> {
     const { dns_config: own = {} } = task.spec?.container ?? {};
@@ -116,6 +123,7 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
   return {
     ...(stack ? { stack } : {}),
     addresses: Object.fromEntries(addresses),
+    ...(isTunnel(task) && { isTunnel: true }),
     // The DNS server forwards no queries for a container whose only server is on its own loopback address.
     nameservers: isConfined(task) ? ['127.0.0.1'] : (dns_config?.nameservers ?? []),
     names: isNamed ? [state.name, state.id.slice(0, shortIdLength), state.network.hostname] : [],
@@ -130,6 +138,7 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
  */
 function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): string[] | undefined {
   const needsEngine =
+    isTunnel(task) ||
     networks.some(({ nameservers }) => nameservers.length === 0) ||
     task.spec?.container?.dns_config?.nameservers?.length;
   const source = ipv4Of(networks[0]?.addresses);

@@ -164,7 +164,8 @@ export function groupTies(ties: readonly Tie[]): Group[] {
 
 /** Chooses the node to pin the group to. Returns undefined when the scheduler already keeps the group on one node. */
 export function choosePin(survey: Survey, group: Group): Pin | undefined {
-  const { services, ties } = group;
+  const { services } = group;
+  const ties = group.ties.filter(({ kind }) => kind !== 'network');
   requireComposeStopped(survey, group);
   if (ties.every(({ kind }) => kind === 'volume')) return undefined;
   const sticky = services.filter((key) => {

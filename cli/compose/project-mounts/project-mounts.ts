@@ -3,6 +3,7 @@
  * nodes. Out: the project with configs, volumes and constraints, a note for each choice, and refusals. A service never starts with an empty volume while
  * its data may exist elsewhere. Pure.
  */
+
 import { isDockerSocket } from '../../../proto/options/docker-socket.ts';
 import { leavingPinnedNode } from '../../../proto/problems/remedies.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -11,6 +12,7 @@ import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
 import { hostNames } from '../../../proto/volumes/path-holders.ts';
 import { type Project, serviceName } from '../project/project.ts';
+import { sidecarOf } from '../project/shared-network.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
 import { macOwner } from './mac-owners.ts';
 import { implicitVolumes, ofFormerPaths, ofOtherProjects, requireOwnVolume } from './other-data.ts';
@@ -123,6 +125,7 @@ export function decideMounts(reported: Survey): ResolvedMounts {
   });
   const ties: Tie[] = [
     ...proxied.ties,
+    ...networkTies(survey),
     ...decided.flatMap(({ tie }) => tie ?? []),
     ...[...localVolumesOf(project, stackName)].flatMap(
       ([name, uses]) => attempt(`volume ${name}`, () => volumeTie(survey, name, uses)) ?? [],
@@ -163,6 +166,15 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     refusals,
     imports: survey.imports ?? [],
   };
+}
+
+/** If a service or its sidecar must stay on a node, the other one must stay there too. */
+function networkTies({ project, whole }: Survey): Tie[] {
+  const all = { ...whole?.services, ...project.services };
+  return Object.entries(project.services).flatMap(([key, service]): Tie[] => {
+    const sidecar = sidecarOf(all, service);
+    return sidecar ? [{ what: `the network of ${sidecar}`, kind: 'network', services: [key, sidecar] }] : [];
+  });
 }
 
 /** The volume goes to the node that meets its services' constraints and has their other data. */

@@ -108,8 +108,8 @@ export interface Tie {
   readonly services: readonly string[];
   /** The ids of the nodes that have the data. Absent when the data does not exist yet. */
   readonly nodeIds?: readonly string[] | undefined;
-  /** For `volume`, the scheduler keeps the services on the node by itself. The other kinds need a placement constraint. */
-  readonly kind: 'path' | 'volume' | 'unrecorded-volume' | 'proxy';
+  /** For `volume`, the scheduler keeps the services on the node by itself, as it keeps a `network`'s together. The other kinds need a placement constraint. */
+  readonly kind: 'path' | 'volume' | 'unrecorded-volume' | 'proxy' | 'network';
   /** Whether the path is missing, so that the engine has to create it. */
   readonly isMissing?: boolean;
 }

@@ -16,6 +16,7 @@ import {
   serviceKey,
   serviceName,
 } from './project.ts';
+import { sharedNetworkLabels } from './shared-network.ts';
 import type { Translation } from './translation.ts';
 
 /** The `deploy` section of a service in the stack file. */
@@ -39,6 +40,7 @@ export function translateDeploy(translation: Translation, name: string, service:
       ...deploy.labels,
       ...dependencyLabel(translation, service),
       ...hooksLabel(translation, name, service),
+      ...sharedNetworkLabels(translation, name, service),
       ...(!isJob && needsInterruptionLabel(service, condition) && { [interruptionLabel]: 'true' }),
       [projectServiceLabel]: name,
     },

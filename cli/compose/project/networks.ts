@@ -1,4 +1,5 @@
 /** Translates the networks of a project, and the names and ports of its services. */
+
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Path } from '../yaml/yaml-tree.ts';
@@ -12,6 +13,7 @@ import {
   type ProjectService,
   type Section,
 } from './project.ts';
+import { modeOfGuest } from './shared-network.ts';
 import type { Translation } from './translation.ts';
 
 const engineNetworks = ['host', 'none', 'bridge'];
@@ -23,7 +25,8 @@ function engineKey(name: string): string {
   return `engine:${name}`;
 }
 
-function engineNetworkOf({ network_mode: mode }: ProjectService): string | undefined {
+function engineNetworkOf({ allServices }: Translation, service: ProjectService): string | undefined {
+  const mode = modeOfGuest(allServices, service) ?? service.network_mode;
   return engineNetworks.find((name) => name === (mode === 'default' ? 'bridge' : mode));
 }
 
@@ -34,7 +37,7 @@ export function translateNetworks(translation: Translation): Section {
     .filter(([key]) => used.has(key))
     .map(([key, network]) => [key, networkOf(translation, ['networks', key], network)]);
   const ofEngine = Object.values(services)
-    .flatMap((service) => engineNetworkOf(service) ?? [])
+    .flatMap((service) => engineNetworkOf(translation, service) ?? [])
     .map((name) => [engineKey(name), { name, external: true }]);
   return Object.fromEntries([...own, ...ofEngine]);
 }
@@ -123,7 +126,7 @@ export function translateConnections(
 ): Section {
   const path = ['services', name];
   checkHostGateway(translation, path, service);
-  const engineNetwork = engineNetworkOf(service);
+  const engineNetwork = engineNetworkOf(translation, service);
   if (engineNetwork) {
     // The routing mesh reaches only overlay networks, so `bridge` publishes in host mode. As in Compose, `host` and `none`
     // publish nothing.
@@ -136,9 +139,9 @@ export function translateConnections(
   if (service.network_mode) {
     translation.refuse(
       [...path, 'network_mode'],
-      /^(service|container):/.test(service.network_mode)
-        ? "a task can't share the network stack of another container: run both programs in one container, or keep these services under docker compose. If the other container is a VPN, don't just remove this key: the service's traffic would bypass the VPN. Only without a VPN, put both services on one network and connect by name"
-        : 'must be host, none or bridge: list other networks under networks',
+      service.network_mode.startsWith('container:')
+        ? "a task can share only the network of a service in its project: add the other container to the project, and write service:NAME. If the other container is a VPN, don't just remove this key: the service's traffic would bypass the VPN. Only without a VPN, put both services on one network and connect by name"
+        : 'must be host, none, bridge or service:NAME: list other networks under networks',
     );
   }
   const keys = Object.keys(service.networks ?? {});

@@ -28,6 +28,7 @@ import { checkBackupOptions, checkOptionsForMode } from '../../../proto/options/
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { agentOptionsOf, readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
+import { checkSharedNetwork } from '../../../proto/options/shared-network.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
 import { plural } from '../../../proto/syntax/wording.ts';
@@ -148,6 +149,7 @@ export function checkServiceShape(spec: ServiceSpec): void {
   checkBackupOptions(spec.Labels);
   checkRouteOptions(spec);
   checkAutoscale(spec);
+  checkSharedNetwork(spec);
   const task = spec.TaskTemplate;
   checkResources(task);
   checkRestart(task);

@@ -2,6 +2,7 @@
  * Decides which tasks must never run twice although no label says so, and which of them their nodes stop on isolation. In: services, tasks and nodes.
  * Out: isolation limits, and why a task is waited for. Pure. manager/dispatcher/README.md shows why these rules are enough.
  */
+
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Mount, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
@@ -9,6 +10,7 @@ import { defaultIsolationMs, isolationLabel } from '../../../proto/options/isola
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { cronOptions, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { isSidecar, sidecarNameOf } from '../../../proto/options/shared-network.ts';
 import {
   allowsOverlap,
   exclusiveVolume,
@@ -66,6 +68,8 @@ function mustNotRunTwice(view: View, task: Task): boolean {
 /** Whether the old task of a slot stops before the new one starts, whatever order the service asks for. */
 export function mustStopFirst(view: View, service: Service): boolean {
   const { ID, Spec } = service;
+  // Two guests would compete for their ports, and two sidecars for their guests.
+  if (isSidecar(Spec.Labels) || sidecarNameOf(Spec.Labels)) return true;
   if (isFenced(service) || exclusiveVolume(Spec, ID) !== undefined) return true;
   return !allowsOverlap(Spec.Labels) && forbidsTwo(view, service, Spec, 1);
 }

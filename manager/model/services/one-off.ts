@@ -18,6 +18,7 @@ import { isSingle } from '../volumes/rules.ts';
 const keptOptions = [
   ...privilegeOptions,
   'hooks',
+  'network.of',
   'dockerSocket',
   'files.writable',
   'files.userOwned',

@@ -23,6 +23,7 @@ import { isDirectoryName, isOfProject, isWithin } from '../../../proto/syntax/ho
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
+import { claimsOfServices, networkGroupOf } from '../network-groups.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, hasOwnPaths, mayBeRecorded, pathMounts, volumeNamed } from './claims.ts';
 import { damageOf, isExternal, isSingleFile, ownerName } from './copies.ts';
@@ -80,7 +81,11 @@ export function describeOwnCopy(view: View, service: Service, mount: VolumeMount
  */
 export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: ServiceSpec): ServiceSpec {
   const pin = pinIndex(spec);
-  const claims = pin < 0 ? [] : claimsOfSlot(view, { ServiceID, Slot: 1 }, spec);
+  if (pin < 0) return spec;
+  const claims = [
+    ...claimsOfSlot(view, { ServiceID, Slot: 1 }, spec),
+    ...claimsOfServices(view, networkGroupOf(view, spec)),
+  ];
   const names = claims[0] ? [...claims, ...namesPlacedWith(view, claims[0])] : [];
   if (!names.some((name) => volumeNamed(view, name)?.Path)) return spec;
   const { Placement } = spec.TaskTemplate;

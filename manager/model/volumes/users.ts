@@ -6,6 +6,7 @@ import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state
 import { isSlotPin, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import type { Change } from '../change.ts';
+import { claimsOfServices, networkGroupOf } from '../network-groups.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, claimsOfTask, volumeNamed } from './claims.ts';
@@ -69,7 +70,7 @@ function claimsOfUser(view: View, { service, slot = 1 }: VolumeUser): readonly s
   return Global || GlobalJob ? [] : claimsOfSlot(view, { ServiceID: service.ID, Slot: slot }, service.Spec);
 }
 
-/** Returns `name` and the names of all volumes that tasks mount together with that volume, directly or transitively. */
+/** Returns `name` and the names of all volumes that tasks mount together with that volume, directly or transitively. Tasks that share a network namespace count as one. */
 export function namesPlacedWith(view: View, name: string): string[] {
   return placedWith(view, name).names;
 }
@@ -86,6 +87,9 @@ export function placedWith(view: View, name: string): { names: string[]; service
       if (followed.has(key) || !claimsOfUser(view, user).includes(next)) continue;
       followed.add(key);
       services.add(user.service);
+      const group = networkGroupOf(view, user.service.Spec);
+      for (const service of group) services.add(service);
+      for (const other of claimsOfServices(view, group)) names.add(other);
       const slots = user.slot === undefined ? slotsOf(user.service) : [user.slot];
       for (const slot of slots) for (const other of claimsOfUser(view, { ...user, slot })) names.add(other);
     }

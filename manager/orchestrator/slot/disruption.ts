@@ -10,6 +10,7 @@ import { runsOnlyOnce } from '../../../proto/options/restarts.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { finishesOnDrain } from '../../model/services/drained-jobs.ts';
 import { mustStopFirst } from '../../model/services/never-twice.ts';
+import { separationOf } from '../../model/services/sidecar-placement.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
@@ -72,7 +73,8 @@ export function lossReason(context: ServiceContext, task: Task): string | undefi
   if (node && isTolerated(context, task, node)) return undefined;
   const problem = nodeProblem(node, task.NodeID) ?? task.Private.Eviction?.Reason;
   if (problem !== undefined || node === undefined) return problem;
-  if (!constraintProblem(node, context.service.Spec)) return undefined;
+  const separation = separationOf(context.view, context.service, specOf(context, task), node);
+  if (separation || !constraintProblem(node, context.service.Spec)) return separation;
   return constraintProblem(node, placedSpec(context.view, task.ServiceID, specOf(context, task)));
 }
 

@@ -7,6 +7,7 @@ import { isRollingOut } from '../../../proto/objects/service.ts';
 import { isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
+import { isSidecar } from '../../../proto/options/shared-network.ts';
 import { type Change, newMeta } from '../../model/change.ts';
 import { hasFullDisk } from '../../model/full-disk.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
@@ -149,9 +150,12 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const EmptySince = before && takesOver === undefined ? notRunningSince(view, before) : undefined;
   // An imported replica that fails, as many do until their database runs, must stay with its own copy of a volume.
   const staysWithData = before && endedByItself(before) && Spec.TaskTemplate.ContainerSpec.Mounts?.length;
+  const staysWithGuests = before && cause === 'update' && isSidecar(Spec.Labels);
   const PreferredNode = isOneOff(Spec)
     ? nodeWithImage(view, Spec)
-    : (kept && nodeToReturnTo(view, kept)) || (staysWithData && before.Private.PreferredNode);
+    : (kept && nodeToReturnTo(view, kept)) ||
+      (staysWithGuests && nodeToReturnTo(view, before)) ||
+      (staysWithData && before.Private.PreferredNode);
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,

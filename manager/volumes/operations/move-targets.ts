@@ -4,6 +4,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { refusalOfDisk } from '../../model/full-disk.ts';
+import { networkGroupOf } from '../../model/network-groups.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { placedSpec, reasonToStay, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
@@ -125,12 +126,18 @@ type ServiceFilters = readonly (readonly [Service, NodeFilter[]])[];
 
 function filtersOf(view: View, table: NodeTable, volumes: readonly Volume[]): ServiceFilters {
   const services = new Set(
-    volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name).map(({ service }) => service)),
+    volumes.flatMap(({ Spec }) =>
+      boundUsersOf(view, Spec.Name).flatMap(({ service }) => [
+        service,
+        ...networkGroupOf(view, service.Spec),
+      ]),
+    ),
   );
   return [...services].map((service) => {
     // A stub task is enough, because filters read only its ServiceID. The service may have no real task at present.
     const task = { ServiceID: service.ID } as Task;
-    return [service, filtersFor({ view, table, task, spec: placedSpec(view, service.ID, service.Spec) })];
+    const spec = placedSpec(view, service.ID, service.Spec);
+    return [service, filtersFor({ view, table, task, spec, movesWithGroup: true })];
   });
 }
 

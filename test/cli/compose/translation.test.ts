@@ -176,7 +176,7 @@ describe('the translation of a Compose project', () => {
 
   it('does not advise a client of a VPN container to connect around it', () => {
     assert.throws(
-      () => compile({ vpn: {}, client: { network_mode: 'service:vpn' } }),
+      () => compile({ client: { network_mode: 'container:vpn' } }),
       /If the other container is a VPN, don't just remove this key/,
     );
   });
@@ -293,7 +293,7 @@ describe('the translation of a Compose project', () => {
     const services = {
       built: { image: undefined, build: '.' },
       blank: { image: 'app:' },
-      client: { network_mode: 'service:dns', pid: 'service:dns' },
+      client: { network_mode: 'container:dns', pid: 'service:dns' },
       dns: {
         networks: { lan: { ipv4_address: '10.9.0.2' } },
         userns_mode: 'keep-id',
@@ -372,5 +372,49 @@ describe('the hooks of a Compose project', () => {
     assert.throws(() => requireGrants(undefined, spec.Labels), /--allow-privileges privileged/);
     assert.match(JSON.stringify(hostAccessOfContainers(spec)), /asks for privileged/);
     assert.deepEqual(hostAccessOfContainers(specWith({ command: 'true', user: 'root' })), []);
+  });
+});
+
+describe('a Compose service with the network of another one', () => {
+  needsCompose();
+  const guest = { network_mode: 'service:my.vpn' };
+
+  it('has no network of its own, and names the service at the end of a chain', () => {
+    const { spec, task, warnings } = compile({
+      'my.vpn': {},
+      app: guest,
+      helper: { network_mode: 'service:app' },
+    });
+    assert.deepEqual(warnings, []);
+    for (const name of ['app', 'helper']) {
+      assert.deepEqual(
+        task(name).Networks?.map(({ Target }) => Target),
+        ['none'],
+      );
+      assert.equal(spec(name).Labels['shoal.network.of'], 'my-vpn');
+      assert.equal(spec(name).Labels['shoal.network.shared'], undefined);
+    }
+    assert.equal(spec('my-vpn').Labels['shoal.network.shared'], 'true');
+  });
+
+  it('asks for the host’s network itself if the other one has it', () => {
+    const { spec, task } = compile({ 'my.vpn': { network_mode: 'host' }, app: guest });
+    assert.equal(task('app').Networks?.[0]?.Target, 'host');
+    assert.doesNotMatch(JSON.stringify([spec('app'), spec('my-vpn')]), /shoal\.network/);
+  });
+
+  it('is refused with replicas, and with settings that belong to the other one', () => {
+    const refusal =
+      (app: object, vpn = {}) =>
+      () =>
+        compile({ 'my.vpn': vpn, app: { ...guest, ...app } });
+    assert.throws(refusal({ scale: 2 }), /repeat both services/);
+    assert.throws(refusal({}, { deploy: { mode: 'global' } }), /repeat both services/);
+    for (const own of [
+      { ports: ['80:80'] },
+      { dns: '1.1.1.1' },
+      { labels: { 'shoal.route': 'a.example=80' } },
+    ])
+      assert.throws(refusal(own), /move this setting to my\.vpn/);
   });
 });

@@ -126,6 +126,31 @@ export function inPlaceTests(labOf: () => Lab): void {
     safety.equal(await startsOf('plain'), 2);
   });
 
+  it('hooks run for `up` and `restart`, and one that fails makes the command fail', async () => {
+    const note = (text: string) => ['sh', '-c', `echo ${text} >>/notes`];
+    const settings = { user: '7', working_dir: '/bin', environment: { WORD: 'given' } };
+    const post_start = [
+      { command: 'sh -c "touch /notes; chmod 666 /notes"' },
+      { command: note('$$(id -u) $$PWD $$WORD'), ...settings },
+      { command: 'test ! -e /broken' },
+    ];
+    const hooked = { ...server, post_start, pre_stop: [{ command: note('stop') }] };
+    const other = new ProjectFolder('hooks', { 'compose.yaml': { services: { hooked } } });
+    const run = (...words: string[]) => shoalCompose(manager.shoalSocket, other.path, words);
+    assert.equal((await run('up', '-d', '--no-resolve-image')).status, 0);
+    await run('exec', '-T', 'hooked', 'touch', '/broken');
+    const { status, stderr } = await run('restart');
+    assert.equal(status, 1);
+    assert.match(stderr, /post_start hook 3 exited with status 1/);
+    assert.equal(
+      (await run('exec', '-T', 'hooked', 'cat', '/notes')).stdout,
+      '7 /bin given\nstop\n7 /bin given\n',
+    );
+    assert.equal((await run('up', '-d', '--no-resolve-image')).status, 0);
+    await run('down');
+    other.remove();
+  });
+
   it('without any manager, a crashed container runs again within 5 s', async () => {
     await manager.killShoald();
     const crashedAtMs = performance.now();

@@ -2,6 +2,7 @@
 
 import { ansibleTests } from '../clients/ansible.ts';
 import { inPlaceTests } from '../compose/in-place.ts';
+import { sidecarTests } from '../compose/sidecars.ts';
 import { nameTests } from '../networks/names.ts';
 import { shareCluster } from '../shared-cluster.ts';
 import { serviceExtraTests } from './service-extras.ts';
@@ -15,6 +16,7 @@ describe('lab: a manager and a worker', () => {
       'reasons, plans, order and history of services': serviceExtraTests,
       'Ansible’s modules': ansibleTests,
       'containers of a project that restart in place': inPlaceTests,
+      'an application behind a WireGuard sidecar': sidecarTests,
       'name resolution while an agent is dead': nameTests,
     },
   );

@@ -12,6 +12,7 @@ import {
   wantedAttachment,
 } from '../../../../agent/network/bridge/bridge-plan.ts';
 import { TaskNetworks } from '../../../../agent/network/bridge/task-networks.ts';
+import { SharedNetworks } from '../../../../agent/tasks/shared-networks.ts';
 import { TaskController } from '../../../../agent/tasks/task-controller.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
 import { StartGuard } from '../../../../agent/volumes/start-guard.ts';
@@ -210,6 +211,7 @@ function driverOf(
       files: new MemoryTaskFiles(),
       payloads: { secret: () => undefined, config: () => undefined },
       semaphore: pLimit(1),
+      sharedNetworks: new SharedNetworks(engine, clock),
     },
     { onStatus() {}, onContainer() {}, onForgotten() {} },
   );

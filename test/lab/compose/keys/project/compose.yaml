@@ -22,9 +22,27 @@ services:
         privileged: false
         working_dir: /bin
         environment: *map
-      - { command: [sh, -c, "echo $$(id -u) $$PWD $$a $$empty >>/hooked"], privileged: "false", environment: [a=1] }
+      - {
+          command: [sh, -c, "echo $$(id -u) $$PWD $$a $$empty >>/hooked"],
+          privileged: "false",
+          environment: [a=1],
+        }
     pre_stop: *hooks
     x-probe: cat /hooked
+
+  sidecar:
+    <<: *idle
+    command: httpd -f -h /etc
+    hostname: sidecar-host
+    extra_hosts: ["provider:192.0.2.7"]
+    dns_search: sidecar.test
+    dns_opt: ["attempts:3"]
+
+  guest:
+    <<: *idle
+    network_mode: service:sidecar
+    dns_search: guest.test
+    x-probe: hostname; ls /sys/class/net; grep provider /etc/hosts; wget -qO- 127.0.0.1/hostname sidecar/hostname
 
   process:
     <<: *idle
