@@ -108,7 +108,7 @@ async function start(context: Context, selection: Selection, goal: ProjectGoal):
     const { ID, Spec, IsStopped } = state.service;
     if (renewed.includes(state)) await runJobAgain(context, state);
     else if (IsStopped) print(`Starting service ${Spec.Name}`);
-    await startService(context, ID);
+    if (IsStopped || isWanted(state)) await startService(context, ID);
   }
   const isNew = (one: ServiceState) =>
     renewed.includes(one) || replicasOf(one).some(({ state }) => state !== 'running');

@@ -158,6 +158,19 @@ describe('shoal compose: some services of a project', function () {
     await out('start');
   });
 
+  it('start leaves a completed dependency alone that has left the files', async () => {
+    const seed = { image: 'job:exit-0', command: 'echo seeded' };
+    const depends_on = { seed: { condition: 'service_completed_successfully' } };
+    project = new HealthyProject('left', { 'compose.yaml': { services: { seed } } });
+    await out('up');
+    project.write('compose.yaml', { services: { seed, app: { image: 'web', depends_on } } });
+    await out('up -d');
+    const runs = await out('logs seed');
+    project.write('compose.yaml', { services: { app: { image: 'web' } } });
+    await out('start');
+    assert.equal(await out('-p left logs seed'), runs);
+  });
+
   it('start warns of a service that is not deployed, and fails if none has a replica', async () => {
     const services = { app: { image: 'web' }, other: { image: 'web' } };
     project = new HealthyProject('partly', { 'compose.yaml': { services } });
