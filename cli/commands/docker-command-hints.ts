@@ -22,7 +22,7 @@ export function addDockerHints(program: Command): void {
 export function addHints(
   parent: Command,
   hints: Readonly<Record<string, string>>,
-  aboutDocker: (word: string) => string,
+  aboutDocker?: (word: string) => string,
 ): void {
   for (const [word, ours] of Object.entries(hints)) {
     parent
@@ -34,7 +34,9 @@ export function addHints(
       .allowUnknownOption()
       .passThroughOptions()
       .action(() => {
-        throw new UsageError(`unknown command '${word}': ${ours}; ${aboutDocker(word)}`);
+        throw new UsageError(
+          `unknown command '${word}': ${ours}${aboutDocker ? `; ${aboutDocker(word)}` : ''}`,
+        );
       });
   }
 }

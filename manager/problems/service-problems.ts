@@ -29,6 +29,7 @@ import {
   runsPeriodically,
   stableRunMs,
 } from '../model/services/failures.ts';
+import { keepsContainer } from '../model/services/kept-containers.ts';
 import { worksUnobserved } from '../model/services/kept-tasks.ts';
 import {
   isStartingAsAsked,
@@ -252,11 +253,13 @@ function noRestart(scene: Scene): Found | undefined {
   // Uses a separate topic, so that the slot's earlier failure counts as resolved.
   if (failed.length === 0) return { ...found, isPlanned: true, topic: 'exited' };
   const again = task.Status.State === 'complete' ? 'if it is meant to keep running' : 'to start it again';
+  // A forced update would replace the container, with its files.
+  const start = keepsContainer(view, task) ? 'start' : 'update --force';
   return {
     ...found,
     Advice: [
       ...takeoverCopy(scene, failures?.Last.State),
-      { Text: again, Command: `${shoal} service update --force ${name}` },
+      { Text: again, Command: `${shoal} service ${start} ${name}` },
       ...(service.JobStatus || endedByItself(task) ? [] : [restartRemedy(service)]),
       logRemedy(name),
       { Text: 'if it is no longer needed', Command: `${shoal} service ${remove}` },

@@ -19,6 +19,16 @@ import { addReports } from './reports.ts';
 import { addRun } from './run.ts';
 import { addUp } from './up.ts';
 
+const missingCommands = {
+  rollback: `"${shoal} stack rollback --to NUMBER PROJECT" returns to an earlier deploy; "${shoal} stack history PROJECT" lists the numbers`,
+  rm: `"${shoal} compose down SERVICE" removes a service and its containers`,
+  pause: `"${shoal} compose stop" stops the containers, and keeps their files`,
+  unpause: `"${shoal} compose start" starts stopped containers`,
+  scale: `"${shoal} compose up -d --scale SERVICE=NUMBER" sets the number of replicas`,
+  port: `"${shoal} compose ps" shows the published ports`,
+  wait: `"${shoal} compose run SERVICE" runs a container, and exits with its exit code`,
+};
+
 export function addComposeCommands(program: Command, context: Context): void {
   const compose = program
     .command('compose')
@@ -50,11 +60,7 @@ export function addComposeCommands(program: Command, context: Context): void {
   addCp(compose, context);
   addReports(compose, context);
   addBuildAndPull(compose, context);
-  addHints(
-    compose,
-    { rollback: `"${shoal} stack rollback --to NUMBER PROJECT" returns to an earlier deploy` },
-    () => `"${shoal} stack history PROJECT" lists the numbers`,
-  );
+  addHints(compose, missingCommands);
 }
 
 function wordsOf({ file, projectName, envFile, profile, projectDirectory }: ProjectFlags): string[] {

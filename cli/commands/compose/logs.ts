@@ -125,7 +125,7 @@ export async function printLogs(
 /** Yields the log lines of one service, each with its details. A long line arrives in several parts. */
 async function* messagesOf(
   context: Context,
-  { service }: ServiceState,
+  { name, service }: ServiceState,
   options: LogOptions,
 ): AsyncIterable<Buffer> {
   const response = await context.client().open('GET', `/services/${service.ID}/logs`, {
@@ -142,7 +142,7 @@ async function* messagesOf(
   // The logs of a container with a TTY are not split into frames.
   if (service.Spec.TaskTemplate.ContainerSpec.TTY) return yield* linesOf(chunks);
   for await (const { stream, data } of frames(chunks)) {
-    if (stream === streamNumbers.system) printNote(data.toString().trim());
+    if (stream === streamNumbers.system) printNote(`${name}: ${data.toString().trim()}`);
     else yield data;
   }
 }

@@ -65,6 +65,7 @@ export interface PreparedStack {
   readonly prune: boolean;
   /** Whether images or directories were sent to the cluster, or would be sent without `--dry-run`. */
   readonly hasUploads: boolean;
+  readonly hasSentFiles: boolean;
   /** The spec of the service named `oneOff`, which the deploy leaves as it is. */
   readonly oneOffSpec: ServiceSpec | undefined;
   /** Returns that spec with its resolved image. Call it after the deploy, because it may move a tag. */
@@ -157,6 +158,7 @@ export async function prepareStack(
     resolved,
     prune: orphans.length > 0,
     hasUploads,
+    hasSentFiles: edits.some(isSent),
     oneOffSpec,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };

@@ -183,6 +183,7 @@ async function up(
     ...request,
     record: prepared.record,
     isPartial: services.length > 0,
+    hasSentFiles: prepared.hasSentFiles,
     detach: true,
   });
   // After a failed look-up the service keeps its old image, so the next `up` must look again.

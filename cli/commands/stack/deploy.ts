@@ -49,6 +49,8 @@ export type DeployFlags = RequestFlags &
     readonly showValues?: boolean;
     /** Whether only some services of the files were selected. */
     readonly isPartial?: boolean;
+    /** Whether a volume has got new files, so that something has changed even if no spec has. */
+    readonly hasSentFiles?: boolean;
     /** Print the changes on standard error, and nothing if there are none. */
     readonly keepsStdoutFree?: boolean;
     /** The container that runs after the deploy. `backupFirst` then saves its volumes too, even if the deploy changes nothing. */
@@ -93,6 +95,7 @@ export async function deployStack(
   );
   printWarnings(done.Warnings);
   if (flags.keepsStdoutFree) printChanges(done, printNote);
+  else if (flags.hasSentFiles) printChanges(done, print, flags.showValues);
   else report(done, flags.showValues);
   const deployment = done.Deployment;
   if (!flags.rollbackOnFailure || deployment === undefined)

@@ -60,15 +60,20 @@ function judgeWithoutVersion({ sent, changedAtMs, isFirstCheckout, digest, clust
 }
 
 /** Returns what the user must know about a verdict, as a sentence about the path. */
-export function describeVerdict(verdict: Verdict, { source, volume }: CopiedPath): string | undefined {
+export function describeVerdict(
+  verdict: Verdict,
+  { source, volume, fileName }: CopiedPath,
+): string | undefined {
   const path = quoted(source.relative);
   const useLocal = `\`--use-local ${path}\` to \`${shoal} compose up\`, which keeps the replaced data as an old copy for a week`;
   const useCluster = `\`--use-cluster ${path}\``;
+  const merged = fileName ? `, which writes DIRECTORY/${fileName}` : '';
+  const replaces = fileName ? '' : ' in place of all files there';
   switch (verdict) {
     case 'send':
       return `${source.relative} has changed on this machine, and replaces the data in volume ${volume}`;
     case 'conflict':
-      return `${source.relative} has changed on this machine, but sending it could overwrite what containers have written to volume ${volume}. To send this machine’s version, add ${useLocal}. To keep the cluster’s data for good, and never send this path again, add ${useCluster}. To merge them, get the cluster’s version with \`${shoal} volume export --live ${volume} DIRECTORY\``;
+      return `${source.relative} has changed on this machine, but sending it could overwrite what containers have written to volume ${volume}. To send this machine’s version${replaces}, add ${useLocal}. To keep the cluster’s data for good, and never send this path again, add ${useCluster}. To merge them, get the cluster’s version with \`${shoal} volume export --live ${volume} DIRECTORY\`${merged}, and then send the result`;
     case 'older':
       return `${source.relative} is not sent, because volume ${volume} has got a newer version from elsewhere. To send it anyway, add ${useLocal}`;
     case 'unrelated':

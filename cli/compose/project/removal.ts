@@ -4,6 +4,7 @@ import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { slotPinName } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import { holdsOneFile } from '../../../proto/volumes/sent-files.ts';
 import { isOfRelativePath } from './other-volumes.ts';
 import {
   isAnonymousVolumeOf,
@@ -79,7 +80,7 @@ export function volumesToRemove(
       notes.push(
         volume.Path
           ? `The directory ${volume.Path} is kept, because Compose would also keep it.`
-          : `Volume ${Name} is kept, because ${isOfRelativePath(Name) ? 'it replaces a bind-mounted directory, which Compose would also keep' : 'the project does not declare it'}. To remove it, run: ${shoal} volume rm ${Name}`,
+          : `Volume ${Name} is kept, because ${isOfRelativePath(Name) || holdsOneFile(Name) ? 'it replaces a bind mount, which Compose would also keep' : 'the project does not declare it'}. To remove it, run: ${shoal} volume rm ${Name}`,
       );
   }
   return { volumes, notes };
