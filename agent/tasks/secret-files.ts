@@ -16,6 +16,7 @@ import type { ConfigReference__Output } from '../../proto/generated/docker/swarm
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
+import { writtenVolumeOf } from '../../proto/volumes/sent-files.ts';
 import {
   type Attachment,
   containerOf,
@@ -57,6 +58,8 @@ export interface PlannedFile {
   readonly mode: number;
   /** Whether the container may write to the file. Such a file is kept on disk, so it must not contain a secret. */
   readonly isWritable?: boolean;
+  /** Whether the file gets what other containers write. It is kept on disk too. */
+  readonly isFollowed?: boolean;
   /** Whether the container's user replaces `uid` and `gid`, unless that user is root. */
   readonly isUserOwned?: boolean;
   /** Whether this file replaces a file that the engine provides. The container keeps the engine's file if SELinux would deny access to our file. */
@@ -124,12 +127,15 @@ export function planFiles(task: WireTask, node: NodeForTasks, payloads: TaskSecr
     const given = file?.name || name || '';
     const target = isAbsolute(given) ? given : targetFolders[kind] + given;
     // A writable file is on disk, and a template can insert secrets.
-    const isWritable = kind === 'config' && !payload.spec?.templating?.name && writable.includes(target);
+    const mayChange = kind === 'config' && !payload.spec?.templating?.name;
+    const isWritable = mayChange && writable.includes(target);
+    const isFollowed = mayChange && task.written_volumes?.includes(writtenVolumeOf(name ?? ''));
     files.push({
       target,
       data: contentOf(payload, task, node, payloads),
       ...ownership(file),
       ...(isWritable && { isWritable }),
+      ...(isFollowed && { isFollowed }),
       ...((isWritable || userOwned.includes(target)) && { isUserOwned: true }),
     });
   }
@@ -293,8 +299,8 @@ export class TmpfsTaskFiles implements TaskFiles {
     this.#ready = undefined;
   }
 
-  #sourceOf(taskId: string, index: number, { isWritable }: Pick<PlannedFile, 'isWritable'>): string {
-    return join(isWritable ? this.#diskFolder : this.#folder, taskId, String(index));
+  #sourceOf(taskId: string, index: number, file: Pick<PlannedFile, 'isWritable' | 'isFollowed'>): string {
+    return join(file.isWritable || file.isFollowed ? this.#diskFolder : this.#folder, taskId, String(index));
   }
 }
 

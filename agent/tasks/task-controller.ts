@@ -292,6 +292,8 @@ export class TaskController {
       case 'advance':
         if (action.state === 'running')
           await Promise.all([this.#ports.read(), this.#options.networks.whenRouted(this.id)]);
+        if (isTerminal(action.state) && this.#task.written_volumes?.length)
+          await this.#options.volumeGuard.beforeEnd(this.#task);
         if (action.isCleanExit) this.#status.markEnd('isCleanExit');
         if (action.isInterrupted) this.#status.markEnd('isInterrupted');
         return this.#advance(action.state, action.message, action.err ?? '');

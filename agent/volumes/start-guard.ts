@@ -34,7 +34,7 @@ export interface StartGuardOptions extends ClockAndLog {
   readonly engine: Engine;
   readonly volumes: LocalVolumes;
   /** Absent on a simulated engine. */
-  readonly writtenFiles?: Pick<WrittenFiles, 'share'> | undefined;
+  readonly writtenFiles?: Pick<WrittenFiles, 'share' | 'beforeStart' | 'beforeEnd'> | undefined;
   readonly node: () => NodeForTasks;
   /** Whether the managers may still want a task of this node to run. */
   readonly isWanted: (taskId: string) => boolean;
@@ -108,13 +108,16 @@ export class StartGuard {
     return volumes.mirrors ? volumes.mirrors.startContainer(names, containerId, start) : start();
   }
 
+  /** To be called before a task's end is reported. */
+  async beforeEnd(task: WireTask): Promise<void> {
+    await this.#options.writtenFiles?.beforeEnd(task);
+  }
+
   /**
    * To be called when a task has ended, to keep its container from starting again. A failure is harmless, because the next task that writes to the
    * volume repeats this step.
    */
   async onEnded(task: WireTask, containerId: string): Promise<void> {
-    // The managers accept a new volume only while they know its task. The next poll repeats a failed attempt.
-    this.#shareFiles(task).catch(() => {});
     try {
       if (this.#exclusiveVolumes(task).length > 0)
         await this.#options.engine.volumes.preventStart(containerId);
@@ -145,7 +148,9 @@ export class StartGuard {
   /** Exchanges the changes to the task's mounted files with the other containers, whether the task has copies of the files or mounts their volumes. */
   async #shareFiles(task: WireTask): Promise<void> {
     const { writtenFiles } = this.#options;
-    if (writtenFiles) for (const name of this.#volumesOf(task)) await writtenFiles.share(name);
+    if (!writtenFiles) return;
+    for (const name of this.#volumesOf(task)) await writtenFiles.share(name);
+    await writtenFiles.beforeStart(task);
   }
 
   #volumesOf(task: WireTask): string[] {

@@ -4,13 +4,14 @@
  * run on any node.
  */
 import { constants, existsSync } from 'node:fs';
-import { lstat, mkdir, readdir, realpath, rm } from 'node:fs/promises';
+import { link, lstat, mkdir, readdir, realpath, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { stackLabel } from '../../proto/objects/objects.ts';
+import { rotateLabel } from '../../proto/options/rotation.ts';
 import { flushDirectory } from '../../proto/runtime/durable-file.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
-import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import { type ClockAndLog, poll, type Timer } from '../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../proto/runtime/turns.ts';
 import { digestOfContent, digestOfEntries, openRegularFile } from '../../proto/volumes/content-digest.ts';
 import { writtenFileName, writtenVolumeLabels, writtenVolumeOf } from '../../proto/volumes/sent-files.ts';
@@ -27,6 +28,8 @@ const busyShare = 0.05;
 const longestPollMs = 10_000;
 /** A file's times advance in ticks, so a second write within this time may leave them unchanged. */
 const timestampMs = 50;
+/** The managers record a new volume within a few log entries, unless they have no leader or have chosen another node's. */
+const recordLimitMs = 10_000;
 const stateSuffix = '.json';
 
 /** The state of a task's copy. It is stored beside the copy, because a task may write while the agent is stopped. */
@@ -51,11 +54,9 @@ export interface WrittenFilesOptions extends ClockAndLog {
 /** Lists the task's configs whose changes are kept, with their positions among the task's files. */
 export function keptConfigsOf(task: WireTask) {
   const { secrets = [], configs = [] } = containerOf(task);
-  if (!Number(task.slot ?? 0)) return [];
-  const labels = task.service_annotations?.labels ?? {};
-  return configs.flatMap(({ config_id: id = '', config_name: name = '', file }, at) => {
-    const volume = writtenVolumeOf(labels, name, file?.name ?? '');
-    return volume ? [{ id, volume, position: secrets.length + at }] : [];
+  return configs.flatMap(({ config_id: id = '', config_name: name = '' }, at) => {
+    const volume = writtenVolumeOf(name);
+    return task.written_volumes?.includes(volume) ? [{ id, volume, position: secrets.length + at }] : [];
   });
 }
 
@@ -70,6 +71,10 @@ export class WrittenFiles {
   readonly #inTurn = takingTurns();
   /** The volumes whose last poll has failed, so that the log gets one warning. */
   readonly #failing = new Set<string>();
+  /** The file of each volume with wanted copies; undefined if the volume doesn't exist. */
+  readonly #files = new Map<string, string | undefined>();
+  /** For each volume that this process has created, the wait for the managers' record. */
+  readonly #records = new Map<string, Promise<unknown>>();
   /** From the start on, this path has no links, as `openRegularFile` requires. */
   #folder: string;
   #timer: Timer | undefined;
@@ -106,7 +111,53 @@ export class WrittenFiles {
 
   /** Saves the changes of all copies of the volume's file, and then gives the file to the other copies. */
   share(volume: string): Promise<void> {
-    return this.#inTurn(volume, () => this.#share(volume, { mustLoad: true }));
+    return this.#inTurn(volume, () => this.#share(volume, { mustAsk: true }));
+  }
+
+  /**
+   * To be called before a task's end is reported. Resolves when the managers know of its last changes. They would otherwise start the next task, such
+   * as one that waits for this job, on a node without them.
+   */
+  async beforeEnd(task: WireTask): Promise<void> {
+    for (const { volume } of keptConfigsOf(task)) {
+      // The next poll repeats a failed attempt.
+      await this.#inTurn(volume, () => this.#share(volume, { mustAsk: false })).catch(() => {});
+      await this.#records.get(volume);
+    }
+  }
+
+  /**
+   * To be called before a container starts. Links its copies to those of other containers, because two that append to separate copies would overwrite
+   * each other's lines.
+   */
+  async beforeStart(task: WireTask): Promise<void> {
+    for (const { volume, position } of keptConfigsOf(task)) {
+      const path = join(this.#folder, task.id ?? '', String(position));
+      await this.#inTurn(volume, () => this.#link(path));
+    }
+  }
+
+  async #link(path: string): Promise<void> {
+    const copy = this.#copies.get(path);
+    if (!copy || !this.#mayLink(copy)) return;
+    const { uid, ino } = await lstat(path);
+    for (const [otherPath, other] of this.#copies) {
+      const isSameFile = other.volume === copy.volume && other.digest === copy.digest;
+      if (other === copy || !isSameFile || !this.#mayLink(other)) continue;
+      const stats = await lstat(otherPath);
+      if (stats.ino === ino) return;
+      // Each copy belongs to its container's user.
+      if (stats.uid !== uid) continue;
+      await rm(`${path}.link`, { force: true });
+      await link(otherPath, `${path}.link`);
+      return rename(`${path}.link`, path);
+    }
+  }
+
+  /** A rotation in place would look like a write to the other containers' copies. */
+  #mayLink({ taskId }: Copy): boolean {
+    const { task } = this.#options.tasks().find(({ task }) => task.id === taskId) ?? {};
+    return task !== undefined && !task.service_annotations?.labels?.[rotateLabel];
   }
 
   /** Saves the task's changes, and then runs `work`, which deletes or replaces its files. Throws 'unavailable' while the engine can't create a volume. */
@@ -163,7 +214,7 @@ export class WrittenFiles {
     const kept = [...this.#copies.values(), ...tasks().flatMap(({ task }) => keptConfigsOf(task))];
     for (const volume of new Set(kept.map(({ volume }) => volume))) {
       try {
-        await this.#inTurn(volume, () => this.#share(volume, { mustLoad: false }));
+        await this.#inTurn(volume, () => this.#share(volume, { mustAsk: false }));
         this.#failing.delete(volume);
       } catch (error) {
         if (!this.#failing.has(volume)) this.#warn(volume, error);
@@ -175,16 +226,20 @@ export class WrittenFiles {
     if (kept.length > 0) this.#pollIn(Math.max(pollMs, restMs));
   }
 
-  /** Without `mustLoad`, the engine is asked only after a write. */
-  async #share(volume: string, { mustLoad }: { mustLoad: boolean }): Promise<void> {
+  /** Without `mustAsk`, the engine is asked again only after a write. */
+  async #share(volume: string, { mustAsk }: { mustAsk: boolean }): Promise<void> {
     await this.#addCopies(volume);
     const copies = [...this.#copies].filter(([, copy]) => copy.volume === volume);
     let hasSaved = false;
     for (const [path, copy] of copies) if (await this.#save(path, copy)) hasSaved = true;
     const wanted = copies.filter(([, copy]) => this.#isWanted(copy));
-    if (wanted.length === 0 || !(mustLoad || hasSaved)) return;
-    const { directory } = (await this.#options.volumes.inspect(volume)) ?? {};
-    const file = directory && join(await realpath(directory), writtenFileName);
+    if (wanted.length === 0) return void this.#files.delete(volume);
+    if (mustAsk || hasSaved || !this.#files.has(volume)) {
+      const { directory } = (await this.#options.volumes.inspect(volume)) ?? {};
+      this.#files.set(volume, directory && join(await realpath(directory), writtenFileName));
+    }
+    // A container that mounts the volume itself may have written to it.
+    const file = this.#files.get(volume);
     if (!file || !(await lstat(file).catch(() => undefined))?.isFile()) return;
     const digest = await this.#digestOf(file);
     for (const [path, copy] of wanted) {
@@ -226,6 +281,7 @@ export class WrittenFiles {
     if (digest === copy.digest) return false;
     const existing = await volumes.inspect(copy.volume);
     const volume = existing ?? (await volumes.create(copy.volume, copy.labels));
+    if (!existing && volume.directory) this.#records.set(copy.volume, this.#awaitRecord(copy.volume));
     if (!existing && !volume.directory) {
       // An empty volume would tie the service to this node for nothing.
       await volumes.remove(copy.volume);
@@ -243,9 +299,21 @@ export class WrittenFiles {
     return true;
   }
 
-  async #store(path: string, copy: Copy, digest: string): Promise<void> {
-    copy.digest = digest;
-    await writeJsonFile(path + stateSuffix, copy);
+  /** The leader marks a volume when it has recorded it. */
+  #awaitRecord(volume: string): Promise<unknown> {
+    const { clock, volumes } = this.#options;
+    const isMarked = async () => !this.#isRunning || (await volumes.inspect(volume))?.marker;
+    return poll({ clock, everyMs: timestampMs, timeoutMs: recordLimitMs }, isMarked).catch(() => {});
+  }
+
+  /** Stores the digest for the copy, and for those that are linked to it. */
+  async #store(path: string, { volume }: Copy, digest: string): Promise<void> {
+    const { ino } = await lstat(path);
+    for (const [otherPath, copy] of this.#copies) {
+      if (copy.volume !== volume || (await lstat(otherPath)).ino !== ino) continue;
+      copy.digest = digest;
+      await writeJsonFile(otherPath + stateSuffix, copy);
+    }
   }
 
   async #digestOf(path: string): Promise<string> {

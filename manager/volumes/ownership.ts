@@ -11,7 +11,7 @@ import { compareTaskStates, isLive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../proto/syntax/host-directory.ts';
-import { writtenVolumesOf } from '../../proto/volumes/sent-files.ts';
+import { changingFilesOf } from '../../proto/volumes/sent-files.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import type { Reconciler } from '../model/reconciler-interface.ts';
@@ -161,7 +161,7 @@ function usesOfWrittenFile(view: View, name: string): VolumeUse[] {
   const holders = nodesWithData(view, name).filter((node) => copyOn(node, name)?.Sent);
   const mayHaveWritten = ({ RevisionID }: Task) => {
     const spec = view.get('revision', RevisionID)?.Spec;
-    return spec !== undefined && writtenVolumesOf(spec).includes(name);
+    return spec && changingFilesOf(spec).some(({ volume, isWritable }) => isWritable && volume === name);
   };
   const writer = holders.find(({ ID }) => view.find('task', 'node', ID).some(mayHaveWritten));
   return writer ? [{ nodeId: writer.ID, isCertain: true }] : [];

@@ -8,6 +8,12 @@ import { replacesBindMount } from './volume-options.ts';
 /** The name of the only file in the volume of a written file. */
 export const writtenFileName = 'file';
 
+/**
+ * `compose up` lists in this label the targets at which a service reads a file that another mount can write to. It is no service option, because managers
+ * refuse options that they don't know, and can do without this label.
+ */
+export const followedFilesLabel = 'com.docker.compose.followed-files';
+
 /** The label of a written file's volume, with the config that the container had changed. Its value is `DIGEST TIME`. */
 const sentLabel = 'shoal.volume.sent';
 
@@ -35,23 +41,33 @@ export interface ComparisonResult {
   readonly Owner?: string | undefined;
 }
 
-/** Returns the volume that keeps a config once a container has written to it. Only the configs that replace a project's bind mounts have one. */
-export function writtenVolumeOf(labels: Labels, config: string, target: string): string | undefined {
-  const name = `${config}.written`;
-  const isMountedFile = isOfProject(labels) && replacesBindMount(name);
-  const isKept = serviceOption(labels, 'volume.sticky') !== false;
-  return isMountedFile && isKept && serviceOption(labels, 'files.writable').includes(target)
-    ? name
-    : undefined;
+/** Names the volume that keeps a config once a container has written to it. */
+export function writtenVolumeOf(config: string): string {
+  return `${config}.written`;
 }
 
-/** Returns the volumes that the service's tasks create when they write to their mounted files. The tasks of a global service keep nothing. */
-export function writtenVolumesOf({ Labels, Mode, TaskTemplate }: ServiceSpec): string[] {
+interface ChangingFile {
+  readonly volume: string;
+  readonly target: string;
+  readonly isWritable: boolean;
+}
+
+/** Returns the mounted files that the service or another one can write to. A service that runs on any node has none. */
+export function changingFilesOf({ Labels, Mode, TaskTemplate }: ServiceSpec): ChangingFile[] {
   const configs = TaskTemplate.ContainerSpec?.Configs;
   if (!configs?.length || Mode.Global || Mode.GlobalJob) return [];
-  return configs.flatMap(
-    ({ ConfigName, File }) => writtenVolumeOf(Labels, ConfigName, File?.Name ?? '') ?? [],
-  );
+  if (!isOfProject(Labels) || serviceOption(Labels, 'volume.sticky') === false) return [];
+  const writable = serviceOption(Labels, 'files.writable');
+  const targets = [...writable, ...(Labels[followedFilesLabel]?.split(',') ?? [])];
+  return configs.flatMap(({ ConfigName, File }) => {
+    const [volume, target] = [writtenVolumeOf(ConfigName), File?.Name ?? ''];
+    if (!targets.includes(target) || !replacesBindMount(volume)) return [];
+    return { volume, target, isWritable: writable.includes(target) };
+  });
+}
+
+export function writtenVolumesOf(spec: ServiceSpec): string[] {
+  return changingFilesOf(spec).map(({ volume }) => volume);
 }
 
 export function holdsOneFile(volume: string): boolean {

@@ -1,6 +1,7 @@
 /** Writes the decisions about mounts and nodes into the project, in Compose's output format. */
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { hostPathLabel, originLabel } from '../../../proto/volumes/host-paths.ts';
+import { followedFilesLabel } from '../../../proto/volumes/sent-files.ts';
 import {
   escaped,
   type FileReference,
@@ -94,6 +95,7 @@ class Rewrite {
     const files = [...parts.configs, ...parts.secrets].flatMap(({ target }) => target ?? []);
     const targets = [...uses.map(({ target }) => target), ...files.map(normalized)];
     const writable: string[] = [];
+    const followed: string[] = [];
     for (const use of uses) {
       const inner = targets.filter((target) => below(use.target, target));
       const chosen = this.#chosen.find(({ source }) =>
@@ -101,11 +103,12 @@ class Rewrite {
       );
       if (!chosen || use.mount.type !== 'bind') parts.volumes.push(use.mount);
       else this.#replace(parts, use, chosen, inner);
-      if (chosen?.choice.kind === 'files' && chosen.choice.isWritable && use.isWritable)
-        writable.push(use.target);
+      if (chosen?.choice.kind === 'files' && chosen.choice.isWritable && fitsIntoList(use.target))
+        (use.isWritable ? writable : followed).push(use.target);
     }
     const lists = Object.entries(parts).filter(([kind, list]) => list.length > 0 || kind in service);
-    return withTargets({ ...service, ...Object.fromEntries(lists) }, optionLabel('files.writable'), writable);
+    const rewritten = withTargets({ ...service, ...Object.fromEntries(lists) }, followedFilesLabel, followed);
+    return withTargets(rewritten, optionLabel('files.writable'), writable);
   }
 
   /** `inner` lists the service's other mount targets below the target of `use`. Those mounts hide the source's files at their paths. */

@@ -11,8 +11,14 @@ import { counted } from '../../../proto/syntax/wording.ts';
 import type { NodeReport, PathState } from '../../../proto/volumes/host-paths.ts';
 import { hasData, hostNames } from '../../../proto/volumes/path-holders.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
-import { type Project, type ProjectService, runsAnywhere, serviceName } from '../project/project.ts';
-import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
+import {
+  type Project,
+  type ProjectService,
+  runsAnywhere,
+  serviceName,
+  unescaped,
+} from '../project/project.ts';
+import { below, nameFor, normalized, type Source, type Use, usesOf } from './sources.ts';
 
 export interface LocalFile {
   /** The name relative to the mounted path. Empty for the mounted path itself. */
@@ -274,12 +280,20 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
   const local = survey.local.get(source.path);
   const isWritten = writersOf(survey, source).some(({ target }) => !scriptDirectory.test(target));
   if (!local?.files || !hasData(local) || (isWritten && !local.isText)) return undefined;
-  if (local.Kind === 'file' && local.isText && source.uses.some(({ isWritable }) => isWritable))
+  if (local.Kind === 'file' && local.isText && hasWritableMount(survey, source))
     return asWritableFile(survey, source, local.files);
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what = local.Kind === 'file' ? 'a read-only file' : counted(count, 'read-only file');
   const note = `is sent with the deploy as ${what}`;
   return { choice: { kind: 'files', files: local.files }, note };
+}
+
+/** The deploy may be limited to services that only read the file. */
+function hasWritableMount({ whole }: Survey, { path, uses }: Source): boolean {
+  const others = (whole ? usesOf(whole) : []).filter(
+    ({ mount }) => mount.type === 'bind' && normalized(unescaped(mount.source ?? '')) === path,
+  );
+  return [...uses, ...others].some(({ isWritable }) => isWritable);
 }
 
 function asWritableFile(survey: Survey, source: Source, files: readonly LocalFile[]): Decision {

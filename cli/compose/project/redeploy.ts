@@ -5,6 +5,7 @@
 
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
+import { followedFilesLabel } from '../../../proto/volumes/sent-files.ts';
 
 export interface DeployedService {
   /** The deployed spec. Like compiled specs, it refers to networks by name. */
@@ -56,8 +57,8 @@ function withoutCount(spec: ServiceSpec): ServiceSpec {
   return spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec;
 }
 
-/** A label says which files lack `:ro`, and a changed label alone replaces no container. */
+/** Labels say which files can change, and a changed label alone replaces no container. */
 function hasSameWritableFiles(deployed: ServiceSpec, spec: ServiceSpec): boolean {
-  const label = optionLabel('files.writable');
-  return deployed.Labels[label] === spec.Labels[label];
+  const labels = [optionLabel('files.writable'), followedFilesLabel];
+  return labels.every((label) => deployed.Labels[label] === spec.Labels[label]);
 }

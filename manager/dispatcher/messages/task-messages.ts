@@ -25,6 +25,7 @@ import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { privilegesLabel } from '../../../proto/options/privileges.ts';
 import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
 import { quotedOutput, splitOutput } from '../../../proto/syntax/program-output.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
 import { hostnameOf } from '../../model/services/host-name.ts';
 import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
@@ -49,6 +50,7 @@ export function wireTask(parts: TaskParts): WireTask {
   const template = (service ? withCurrentCredentials(service, revision.Spec) : revision.Spec).TaskTemplate;
   const Hostname = hostnameOf(task, revision.Spec);
   const logDriver = wireDriver(template.LogDriver ?? cluster?.Spec.TaskDefaults.LogDriver);
+  const written = writtenVolumesOf(revision.Spec);
   return {
     id: task.ID,
     meta: wireMeta(task),
@@ -83,6 +85,7 @@ export function wireTask(parts: TaskParts): WireTask {
     assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
     ...(task.Private.Cause === 'update' && { is_update: true }),
     ...(parts.restartsInPlace && { restarts_in_place: true }),
+    ...(written.length > 0 && { written_volumes: written }),
     ...(task.Private.Isolation && { isolation_limit_ms: task.Private.Isolation.LimitMs }),
     ...(service && keepsData(service) && !task.Private.HasImageVolumes && { awaits_image_volumes: true }),
   };

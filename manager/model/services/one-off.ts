@@ -12,6 +12,7 @@ import { privilegeOptions } from '../../../proto/options/privilege-grants.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { followedFilesLabel, writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import type { View } from '../view.ts';
 import { isSingle } from '../volumes/rules.ts';
 
@@ -24,7 +25,12 @@ const keptOptions = [
   'files.userOwned',
 ] as const;
 /** Other labels are left out, because proxies such as Traefik read them and would send the container requests. */
-const keptLabels = new Set([stackLabel, projectServiceLabel, ...keptOptions.map(optionLabel)]);
+const keptLabels = new Set([
+  stackLabel,
+  projectServiceLabel,
+  followedFilesLabel,
+  ...keptOptions.map(optionLabel),
+]);
 const maximumNameLength = 63;
 
 /** `deployed` is the service of the same name as `spec`, if there is one. `suffix` makes the job's name unique. */
@@ -76,7 +82,7 @@ export function oneOffSpec(
 /** Returns the task whose node has the service's data. A volume with a record needs none, because the record decides the node. */
 function replicaToJoin(view: View, spec: ServiceSpec, { ID }: Service): Task | undefined {
   const hasBind = writableBinds(spec).length > 0;
-  if (!hasBind && volumeMountsOf(spec, ID).length === 0) return undefined;
+  if (!hasBind && volumeMountsOf(spec, ID).length + writtenVolumesOf(spec).length === 0) return undefined;
   const tasks = view.find('task', 'service', ID).filter(({ NodeID }) => NodeID !== undefined);
   const isUp = (task: Task) => view.get('node', task.NodeID)?.Status.State !== 'down';
   const running = tasks.find((task) => hasRunningContainer(task) && isUp(task));

@@ -22,6 +22,7 @@ import {
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isWithin } from '../../../proto/syntax/host-directory.ts';
 import { mountsOf, unmountedPaths } from '../../../proto/volumes/kept-volumes.ts';
+import { changingFilesOf } from '../../../proto/volumes/sent-files.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
@@ -65,13 +66,14 @@ type NamedVolume = Pick<Volume, 'Spec'>;
 function savingUsersOf(view: View, { Spec: { Name, Labels } }: NamedVolume): VolumeUser[] {
   if (isSlotPin(Name)) return [];
   const stack = Labels[stackLabel];
-  return boundUsersOf(view, Name).filter(
-    ({ service: { ID, Spec }, slot = 1 }) =>
-      (!stack || Spec.Labels[stackLabel] === stack) &&
-      volumeMountsOf(Spec, ID).some(
-        ({ nameIn, target }) => nameIn(slot) === Name && !isExcluded(Spec, target),
-      ),
-  );
+  return boundUsersOf(view, Name).filter(({ service: { ID, Spec }, slot = 1 }) => {
+    const mounts = [
+      ...volumeMountsOf(Spec, ID).filter(({ nameIn }) => nameIn(slot) === Name),
+      ...changingFilesOf(Spec).filter(({ volume }) => volume === Name),
+    ];
+    const isOfStack = !stack || Spec.Labels[stackLabel] === stack;
+    return isOfStack && mounts.some(({ target }) => !isExcluded(Spec, target));
+  });
 }
 
 /** Returns the services with backup settings: first those with a schedule, then those that write to the volume, and then by name. */

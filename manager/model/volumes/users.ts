@@ -4,7 +4,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isSlotPin, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
+import { changingFilesOf } from '../../../proto/volumes/sent-files.ts';
 import type { Change } from '../change.ts';
 import { claimsOfServices, networkGroupOf } from '../network-groups.ts';
 import { volumeKey } from '../tables.ts';
@@ -33,10 +33,11 @@ export function usersOf(view: View, name: string): VolumeUser[] {
       (one) => slotWith(one, name) !== undefined,
     );
     const [first] = mounts;
-    if (!first)
-      return writtenVolumesOf(service.Spec).includes(name)
-        ? [{ service, slot: undefined, isWritable: true }]
-        : [];
+    if (!first) {
+      const files = changingFilesOf(service.Spec).filter(({ volume }) => volume === name);
+      const isWritable = files.some((file) => file.isWritable);
+      return files.length > 0 ? [{ service, slot: undefined, isWritable }] : [];
+    }
     const slot = first.scope === 'slot' ? slotWith(first, name) : undefined;
     return [{ service, slot, isWritable: mounts.some(({ isWritable }) => isWritable) }];
   });

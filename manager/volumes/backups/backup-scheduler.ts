@@ -5,6 +5,7 @@
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { backupSettingLabels, backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
 import type { Change } from '../../model/change.ts';
 import { nothing, type Reconciler, reconciliation } from '../../model/reconciler-interface.ts';
 import type { Present } from '../../model/stored-time.ts';
@@ -69,6 +70,7 @@ function stepOf(view: View, volume: Volume, present: Present): ScheduleStep {
 /** Returns the recorded volumes that a service may mount, if the service has backup labels. */
 function volumesOfService(view: View, { ID, Spec }: Service): string[] {
   if (!hasBackupLabels(Spec.Labels)) return [];
-  const keys = new Set(volumeMountsOf(Spec, ID).map(({ nameIn }) => volumeKey(nameIn(1))));
+  const names = [...volumeMountsOf(Spec, ID).map(({ nameIn }) => nameIn(1)), ...writtenVolumesOf(Spec)];
+  const keys = new Set(names.map(volumeKey));
   return view.list('volume').flatMap(({ Spec: { Name } }) => (keys.has(volumeKey(Name)) ? [Name] : []));
 }

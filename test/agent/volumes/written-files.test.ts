@@ -7,6 +7,7 @@ import { TmpfsTaskFiles } from '../../../agent/tasks/secret-files.ts';
 import { compareVolume } from '../../../agent/volumes/comparison.ts';
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
 import { WrittenFiles } from '../../../agent/volumes/written-files.ts';
+import { asId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { digestOfEntries, listEntries } from '../../../proto/volumes/content-digest.ts';
 import { sentVersionOf } from '../../../proto/volumes/sent-files.ts';
@@ -41,10 +42,10 @@ describe('what containers write to mounted files', () => {
   }
 
   /** Returns the path of the task's copy. */
-  function addTask(id: string, content = config): string {
-    const labels = { 'com.docker.compose.service': 'app', 'shoal.files.writable': '/app.ini' };
+  function addTask(id: string, content = config, labels = {}): string {
     const configs = [{ config_name: 'shop_app.ini-0badcafe', file: { name: '/app.ini' } }];
-    tasks.push({ id, slot: '1', service_annotations: { labels }, spec: { container: { configs } } });
+    const spec = { container: { configs } };
+    tasks.push({ id, written_volumes: [volume], service_annotations: { labels }, spec });
     fs.mkdirSync(join(root, 'files', id));
     fs.writeFileSync(join(root, 'files', id, '0'), content);
     return join(root, 'files', id, '0');
@@ -88,6 +89,39 @@ describe('what containers write to mounted files', () => {
     const later = addTask('t3');
     await kept.share(volume);
     assert.deepEqual([read(), read(first), read(later)], ['a=7', 'a=7', 'a=7']);
+  });
+
+  it('reach the copies if the writer mounts the volume itself', async () => {
+    const copy = addTask('t1', 'saved');
+    await kept.share(volume);
+    fs.writeFileSync(engine.path(volume, 'file'), 'a=7');
+    await waitFor(() => read(copy) === 'a=7', 5_000, 'the copy');
+  });
+
+  it('are all kept if two containers append at the same time', async () => {
+    const copies = [addTask('t1'), addTask('t2')];
+    const rotated = addTask('t3', config, { 'shoal.rotate': 'none' });
+    await kept.share(volume);
+    for (const task of [...tasks, ...tasks]) await kept.beforeStart(task);
+    for (const [at, copy] of copies.entries()) fs.appendFileSync(copy, ` ${at}`);
+    assert.equal(read(rotated), config);
+    await kept.share(volume);
+    assert.deepEqual([read(), ...copies.map(read), read(rotated)], Array(4).fill('a=1 0 1'));
+  });
+
+  it('reach the managers before the task’s end does', async () => {
+    const copy = addTask('t1');
+    await kept.share(volume);
+    await kept.beforeEnd(tasks[0]!);
+    fs.writeFileSync(copy, 'a=7');
+    const steps: string[] = [];
+    const ending = kept.beforeEnd(tasks[0]!).then(() => steps.push('ended'));
+    await waitFor(() => fs.existsSync(engine.path(volume, 'file')) && read() === 'a=7', 5_000, 'the volume');
+    await kept.share(volume);
+    steps.push('marked');
+    await new LocalVolumes(engine.engine).writeMarker(volume, { ID: asId('v1'), Generation: 1 }, () => true);
+    await ending;
+    assert.deepEqual(steps, ['marked', 'ended']);
   });
 
   it('are kept from a container that the previous release has started', async () => {

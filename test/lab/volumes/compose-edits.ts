@@ -21,6 +21,7 @@ export interface MountLab {
 export function addEditTests(lab: MountLab): void {
   addDirectoryTest(lab);
   addFileTest(lab);
+  addSharedFileTest(lab);
 }
 
 const quick = { restart: 'always', stop_grace_period: '0s' };
@@ -94,5 +95,39 @@ function addFileTest({ manager, project, service, shoalIn, up, refusal, inTask, 
     safety.equal(await read(), 'moved\nmore');
     await up(write('mine'), '--wait', '--use-local', 'settings.json');
     assert.equal(await inTask('saved_app', 'stat -c %u:%g /etc/app.json; cat /etc/app.json'), '7:8\nmine');
+  });
+}
+
+function addSharedFileTest({ project, service, shoalIn, up, inTask }: MountLab): void {
+  it('what a job or a one-off container writes to a mounted file reaches the services, also through :ro', async () => {
+    const setup = { command: ['sh', '-c', 'echo job >> /app.ini'], restart: 'no' };
+    const afterSetup = { setup: { condition: 'service_completed_successfully' } };
+    const command = ['sh', '-c', 'cp /app.ini /first; sleep 9999'];
+    const services = {
+      setup: service(['./app.ini:/app.ini'], setup),
+      app: service(['./app.ini:/app.ini'], { ...quick, command, depends_on: afterSetup }),
+      reader: service(['./app.ini:/app.ini:ro', './key:/key:ro'], quick),
+      tool: service(['./key:/key', './app.ini:/app.ini'], { profiles: ['tools'] }),
+    };
+    const directory = project('shared-file', services, { 'app.ini': 'sent\n', key: 'none\n' });
+    const run = async (script: string) => {
+      const { status, stderr } = await shoalIn(directory, 'run', '-T', 'tool', 'sh', '-c', script);
+      assert.equal(status, 0, stderr);
+    };
+    const readerHas = (path: string, text: string) =>
+      waitFor(
+        `the reader's ${path}`,
+        30_000,
+        async () => (await inTask('shared-file_reader', `cat ${path}`)) === text,
+      );
+    await up(directory, '--wait');
+    safety.equal(await inTask('shared-file_app', 'cat /first'), 'sent\njob');
+    await readerHas('/app.ini', 'sent\njob');
+    await run('echo generated > /key; echo run >> /app.ini');
+    await readerHas('/key', 'generated');
+    await readerHas('/app.ini', 'sent\njob\nrun');
+    assert.match(await inTask('shared-file_reader', '(echo x > /key) 2>&1 || true'), /Read-only/);
+    await up(directory, '--wait', '--no-deps', 'reader');
+    safety.equal(await inTask('shared-file_reader', 'cat /key'), 'generated');
   });
 }

@@ -2,20 +2,26 @@
 
 import assert from 'node:assert/strict';
 import { newMeta } from '../../../manager/model/change.ts';
+import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
 import { asId, type ConfigId } from '../../../proto/objects/ids.ts';
 import type { Mount } from '../../../proto/objects/objects.ts';
+import { followedFilesLabel } from '../../../proto/volumes/sent-files.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
 const config = 'shop_app.ini-0badcafe';
 const written = { Name: `${config}.written`, Sent: { Digest: 'ab', At: '2027-01-01T00:00:00.000Z' } };
+const writable: Record<string, string> = { 'shoal.files.writable': '/app.ini' };
 const down = { Status: { State: 'down' as const } };
 
 describe('a mounted file without :ro', () => {
   let world: VolumeWorld;
 
-  function add(Name: string, { Replicas = 1, Mounts = [] as Mount[], Placement = {} } = {}): void {
-    const Labels = { 'com.docker.compose.service': Name, 'shoal.files.writable': '/app.ini' };
+  function add(
+    Name: string,
+    { Replicas = 1, Mounts = [] as Mount[], Placement = {}, labels = writable } = {},
+  ): void {
+    const Labels = { 'com.docker.compose.service': Name, ...labels };
     const File = { Name: '/app.ini', UID: '0', GID: '0', Mode: 0o644 };
     const ContainerSpec = { Mounts, Configs: [{ ConfigID: 'c1', ConfigName: config, File }] };
     const TaskTemplate = { ContainerSpec, Placement };
@@ -64,6 +70,25 @@ describe('a mounted file without :ro', () => {
     world.has('n2', written).runFor(20_000);
     assert.deepEqual(world.nodes('app'), ['n2', 'n2']);
     assert.deepEqual(world.nodes('spread').sort(), ['n1', 'n2', 'n3']);
+  });
+
+  it('brings a service that reads it with :ro to the writer’s node, whose copy alone counts', () => {
+    add('app');
+    add('reader', { labels: { [followedFilesLabel]: '/app.ini' } });
+    world.has('n2', written).runFor(20_000);
+    assert.deepEqual([world.volume(written.Name), world.nodes('reader')], [undefined, ['n2']]);
+    world.has('n1', written).runFor(20_000);
+    assert.deepEqual(world.nodes('reader'), ['n1']);
+  });
+
+  it('is backed up after a write, unless the service excludes it', () => {
+    const labels = { ...writable, 'shoal.backup': '@daily' };
+    add('app', { labels: { ...labels, 'shoal.backup.exclude': '/app.ini' } });
+    world.has('n1', written).runFor(5_000);
+    const saver = () => backupServiceOf(world.store, world.volume(written.Name)!)?.Spec.Name;
+    assert.equal(saver(), undefined);
+    add('saved', { labels });
+    assert.equal(saver(), 'saved');
   });
 
   it('does not stop another service that can’t run on the writer’s node', () => {
