@@ -47,6 +47,11 @@ describe('simulation', () => {
     });
   }
 
+  it('a replacement does not wait for an ended attempt while the old task still serves', async () => {
+    const report = await runSeed({ seed: 277951380, projects: true });
+    assert.equal(report.violation, undefined, explain(report, ' --projects'));
+  });
+
   it('replicas on shared storage and jobs that forbid overlap never run twice, and fail over', async () => {
     let failovers = 0;
     // Only about every fifth run has a failover.

@@ -6,7 +6,7 @@
  */
 import type { Task } from '../../../proto/objects/objects.ts';
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
-import { isActive, isAssigned, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isAssigned, isLive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { areManagersUpgraded } from '../feature-version.ts';
@@ -35,10 +35,11 @@ type Successor = Pick<Task, 'ServiceID' | 'RevisionID' | 'Slot' | 'NodeID'> & Pa
 export function keptTask(view: View, next: Successor): Task | undefined {
   const spec = view.get('revision', next.RevisionID)?.Spec;
   if (!spec || !(projectServiceLabel in spec.Labels)) return undefined;
-  const task = view
-    .find('task', 'slot', slotKey(next))
-    .findLast(({ ID, Status }) => ID !== next.ID && (Status.ContainerStatus || !isTerminal(Status.State)));
+  const others = view.find('task', 'slot', slotKey(next)).filter(({ ID }) => ID !== next.ID);
+  const task = others.findLast(({ Status }) => Status.ContainerStatus || !isTerminal(Status.State));
   if (!task?.Status.ContainerStatus || !keepsContainer(view, task)) return undefined;
+  // While an earlier task still serves, the ended one was only an attempt to replace it.
+  if (others.some((other) => other !== task && isLive(other))) return undefined;
   if (task.DesiredState === 'remove' || task.Status.State === 'orphaned') return undefined;
   // A container that can't start may be broken.
   const isUseless = neverRan(task) || !mayHaveStarted(task);
