@@ -100,7 +100,7 @@ function circles(nodes: ReadonlyMap<string, readonly string[]>): string[][] {
   const grouped = new Set<string>();
   return [...nodes.keys()].flatMap((node) => {
     if (grouped.has(node) || !reached.get(node)!.has(node)) return [];
-    const group = [...reached.get(node)!].filter((other) => reached.get(other)!.has(node));
+    const group = [...reached.get(node)!].filter((other) => reached.get(other)?.has(node));
     for (const other of group) grouped.add(other);
     return [group.sort()];
   });

@@ -29,6 +29,7 @@ import { storedProblems } from './checks/check-record.ts';
 import { candidateProblems } from './checks/entry-problems.ts';
 import { managerProblems } from './checks/manager-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
+import { splitFileProblems } from './file-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { optionProblems } from './option-problems.ts';
 import { routeProblems } from './route-problems.ts';
@@ -70,6 +71,7 @@ export function problemsOf(
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
     ...view.list('volume').flatMap((volume) => laterCopyProblems(view, volume, nodes, now)),
+    ...view.list('volume').flatMap((volume) => splitFileProblems(view, volume)),
     ...optionProblems(view, now),
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),

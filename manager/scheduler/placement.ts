@@ -24,7 +24,7 @@ import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placeme
 import { failuresToAvoid, spreadOver } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
 import { refusalOf, unschedulableReason } from './unschedulable-reason.ts';
-import { VolumePlacement } from './volume-placement.ts';
+import { boundSharersOf, VolumePlacement } from './volume-placement.ts';
 
 const assignedMessage = 'scheduler assigned task to node';
 const confirmedMessage = 'scheduler confirmed task can run on preassigned node';
@@ -88,14 +88,15 @@ export class PlacementAttempt {
   assign(group: TaskGroup, free: readonly Task[], plane?: string): number {
     return this.#withReplacedFreed(free[0]!, () => {
       const task = free[0]!;
-      if (group.volumes.length === 0 && !task.Private.PreferredNode)
+      const sharers = boundSharersOf(this.#view, task, group.spec, group.volumes);
+      if (group.volumes.length + sharers.length === 0 && !task.Private.PreferredNode)
         return this.#assignFree(group, free, plane);
       const location = this.#volumes.locate(group.volumes, task);
       if (location.kind === 'blocked') return 0;
       const entries = this.#entriesOf(plane);
       const assignTo = (among?: readonly NodeEntry[]) => this.#assignFree(group, free, plane, among);
       if (location.kind === 'node') return assignTo(entries.filter(({ id }) => id === location.nodeId));
-      const preferred = this.#volumes.preferred(group.volumes, task, entries);
+      const preferred = this.#volumes.preferred(group.volumes, task, entries, sharers);
       return (preferred && assignTo(preferred)) || assignTo();
     });
   }

@@ -5,13 +5,15 @@
 
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
 import { nodeName, runsShoald } from '../../proto/objects/node.ts';
-import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
+import { writtenVolumesOf } from '../../proto/volumes/sent-files.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
+import { claimsOfServices } from '../model/network-groups.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, isRemovedCopy, isStoredOnNodes, nodesWithData } from '../model/volumes/copies.ts';
@@ -19,6 +21,7 @@ import { lastStartedTask } from '../model/volumes/last-use.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { labelledCopies, refusalOfMirrors } from '../model/volumes/pairs.ts';
 import { newVolume } from '../model/volumes/records.ts';
+import { isSingle } from '../model/volumes/rules.ts';
 import { placedWith } from '../model/volumes/users.ts';
 import { type NodeFilter, obstacleFilter, type PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
@@ -41,23 +44,32 @@ export class VolumePlacement {
 
   /**
    * Returns the nodes to try first for a task that could run anywhere: nodes that can also run the other services that use its
-   * volumes. Undefined when the task has no preference.
+   * volumes, and the `sharers` of its files. Undefined when the task has no preference.
    */
-  preferred(volumes: readonly string[], task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
+  preferred(
+    volumes: readonly string[],
+    task: Task,
+    entries: readonly NodeEntry[],
+    sharers: readonly Service[],
+  ): NodeEntry[] | undefined {
     const view = this.#view;
     const { names = [], services = [] } = volumes.length > 0 ? placedWith(view, volumes[0]!) : {};
-    const [owner] = names.flatMap((name) => this.#reservations.get(name) ?? candidatesFor(view, name));
-    const nodeId = owner ?? task.Private.PreferredNode;
+    const ownerOf = (all: readonly string[]) =>
+      all.flatMap((name) => this.#reservations.get(name) ?? candidatesFor(view, name))[0];
+    const nodeId = ownerOf(names) ?? task.Private.PreferredNode ?? ownerOf(claimsOfServices(view, sharers));
     if (nodeId) return entries.filter(({ id }) => id === nodeId);
-    const expressions = services
+    const used = entries.filter((entry) => sharers.some(({ ID }) => entry.activeByService.get(ID)));
+    const expressions = [...services, ...sharers]
       .filter(({ ID }) => ID !== task.ServiceID)
       .flatMap(({ Spec }) => Spec.TaskTemplate.Placement?.Constraints ?? []);
     const needsMirror = names.length > 0 && labelledCopies(view, names[0]!)?.copies === 2;
-    if (expressions.length === 0 && !needsMirror) return undefined;
+    if (expressions.length + used.length === 0 && !needsMirror) return undefined;
     const constraints = parseConstraints([...new Set(expressions)]);
-    return entries.filter(
+    const fitting = entries.filter(
       ({ node }) => matchesConstraints(constraints, node) && !(needsMirror && refusalOfMirrors(node)),
     );
+    const both = fitting.filter((entry) => used.includes(entry));
+    return both.length > 0 ? both : fitting;
   }
 
   /** Must be called after a task of the group was placed. */
@@ -72,6 +84,23 @@ export class VolumePlacement {
       this.changes.push({ op: 'create', kind: 'volume', object: { ...volume, IsReserved: true } });
     }
   }
+}
+
+/**
+ * Returns the other services that mount one of the task's files, if any of them all has data or constraints. That one couldn't follow a write on another
+ * node. Replicas without data stay spread, because few of them ever write.
+ */
+export function boundSharersOf(
+  view: View,
+  task: Task,
+  spec: ServiceSpec,
+  volumes: readonly string[],
+): Service[] {
+  if (volumes.length === 0 && !isSingle(spec)) return [];
+  const users = writtenVolumesOf(spec).flatMap((name) => view.find('service', 'volume', name));
+  const sharers = [...new Set(users)].filter(({ ID }) => ID !== task.ServiceID);
+  const hasConstraints = sharers.some(({ Spec }) => Spec.TaskTemplate.Placement?.Constraints?.length);
+  return hasConstraints || volumes.length + claimsOfServices(view, sharers).length > 0 ? sharers : [];
 }
 
 /** If a task mounts a volume with the name of a removed volume, keeps the task off nodes that still have the removed data. */

@@ -9,6 +9,7 @@ import { macOwner, numericUser, ownerAdvice } from './mac-owners.ts';
 import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
+  allowedHosts,
   asFiles,
   type Choice,
   type Decided,
@@ -125,11 +126,24 @@ function fileVolume(survey: Survey, source: Source): Decision | undefined {
   const keptIn = { volume, fileName };
   const note = `is in volume ${volume}${unusedPlace(survey, source)}`;
   // A node also gives a written file to containers that can't mount its volume.
-  const roams = servicesOf(source.uses).some((key) => runsAnywhere(serviceOf(survey, key)));
-  const files = !isImported && (roams || hostWithoutSubpaths(survey, nodeId)) && asFiles(survey, source);
-  if (files) return { ...files, note, keptIn };
+  const apart = servicesOf(source.uses).filter((key) => runsApart(survey, key, nodeId));
+  const needsCopies = apart.length > 0 || hostWithoutSubpaths(survey, nodeId);
+  const files = !isImported && needsCopies && asFiles(survey, source);
+  const missed = apart.length > 0 ? `. On other nodes, its changes don’t reach ${apart.join(', ')}` : '';
+  if (files) return { ...files, note: note + missed, keptIn };
   requireSubpaths(survey, nodeId);
   return { choice: { kind: 'volume', name: volume, subpath: fileName }, note, keptIn };
+}
+
+/** Whether the service can't be tied to the node. */
+function runsApart(survey: Survey, key: string, nodeId: string): boolean {
+  const name = serviceName(survey.stackName, key);
+  const records = survey.records.filter(({ Users }) => Users.some(({ Service }) => Service === name));
+  return (
+    runsAnywhere(serviceOf(survey, key)) ||
+    records.some(({ NodeID }) => NodeID && NodeID !== nodeId) ||
+    !allowedHosts(survey, [key]).some(({ id }) => id === nodeId)
+  );
 }
 
 /** Reuses the volume from an import or an earlier deploy. A volume without writers has no data, and is ignored. */

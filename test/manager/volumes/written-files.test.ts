@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { newMeta } from '../../../manager/model/change.ts';
 import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
+import { splitFileProblems } from '../../../manager/problems/file-problems.ts';
 import { asId, type ConfigId } from '../../../proto/objects/ids.ts';
 import type { Mount } from '../../../proto/objects/objects.ts';
 import { followedFilesLabel } from '../../../proto/volumes/sent-files.ts';
@@ -100,6 +101,29 @@ describe('a mounted file without :ro', () => {
     assert.deepEqual(
       ['app', 'db', 'tied'].flatMap((name) => world.nodes(name)),
       ['n1', 'n2', 'n3'],
+    );
+    const [ofDb, ofTied, ...more] = splitFileProblems(world.store, world.volume(written.Name)!);
+    assert.match(ofDb!.Cause, /^its .app.ini on node n2 lacks the changes .* can't run on node n1$/);
+    assert.match(ofDb!.Advice[0]!.Command!, /volume move db n1$/);
+    assert.deepEqual([ofTied!.Object.Name, more], ['tied', []]);
+  });
+
+  it('starts the services that share it on the node of one that could not follow, but leaves replicas spread', () => {
+    world.assign('db', 'n2');
+    add('db', { Mounts: [mount('db')] });
+    add('cache', { Mounts: [mount('cache')] });
+    add('app');
+    add('web', { Replicas: 2 });
+    const nodes = ['cache', 'app', 'web'].map((name) => world.nodes(name).sort());
+    assert.deepEqual(nodes, [['n2'], ['n2'], ['n1', 'n3']]);
+  });
+
+  it('gives a new volume to the node of a service that shares it, and spreads services without data', () => {
+    for (const name of ['app', 'worker']) add(name);
+    add('db', { Mounts: [mount('db')] });
+    assert.deepEqual(
+      ['app', 'worker', 'db'].flatMap((name) => world.nodes(name)),
+      ['n1', 'n2', 'n1'],
     );
   });
 
