@@ -282,7 +282,8 @@ function isCronjob(service: Service): boolean {
 }
 
 function stopReason(view: View, { task }: SlotState, now: number): string {
-  const order = task.Private.History?.find(({ Desired }) => Desired === 'shutdown');
+  const { History = [], ResumedAt = 0 } = task.Private;
+  const order = History.find(({ At, Desired }) => At >= ResumedAt && Desired === 'shutdown');
   return order?.Text ?? (explainTask(view, task, now) || 'it was stopped');
 }
 

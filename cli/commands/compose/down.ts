@@ -28,7 +28,14 @@ import { stackPath } from '../stack/deploy.ts';
 import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
 import { requireOwnProject } from './project-inputs.ts';
-import { fetchStack, type ServiceState, type StackState, servicesNamed, stopOrder } from './stack-state.ts';
+import {
+  fetchStack,
+  type ServiceState,
+  type StackState,
+  servicesNamed,
+  stopOrder,
+  usesNetworkOf,
+} from './stack-state.ts';
 
 interface DownFlags {
   readonly volumes?: boolean;
@@ -82,9 +89,10 @@ async function down(
   const isSelected = (one: ServiceState) =>
     names.length > 0 ? names.includes(one.name) : !project || Object.hasOwn(project.services, one.name);
   if (!project) servicesNamed(stack, names);
-  const removed = stack.services.filter(
+  const chosen = stack.services.filter(
     (one) => isSelected(one) || (known && !Object.hasOwn(known, one.name)),
   );
+  const removed = stack.services.filter((one) => chosen.includes(one) || usesNetworkOf(one, chosen));
   const volumes = project && flags.volumes ? await findVolumes(context, project, names, removed) : [];
   if (flags.dryRun) {
     for (const { service } of removed) print(`remove service ${service.Spec.Name}`);

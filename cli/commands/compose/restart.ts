@@ -8,7 +8,14 @@ import { withForcedUpdate } from '../../flags/service-flags.ts';
 import { print } from '../../output/output.ts';
 import { changeService, printWarnings } from '../service/service-edit.ts';
 import { startService } from '../service/stop-start.ts';
-import { fetchStack, replicasOf, type ServiceState, type StackState, stopOrder } from './stack-state.ts';
+import {
+  fetchStack,
+  replicasOf,
+  type ServiceState,
+  type StackState,
+  stopOrder,
+  usesNetworkOf,
+} from './stack-state.ts';
 import { waitUntil } from './waiting.ts';
 
 /** Returns the dependencies whose restart or replacement restarts the service too. */
@@ -43,14 +50,14 @@ export async function restartDependents(
     !state.progress.IsJob &&
     before.services.some(({ name, tasks }) => name === state.name && tasks.length > 0) &&
     replicasOf(state).every(({ task }) => !earlier.has(task.ID));
-  const replaced = stack.services.filter(isReplaced).map(({ name }) => name);
+  const replaced = stack.services.filter(isReplaced);
   const dependents = stack.services.filter(
     (state) =>
       selected.includes(state.name) &&
-      triggersOf(project, state).some((name) => replaced.includes(name)) &&
+      replaced.some(({ name }) => triggersOf(project, state).includes(name)) &&
       replicasOf(state).some(({ task }) => running.has(task.ID)),
   );
-  await restartServices(context, stack, dependents);
+  await restartServices(context, stack, dependents, replaced);
 }
 
 /** As with Compose, a dependency that is stopped or broken keeps no service from restarting. One that restarts too gets the time to become ready. */
@@ -58,9 +65,14 @@ export async function restartServices(
   context: Context,
   before: StackState,
   services: readonly ServiceState[],
+  replaced: readonly ServiceState[] = [],
 ): Promise<void> {
+  // The node starts such a service again with its sidecar.
+  const follows = (state: ServiceState) =>
+    usesNetworkOf(state, [...services, ...replaced]) && state.tasks.some(isLive);
   for (const group of stopOrder(services).reverse()) {
-    await Promise.all(group.map((state) => restartService(context, before, state)));
+    const others = group.filter((state) => !follows(state));
+    await Promise.all(others.map((state) => restartService(context, before, state)));
     await waitUntil(context, 'started', { before, selected: group.map(({ name }) => name) });
     const awaited = group.filter((state) => isAwaited(state, services)).map(({ name }) => name);
     if (awaited.length === 0) continue;

@@ -7,6 +7,7 @@ import { type ClusterNode, type Service, stackLabel } from '../../../proto/objec
 import { isPaused } from '../../../proto/objects/service.ts';
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
+import { isSidecarOf } from '../../../proto/options/shared-network.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -81,6 +82,11 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
     );
   }
   return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
+}
+
+/** Whether the service runs in the network of one of `others`, and so can't run without it. */
+export function usesNetworkOf({ service }: ServiceState, others: readonly ServiceState[]): boolean {
+  return others.some((other) => isSidecarOf(service.Spec.Labels, other.service.Spec));
 }
 
 /** Fetches a deployed service of the project, with the replica `index` or else with all replicas. */

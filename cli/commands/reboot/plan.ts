@@ -58,7 +58,7 @@ function serviceWarning(
   if (service.JobStatus) return `the reboot of ${name} waits until job ${Name} has finished there`;
   if (!Mode.Replicated) return undefined;
   if (tasksOnNode(scene, service).some((task) => runsOnce(service, task)))
-    return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "${shoal} service update --force ${Name}"`;
+    return `${Name} stops on ${name} and stays stopped, because it has no restart policy. Afterwards, run "${shoal} service start ${Name}"`;
   if (bound.has(service.ID)) return undefined;
   const constraints = parseConstraints(TaskTemplate.Placement?.Constraints);
   const canRunIt = (other: ListedNode) =>

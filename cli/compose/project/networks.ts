@@ -196,7 +196,7 @@ function namesOf(
 }
 
 function attachmentOf(translation: Translation, path: Path, attachment: ProjectAttachment): Section {
-  const { aliases: _, driver_opts, ipv4_address, ipv6_address, ...ignored } = attachment;
+  const { aliases: _, ipv4_address, ipv6_address, ...rest } = attachment;
   const words = JSON.stringify(translation.allServices);
   for (const [key, address] of Object.entries({ ipv4_address, ipv6_address })) {
     if (typeof address !== 'string') continue;
@@ -206,11 +206,5 @@ function attachmentOf(translation: Translation, path: Path, attachment: ProjectA
     if (mentions.length > 1) translation.refuse([...path, key], `${message}, and remove this key`);
     else translation.warn([...path, key], `ignored: ${message}`);
   }
-  for (const key of Object.keys(ignored)) {
-    translation.warn(
-      [...path, key],
-      'ignored: nodes choose the interfaces, link addresses and default route of a task',
-    );
-  }
-  return { driver_opts };
+  return rest;
 }

@@ -126,7 +126,7 @@ export function inPlaceTests(labOf: () => Lab): void {
     safety.equal(await startsOf('plain'), 2);
   });
 
-  it('hooks run for `up` and `restart`, and one that fails makes the command fail', async () => {
+  it('hooks run for `up`, `restart` and `run`, and one that fails makes the command fail', async () => {
     const note = (text: string) => ['sh', '-c', `echo ${text} >>/notes`];
     const settings = { user: '7', working_dir: '/bin', environment: { WORD: 'given' } };
     const post_start = [
@@ -147,6 +147,20 @@ export function inPlaceTests(labOf: () => Lab): void {
       '7 /bin given\nstop\n7 /bin given\n',
     );
     assert.equal((await run('up', '-d', '--no-resolve-image')).status, 0);
+    const awaitsHook = 'until grep given /notes 2>/dev/null; do sleep 0.1; done';
+    const oneOff = await run(
+      'run',
+      '-T',
+      '--no-resolve-image',
+      '--entrypoint',
+      'timeout',
+      'hooked',
+      '30',
+      'sh',
+      '-c',
+      awaitsHook,
+    );
+    assert.equal(oneOff.stdout, '7 /bin given\n', oneOff.stderr);
     await run('down');
     other.remove();
   });

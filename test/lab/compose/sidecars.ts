@@ -177,14 +177,20 @@ export function sidecarTests(labOf: () => Lab): void {
   });
 
   it('nothing leaks in a restart or an update of the sidecar', async () => {
-    await recovers(() => compose('restart', 'vpn'));
+    const startsOnce = async (output: Promise<string>) =>
+      assert.doesNotMatch(await output, /Restarting.*app/);
+    await recovers(() => startsOnce(compose('restart', 'vpn')));
     project.write('compose.yaml', projectOf({ ...environment, VERSION: '2' }));
-    await recovers(up);
+    await recovers(() => startsOnce(up()));
     await published();
   });
 
   it('nothing leaks in a failover', async () => {
     await recovers(() => worker.powerOff(), manager);
     await published();
+  });
+
+  it('the application is removed with its sidecar', async () => {
+    assert.match(await compose('down', '--dry-run', 'vpn'), /remove service tunnel_app/);
   });
 }
