@@ -24,6 +24,11 @@ const campaigns = [
   { what: 'seeds of restored managers', count: 15, flag: ' --restores', options: { restores: true } },
 ] as const;
 
+const projectFinds = [
+  [277951380, 'a replacement does not wait for an ended attempt while the old task still serves'],
+  [747781701, 'an update goes on after a user has restarted its new task'],
+] as const;
+
 function explain({ seed, violation, lastLines }: RunReport, flag: string): string {
   return `${lastLines.slice(-50).join('\n')}\nseed ${seed}: ${violation?.invariant}: ${violation?.what}\nagain: npm run simulate -- --seed ${seed}${flag}`;
 }
@@ -47,10 +52,12 @@ describe('simulation', () => {
     });
   }
 
-  it('a replacement does not wait for an ended attempt while the old task still serves', async () => {
-    const report = await runSeed({ seed: 277951380, projects: true });
-    assert.equal(report.violation, undefined, explain(report, ' --projects'));
-  });
+  for (const [seed, title] of projectFinds) {
+    it(title, async () => {
+      const report = await runSeed({ seed, projects: true });
+      assert.equal(report.violation, undefined, explain(report, ' --projects'));
+    });
+  }
 
   it('replicas on shared storage and jobs that forbid overlap never run twice, and fail over', async () => {
     let failovers = 0;

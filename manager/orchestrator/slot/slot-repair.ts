@@ -254,7 +254,9 @@ function replaceTask(
   stopped: readonly Task[],
   kept: readonly Task[],
 ): Change | undefined {
-  if (task.Private.IsRestartRequested || !mayRestart(context, slot.tasks, task)) return undefined;
+  // requestedRestart fills only an empty slot. An update would take a restarted attempt for its last one, and leave the old task running.
+  const isWanted = task.Private.IsRestartRequested ? kept.length > 0 : mayRestart(context, slot.tasks, task);
+  if (!isWanted) return undefined;
   const hasEnded = isTerminal(task.Status.State);
   // If a task of the update was lost before it ran, its replacement is part of the update too.
   const isUnsettled = task.Private.Cause === 'update' && !hasRun(task);
