@@ -34,6 +34,8 @@ export function addBuildAndPull(compose: Command, context: Context): void {
       const buildWords = [...(flags.cache ? [] : ['--no-cache']), ...(flags.pull ? ['--pull'] : [])];
       await prepareStack(context, compose.opts<ProjectFlags>(), names, {
         build: true,
+        isBuild: true,
+        importMounts: true,
         buildWords,
         quietBuild: flags.quiet === true,
         recreate: true,

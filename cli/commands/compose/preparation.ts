@@ -35,11 +35,13 @@ import { type ImportConsent, importConsent, runImports } from './mounts/imports.
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { knownImages, withResolvedImages } from './project-images.ts';
 import { checkProjectInputs, type Extent } from './project-inputs.ts';
-import { fetchStack, hasEnded, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
+import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 const copiesLabel = optionLabel('volume.copies');
 
 export interface PreparationFlags extends BuildFlags, EditFlags, InputFlags {
+  /** Set by `compose build`, which sends only images. */
+  readonly isBuild?: boolean;
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
   readonly deps: boolean;
@@ -126,7 +128,7 @@ export async function prepareStack(
   const hasUploads = hasNewImages || imports.length > 0 || edits.some(isSent);
   // The copies come after the builds, so that a failed build changes no data.
   if (!flags.dryRun) await applyEdits(context, edits);
-  if (hasUploads && !flags.dryRun) {
+  if (hasUploads && !flags.dryRun && !flags.isBuild) {
     await runImports(context, imports);
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
@@ -144,7 +146,7 @@ export async function prepareStack(
   const isApplied = (name: string) =>
     name !== oneOffSpec?.Name && inCluster(selected).has(name) && (flags.recreate || !deployed.has(name));
   const source = await sourceOf(context, stackName, compiled, services, isApplied);
-  const restarted = new Set([...forced, ...inCluster(oneOff ? [] : startingServices(before, selected))]);
+  const restarted = new Set([...forced, ...inCluster(oneOff ? [] : renewedServices(before, selected))]);
   const copiesByFlag = flags.volumeCopies ? namesWithoutCopies(specs) : [];
   return {
     compiled: { ...compiled, services, source, copiesByFlag, ...unappliedOf(services, isApplied, restarted) },
@@ -170,12 +172,14 @@ async function checkData(
   { project, compiled, notes, copied }: Awaited<ReturnType<typeof compileServices>>,
   flags: PreparationFlags,
 ): Promise<Edit[]> {
+  if (flags.isBuild) return [];
   await checkExternalVolumes(context, project, compiled.services);
   printWarnings([...compiled.warnings, ...notes]);
   return planEdits(context, copied, flags);
 }
 
-function extentOfUp(named: readonly string[], { recreate }: PreparationFlags): Extent {
+function extentOfUp(named: readonly string[], { recreate, isBuild }: PreparationFlags): Extent {
+  if (isBuild) return 'nothing';
   return named.length > 0 || !recreate ? 'part' : 'whole';
 }
 
@@ -196,10 +200,10 @@ function unappliedOf(
   };
 }
 
-/** As under Compose, a container that `up` starts gets the edited files, also with --no-recreate. */
-function startingServices(stack: StackState, selected: readonly string[]): string[] {
+/** A service that gets new containers anyway gets the edited files too, also with --no-recreate. */
+function renewedServices(stack: StackState, selected: readonly string[]): string[] {
   return stack.services
-    .filter((one) => one.service.IsStopped || hasEnded(one))
+    .filter((one) => needsNewRun(one))
     .map(({ name }) => name)
     .filter((name) => selected.includes(name));
 }

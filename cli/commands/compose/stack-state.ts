@@ -119,14 +119,9 @@ export function hasExited(task: ListedTask | undefined): boolean {
   return task !== undefined && isTerminal(task.Status.State);
 }
 
-/** Whether a job has ended, or all replicas of another service have exited. */
-export function hasEnded({ progress: { Exited, Total, IsJob } }: ServiceState): boolean {
-  return Exited > 0 && (IsJob || Exited === Total);
-}
-
 /** Whether only a forced update starts the service again. That applies to jobs, and to a release that has never worked. */
-export function needsNewRun(state: ServiceState): boolean {
-  return hasEnded(state) && (state.progress.IsJob || isPaused(state.service));
+export function needsNewRun({ service, progress: { Exited, Total, IsJob } }: ServiceState): boolean {
+  return Exited > 0 && (IsJob || (Exited === Total && isPaused(service)));
 }
 
 /** Returns a note if the task's node is down, which the task's last known state doesn't show. */

@@ -19,7 +19,8 @@ import { chosenSafeguards, deployStack, fetchPlan, printPlan } from '../stack/de
 import { messageOption } from '../stack/last-inputs.ts';
 import { awaitOutcome, explainingFailure, safeguardOptions } from '../stack/outcome.ts';
 import { noteWhatIf } from '../what-if.ts';
-import type { ProjectFlags } from './compose-plugin.ts';
+import { warnOfChangedFiles } from './changed-files.ts';
+import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout, removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
@@ -27,7 +28,7 @@ import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { removeNextImages } from './project-images.ts';
 import { restartDependents } from './restart.ts';
-import { fetchStack, hasExited, type StackState } from './stack-state.ts';
+import { fetchStack, hasExited, needsNewRun, type StackState } from './stack-state.ts';
 import { type ProjectGoal, type Waiting, waitUntil } from './waiting.ts';
 
 interface UpFlags extends PreparationFlags, DisplayFlags, Safeguards {
@@ -195,6 +196,10 @@ async function up(
       ({ name, service }) => selected.includes(name) && isDone(service) && flags.recreate,
     ),
   );
+  if (!flags.recreate) {
+    const kept = before.services.filter((one) => selected.includes(one.name) && !needsNewRun(one));
+    await warnOfChangedFiles(context, () => new ComposePlugin(context, projectFlags), before, kept);
+  }
   await startExited(context, before, selected);
   const isGuarded = safeguards.rollbackOnFailure === true && deployment !== undefined;
   const interrupt = new AbortController();

@@ -92,6 +92,7 @@ describe('a project that several people deploy', function () {
     await assert.rejects(specOf('blank_db'));
     assert.match(await fails('compose run -T --yes tool'), /Creating service blank_db/);
     assert.match(await fails('compose up -d'), /not set now: PASSWORD\./);
+    await succeeds('compose build');
   });
 
   it('up finds the variables although the path of an extended file has one', async () => {

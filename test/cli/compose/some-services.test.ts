@@ -209,8 +209,8 @@ describe('shoal compose: some services of a project', function () {
     assert.deepEqual((await out('up -d')).match(/Updating service .*/g), ['Updating service shared_other']);
     project.write('app.conf', 'three');
     await out('stop app');
-    assert.deepEqual((await out('up -d --no-recreate')).match(/Updating service .*/g), [
-      'Updating service shared_app',
-    ]);
+    const { stdout, stderr } = await compose('up -d --no-recreate');
+    assert.doesNotMatch(stdout, /Updating service/);
+    assert.match(stderr, /mounted files of app, other have changed/);
   });
 });

@@ -36,6 +36,7 @@ function addDirectoryTest({ project, service, shoalIn, up, refusal, inTask }: Mo
     await up(directory, '--wait', '--import-mounts');
     edit('signup: closed');
     fs.rmSync(join(directory, 'config/old.yml'));
+    assert.equal((await shoalIn(directory, 'build')).status, 0);
     assert.match(
       (await shoalIn(directory, 'start')).stderr + (await up(directory, '--dry-run')),
       /has changed/,
