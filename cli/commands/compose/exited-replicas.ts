@@ -2,11 +2,13 @@
 
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
+import type { Project } from '../../compose/project/project.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { fetchProgress } from '../progress/wait.ts';
+import { servicePath } from '../service/service-edit.ts';
 import { startService } from '../service/stop-start.ts';
-import { hasExited, needsNewRun, type StackState, stopOrder } from './stack-state.ts';
+import { hasExited, needsNewRun, type ServiceState, type StackState, stopOrder } from './stack-state.ts';
 
 interface ExitedReplica {
   readonly name: string;
@@ -40,6 +42,28 @@ export function printExited(before: StackState, selected: readonly string[]): vo
   for (const name of stoppedServices(before, selected)) printNote(`${name} is stopped, and will be started`);
   for (const { name } of exitedReplicas(before, selected))
     printNote(`${name} has exited, and will be started again`);
+}
+
+/**
+ * Call this before the deploy. A dependency that has exited counts as started, so its dependents would not wait for its next start. They do wait for
+ * a stopped one. Returns the stack for `startExited`.
+ */
+export async function holdExited(
+  context: Context,
+  before: StackState,
+  { services }: Project,
+  selected: readonly string[],
+): Promise<StackState> {
+  const needed = selected.flatMap((name) => Object.keys(services[name]?.depends_on ?? {}));
+  const held = before.services.filter((state) => {
+    const { Exited, Total } = state.progress;
+    const isDue = selected.includes(state.name) && needed.includes(state.name) && !needsNewRun(state);
+    return isDue && Exited > 0 && Exited === Total && !state.service.IsStopped;
+  });
+  for (const { service } of held) await context.client().post(`${servicePath(service.ID)}/stop`);
+  const asHeld = (state: ServiceState): ServiceState =>
+    held.includes(state) ? { ...state, service: { ...state.service, IsStopped: true } } : state;
+  return { ...before, services: before.services.map(asHeld) };
 }
 
 /** Call this after the deploy, which may have replaced or removed the exited replicas. */

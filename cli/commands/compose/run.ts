@@ -17,7 +17,7 @@ import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
 import { deployStack, fetchPlan } from '../stack/deploy.ts';
 import { backupFirstOptions } from '../stack/outcome.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
-import { startExited } from './exited-replicas.ts';
+import { holdExited, startExited } from './exited-replicas.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, type PreparedStack, prepareStack } from './preparation.ts';
 import { deployOptions, waitForRemoved } from './up.ts';
@@ -36,6 +36,7 @@ export function addRun(compose: Command, context: Context): void {
     const selected = prepared.selected.filter((one) => one !== name);
     const { [name]: _, ...services } = prepared.project.services;
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
+    const held = await holdExited(context, before, prepared.project, selected);
     // Standard output belongs to the container, so that it can be redirected to a file.
     const { deployment } = await deployStack(context, before.name, withoutRouteSecrets(prepared), {
       ...flags,
@@ -52,7 +53,7 @@ export function addRun(compose: Command, context: Context): void {
       oneOff: withNewAnonymousVolumes(prepared.oneOffSpec!, before.name, name),
     });
     await noteDifferences(context, prepared);
-    await startExited(context, before, selected, printNote);
+    await startExited(context, held, selected, printNote);
     const oneOffSpec = await prepared.resolveOneOff();
     const dependencies = serviceOption(oneOffSpec.Labels, 'dependsOn');
     const awaited = dependencies

@@ -22,7 +22,7 @@ import { noteWhatIf } from '../what-if.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout, removeAnonymousVolumes } from './down.ts';
-import { printExited, startExited } from './exited-replicas.ts';
+import { holdExited, printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
@@ -180,6 +180,7 @@ async function up(
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasUploads ? null : howToApply);
   }
+  const held = await holdExited(context, before, prepared.project, selected);
   const { routes, deployment } = await deployStack(context, before.name, compiled, {
     ...request,
     record: prepared.record,
@@ -200,7 +201,7 @@ async function up(
     const kept = before.services.filter((one) => selected.includes(one.name) && !needsNewRun(one));
     await warnOfChangedFiles(context, () => new ComposePlugin(context, projectFlags), before, kept);
   }
-  await startExited(context, before, selected);
+  await startExited(context, held, selected);
   const isGuarded = safeguards.rollbackOnFailure === true && deployment !== undefined;
   const interrupt = new AbortController();
   const onInterrupt = () => {

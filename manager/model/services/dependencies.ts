@@ -131,7 +131,7 @@ function unmetReason(
       const isMet = condition === 'service_started' ? hasStarted : isHealthy;
       const counts = (task: Task) =>
         isMet(task) && isStatusValid(view, task) && !isDirty(task) && willStay(task);
-      if (tasks.some(counts)) return undefined;
+      if (!service.IsStopped && tasks.some(counts)) return undefined;
       const isScaledToZero = service.Spec.Mode.Replicated?.Replicas === 0;
       // Compose doesn't wait for such a dependency.
       if (isScaledToZero && projectServiceLabel in spec.Labels) return undefined;

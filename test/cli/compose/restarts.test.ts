@@ -70,6 +70,18 @@ describe('shoal compose: restarts', function () {
     await out('down');
   });
 
+  it('a new service waits for the next start of a dependency that has exited', async () => {
+    const seed = { image: 'job:exit-0', command: 'echo seeded', healthcheck: { disable: true } };
+    project = new HealthyProject('order', { 'compose.yaml': { services: { seed } } });
+    await out('up');
+    const app = { image: 'web', command: 'echo served', depends_on: ['seed'] };
+    project.write('compose.yaml', { services: { seed, app } });
+    await out('up -d');
+    const lines = (await out('logs -t --no-log-prefix')).map((line) => line.split(' ')[1]);
+    assert.deepEqual(lines, ['seeded', 'seeded', 'served']);
+    await out('down');
+  });
+
   it('a crash loop fails the deploy, keeps the first log, and becomes a problem', async () => {
     const app = {
       image: 'fail:exit-1',

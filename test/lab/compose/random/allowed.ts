@@ -94,6 +94,16 @@ export const allowed: readonly Allowed[] = [
       concerns(difference, (name) => hasBrokenDependency(outcome, name)),
   },
   {
+    // Whether `up -d` is still waiting when the health check fails depends on the other replicas.
+    reason: "`up` waits until a changed service's new containers are ready",
+    needsDown: true,
+    explains: (_, { world, shoal }) => {
+      const [, name] = /^Error: service (\S+): unhealthy container/m.exec(shoal.result.stderr) ?? [];
+      const isChanged = shoal.result.stdout.includes('Updating service');
+      return isChanged && world.services.some((one) => one.name === name && one.program === 'sick');
+    },
+  },
+  {
     reason: 'starts by itself once they are',
     explains: (difference, outcome) =>
       concerns(difference, (name) =>
