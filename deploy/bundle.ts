@@ -2,17 +2,10 @@
 import { copyFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { bundle, bundleFolder, bundlePage, mainPrograms, shellPrograms } from './package/bundling.ts';
+import { bundle, bundleFolder, bundlePage, mainBundles, shellPrograms } from './package/bundling.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 rmSync(join(root, bundleFolder), { recursive: true, force: true });
 for (const path of shellPrograms) copyFileSync(join(root, path), join(root, 'dist', path));
-await bundle({
-  root,
-  target: root,
-  programs: mainPrograms,
-  folder: bundleFolder,
-  splitting: true,
-  minify: false,
-});
+await Promise.all(mainBundles.map((one) => bundle({ root, target: root, minify: false, ...one })));
 await bundlePage(root, root);

@@ -1,16 +1,9 @@
 /** Assembles the `shoal` program from all its commands. */
-import { Command, CommanderError } from 'commander';
-import { defaultHost } from '../../proto/engine/socket-paths.ts';
-import { packageVersion } from '../../proto/runtime/version.ts';
-import { ClusterClient, type Purpose } from '../client/cluster-client.ts';
-import type { Context } from '../client/command-context.ts';
-import { chooseTarget } from '../client/target.ts';
+import type { Command } from 'commander';
+import { commandWordOf } from '../bundled-program.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
 import { addImportCommand } from '../import/import-command.ts';
-import { printNote, recommendWith, visible } from '../output/output.ts';
-import { realClock } from '../runtime.ts';
-import { refuseFlags, UsageError } from '../usage-error.ts';
 import { addAudit } from './access/audit.ts';
 import { addUserCommands } from './access/user.ts';
 import { addBackupCommands } from './backup.ts';
@@ -18,11 +11,11 @@ import { addComposeCommands } from './compose/compose.ts';
 import { addContextCommands } from './context.ts';
 import { addDockerHints } from './docker-command-hints.ts';
 import { addDoctor } from './doctor.ts';
-import { arrangeHelp } from './help.ts';
 import { addImageCommands } from './image/image.ts';
 import { addNetworkCommands } from './network.ts';
 import { addNodeCommands } from './node.ts';
 import { addNotifyCommands } from './notify.ts';
+import { type AddCommands, programWith } from './program.ts';
 import { addRouteCommands } from './route/route.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
 import { addServiceCommands } from './service/service.ts';
@@ -33,19 +26,8 @@ import { addSwarmCommands } from './swarm.ts';
 import { addSystemCommands } from './system.ts';
 import { addVolumeCommands } from './volume/volume.ts';
 
-const usageStatus = 2;
-
-/** The commands that act on the node that receives them, so that they never go to another manager. See `Purpose.nodeStates`. */
-const nodeCommands: Readonly<Record<string, readonly string[]>> = {
-  'shoal swarm init': ['inactive'],
-  'shoal swarm join': ['inactive'],
-  'shoal swarm leave': ['inactive'],
-  'shoal swarm unlock': ['locked'],
-  'shoal backup restore': ['inactive'],
-};
-
 /** Each top-level command, with the function that declares it. */
-const groups = new Map<string, (program: Command, context: Context) => void>([
+const groups = new Map<string, AddCommands>([
   ['setup', addSetupCommand],
   ['context', addContextCommands],
   ['swarm', addSwarmCommands],
@@ -72,91 +54,8 @@ const groups = new Map<string, (program: Command, context: Context) => void>([
   ['completion', addCompletionCommands],
 ]);
 
-/** Returns the first word after the flags that choose a cluster. */
-function commandWordOf([word = '', ...rest]: readonly string[]): string {
-  if (/^(-H|--host|-c|--context)$/.test(word)) return commandWordOf(rest.slice(1));
-  return /^(-H|--host=|-c|--context=)/.test(word) ? commandWordOf(rest) : word;
-}
-
-/**
- * Builds the command tree. Parsing a command line with it runs the command. If `words` name a command, the tree has only that one, because
- * declaring all of them takes longer than most commands.
- */
+/** If `words` name a command, the program has only that one, because declaring all of them takes longer than most commands. */
 export function makeProgram(words: readonly string[] = []): Command {
-  const program = new Command('shoal')
-    .description('a Docker Swarm compatible cluster scheduler')
-    .version(packageVersion(), '-v, --version')
-    .option(
-      '-H, --host <host>',
-      `daemon to connect to (default: $SHOAL_HOST, the selected context, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
-    )
-    .option(
-      '-c, --context <context>',
-      'cluster to use (default: $SHOAL_CONTEXT, or that of "shoal context use")',
-      onlyOneContext,
-    )
-    .enablePositionalOptions()
-    .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
-  let client: ClusterClient | undefined;
-  let purpose: Purpose | undefined;
-  program.hook('preAction', (_program, command) => {
-    purpose = purposeOf(command);
-    recommendWith({ cluster: '', project: '' });
-  });
-  const context: Context = {
-    clock: realClock,
-    client: () => {
-      // All requests of a command share one client, so that they reuse its connection.
-      if (client) return client;
-      client = new ClusterClient(chooseTarget(program.opts()), printNote, purpose);
-      recommendWith({ cluster: client.flags });
-      return client;
-    },
-  };
   const named = groups.get(commandWordOf(words));
-  for (const add of named ? [named] : [...new Set(groups.values()), addDockerHints]) add(program, context);
-  for (const command of allCommands(program)) finish(command);
-  return program;
-}
-
-function onlyOneContext(name: string, earlier: string | undefined): string {
-  if ((earlier ?? name) !== name)
-    throw new UsageError(`--context names both ${earlier} and ${name}: give one`);
-  return name;
-}
-
-function purposeOf(command: Command): Purpose {
-  const namesOwnNode = command.parent?.name() === 'node' && command.args.includes('self');
-  return {
-    isPlan: command.opts().dryRun || command.name() === 'what-if',
-    nodeStates: namesOwnNode ? [] : nodeCommands[pathOf(command)],
-  };
-}
-
-/** Applies the settings of every command: help is grouped, errors are thrown, and a hint about --help follows each error. */
-function finish(command: Command): void {
-  command
-    .exitOverride()
-    .configureOutput({ writeErr: (text) => process.stderr.write(visible(text)) })
-    .enablePositionalOptions()
-    .showHelpAfterError(`Run "${pathOf(command)} --help" for more information.`);
-  const has = (flag: string) => command.options.some(({ long, short }) => [long, short].includes(flag));
-  if (!has('--context'))
-    refuseFlags(command, [`${has('-c') ? '' : '-c, '}--context <context>`], 'belongs directly after "shoal"');
-  arrangeHelp(command, pathOf(command).split(' ').slice(1).join(' '));
-}
-
-function pathOf(command: Command): string {
-  return command.parent ? `${pathOf(command.parent)} ${command.name()}` : command.name();
-}
-
-export function allCommands(command: Command): Command[] {
-  return [command, ...command.commands.flatMap(allCommands)];
-}
-
-/** The exit status for an error: 0 when help was requested, 1 when a command failed, 2 for wrong usage. */
-export function exitStatusOf(error: unknown): number {
-  if (!(error instanceof CommanderError)) return error instanceof UsageError ? usageStatus : 1;
-  // As in docker, a command group without a subcommand prints its help and succeeds.
-  return error.exitCode === 0 || error.code === 'commander.help' ? 0 : usageStatus;
+  return programWith(named ? [named] : [...new Set(groups.values()), addDockerHints]);
 }

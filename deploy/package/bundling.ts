@@ -2,14 +2,23 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
 import { build, type Metafile, type Plugin } from 'esbuild';
+import { dailyCommands } from '../../cli/bundled-program.ts';
 
-/** The programs that users start, and the folder in which cli/bundled-program.ts looks for their bundles. */
-export const mainPrograms = [
-  'dist/cli/shoal-program.js',
-  'dist/cli/connect-program.js',
-  'dist/cli/shoald-program.js',
-];
+/** The folder in which cli/bundled-program.ts looks for bundles. */
 export const bundleFolder = 'dist/cli/bundle';
+/** The programs that users start. */
+export const mainBundles = [
+  {
+    programs: ['shoal', 'connect', 'shoald'].map((name) => `dist/cli/${name}-program.js`),
+    folder: bundleFolder,
+    splitting: true,
+  },
+  {
+    programs: dailyCommands.map((name) => `dist/cli/daily/${name}.js`),
+    folder: `${bundleFolder}/daily`,
+    splitting: false,
+  },
+];
 /** The shell and Perl programs that modules read from their own folder in `dist`. */
 export const shellPrograms = [
   'agent/network/intruders/ask-holders.pl',
@@ -149,12 +158,12 @@ const lazyModules: Plugin = {
     onResolve({ filter: slowModules }, ({ kind, path }) =>
       kind === 'import-statement' ? { path: path.replace('node:', ''), namespace: 'lazy' } : undefined,
     );
-    onLoad({ filter: /./, namespace: 'lazy' }, ({ path }) => {
-      const getters = Object.keys(process.getBuiltinModule(path)!).map(
-        (name) => `get ${name}() { return (loaded ??= require('node:${path}')).${name}; }`,
-      );
-      return { contents: `let loaded; module.exports = { ${getters.join()} };` };
-    });
+    // esbuild copies a module's own properties for each importer, so the exports are inherited.
+    onLoad({ filter: /./, namespace: 'lazy' }, ({ path }) => ({
+      contents: `let loaded;
+        const get = (_, name) => (loaded ??= require('node:${path}'))[name];
+        module.exports = Object.create(new Proxy({}, { get }));`,
+    }));
   },
 };
 

@@ -19,7 +19,7 @@ import { scripts, shells } from '../../cli/completion/shell-scripts.ts';
 import { makeProgram as makeDaemon } from '../../cli/daemon/daemon-flags.ts';
 import { fileOf, packFiles } from '../../cli/setup/package/archives.ts';
 import { releaseArchive } from '../../cli/setup/package/release.ts';
-import { bundle, bundleFolder, bundlePage, mainPrograms, shellPrograms } from './bundling.ts';
+import { bundle, bundlePage, mainBundles, shellPrograms } from './bundling.ts';
 import { collectLicences } from './licences.ts';
 import { manualPages } from './manual.ts';
 
@@ -96,7 +96,7 @@ export async function writeContents(root: string, target: string): Promise<void>
   }
   const modules = new Set(Object.keys((await bundlePage(root, target)).inputs));
   const bundles = [
-    { programs: mainPrograms, folder: bundleFolder, splitting: true },
+    ...mainBundles,
     ...startedByPath.map((program) => ({ programs: [program], folder: dirname(program), splitting: false })),
   ];
   for (const one of bundles) {

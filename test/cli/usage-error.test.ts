@@ -4,7 +4,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { exitStatusOf, makeProgram } from '../../cli/commands/commands.ts';
+import { makeProgram } from '../../cli/commands/commands.ts';
+import { exitStatusOf } from '../../cli/commands/program.ts';
 import { makeProgram as makeDaemonProgram, readFlags, readTlsFiles } from '../../cli/daemon/daemon-flags.ts';
 import { takeSwitchValues, UsageError } from '../../cli/usage-error.ts';
 import { describeWithCorpus } from '../corpus.ts';

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import type { Command } from 'commander';
-import { allCommands, makeProgram } from '../../../cli/commands/commands.ts';
+import { makeProgram } from '../../../cli/commands/commands.ts';
 import { examples } from '../../../cli/commands/examples.ts';
+import { allCommands } from '../../../cli/commands/program.ts';
 import { parseWords } from '../../../cli/flags/value-parsers.ts';
 import { optionDescriptions } from '../../../proto/options/service-options.ts';
 

@@ -1,7 +1,8 @@
 /** Runs a command line with the docker CLI 28 and with `shoal`. `shoal` runs inside this process, which is faster than starting it. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { exitStatusOf, makeProgram } from '../../../cli/commands/commands.ts';
+import { makeProgram } from '../../../cli/commands/commands.ts';
+import { exitStatusOf } from '../../../cli/commands/program.ts';
 import { printError } from '../../../cli/output/output.ts';
 import { takeSwitchValues } from '../../../cli/usage-error.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
