@@ -1,4 +1,5 @@
 /** The only module that accesses the user's Docker. It runs the `docker` CLI, so contexts and DOCKER_HOST apply. */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { stat } from 'node:fs/promises';
@@ -6,6 +7,7 @@ import { text } from 'node:stream/consumers';
 import { isDigest } from '../../proto/images/cluster-images.ts';
 import type { Platform } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { lendingTerminal } from './waiting-line.ts';
 
 export interface LocalImage {
   /** The image's id. It depends on the image store, so it is valid only on the engine that reported it. */
@@ -100,7 +102,7 @@ export async function copyFiles(socket: string, words: readonly string[]): Promi
     Object.entries(process.env).filter(([name]) => !/^DOCKER_(TLS|CONTEXT|API_VERSION)/.test(name)),
   );
   const child = spawn('docker', [`--host=unix://${socket}`, 'cp', ...words], { env, stdio: 'inherit' });
-  const [status] = await once(child, 'close').catch(() => {
+  const [status] = await lendingTerminal('Copying', () => once(child, 'close')).catch(() => {
     throw new ShoalError(
       'failed-precondition',
       'copying files needs the program docker on this machine: install the package docker-ce-cli or docker-cli',
@@ -214,7 +216,7 @@ function start(args: readonly string[]) {
     status: code,
     stderr: stderr.trim(),
   }));
-  // Avoid an unhandled rejection: nothing awaits this promise if the reader stops early.
-  exited.catch(() => {});
+  // docker may use ssh, which may ask for a password. The catch is for a reader that stops early, and never awaits `exited`.
+  lendingTerminal('Working', () => exited).catch(() => {});
   return { child, exited };
 }

@@ -1,4 +1,5 @@
 /** Connects to the daemon on another machine by running that machine's `shoal` through `ssh`. */
+
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { Agent } from 'node:http';
@@ -7,6 +8,7 @@ import { Duplex } from 'node:stream';
 import { movedEngineSocket, usualSocket } from '../../proto/engine/socket-paths.ts';
 import { within } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
+import { lendingTerminal } from './waiting-line.ts';
 
 /** The argument with which ssh runs `shoal` on the remote machine. cli/shoal.ts then starts connect-program.ts. */
 export const relayCommand = '__connect';
@@ -135,6 +137,7 @@ export class SshAgent extends Agent {
       child.stdout.once('data', end);
       stream.once('close', end);
     });
+    void lendingTerminal('Logging in', () => this.login);
     return stream.once('error', (error) => {
       if (error instanceof SshError && stream.bytesRead === 0)
         this.#failure = { error, atMs: realClock.monotonicMs() };

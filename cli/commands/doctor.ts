@@ -13,6 +13,7 @@ import { delay, poll } from '../../proto/runtime/runtime.ts';
 import { counted, shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
+import { waitingFor } from '../client/waiting-line.ts';
 import { type Finding, finding, findingOf, findingText, needsAttention } from '../diagnosis/finding.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
@@ -119,7 +120,7 @@ async function diagnosisOf(client: ApiClient, whyNoCheck: string | undefined): P
       Problems: await client.get<Problem[]>('/swarm/problems'),
       Failure: `this manager runs Shoal ${release}; until it is upgraded, use the client on its host`,
     };
-  if (!whyNoCheck) return client.get<Diagnosis>('/swarm/diagnosis');
+  if (!whyNoCheck) return waitingFor('the checks of the hosts', client.get<Diagnosis>('/swarm/diagnosis'));
   return { ...(await client.get<Diagnosis>('/swarm/diagnosis', { stored: 'true' })), Failure: whyNoCheck };
 }
 

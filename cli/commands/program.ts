@@ -1,10 +1,12 @@
 /** Builds a `shoal` program from groups of commands, with the flags and settings that they share. */
+
 import { Command, CommanderError } from 'commander';
 import { defaultHost } from '../../proto/engine/socket-paths.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { ClusterClient, type Purpose } from '../client/cluster-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { chooseTarget } from '../client/target.ts';
+import { endWaitingLine } from '../client/waiting-line.ts';
 import { printNote, recommendWith, visible } from '../output/output.ts';
 import { realClock } from '../runtime.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
@@ -43,6 +45,7 @@ export function programWith(groups: readonly AddCommands[]): Command {
   let purpose: Purpose | undefined;
   program.hook('preAction', (_program, command) => {
     purpose = purposeOf(command);
+    if (mayBeSilent(command)) endWaitingLine();
     recommendWith({ cluster: '', project: '' });
   });
   const context: Context = {
@@ -72,6 +75,12 @@ function purposeOf(command: Command): Purpose {
     isPlan: command.opts().dryRun || command.name() === 'what-if',
     nodeStates: namesOwnNode ? [] : nodeCommands[pathOf(command)],
   };
+}
+
+/** Whether the user has asked for silence, or the command runs until the user ends it. */
+function mayBeSilent(command: Command): boolean {
+  const { quiet, follow, stream } = command.opts();
+  return quiet || follow || stream || ['dashboard', 'forward'].includes(command.name());
 }
 
 /** Applies the settings of every command: help is grouped, errors are thrown, and a hint about --help follows each error. */

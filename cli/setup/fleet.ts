@@ -1,4 +1,5 @@
 /** The hosts of one run of `shoal setup`: logs in to them, gathers their facts, and runs the steps that setups and upgrades share. */
+
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
@@ -13,6 +14,7 @@ import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { throwAll } from '../client/command-context.ts';
+import { lendingTerminal } from '../client/waiting-line.ts';
 import { type Finding, findingText, needsAttention } from '../diagnosis/finding.ts';
 import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
@@ -79,7 +81,7 @@ export class Fleet {
     for (const host of this.#hosts) {
       print(`${host.name}: connecting`);
       try {
-        const access = await host.connect(this.#clock);
+        const access = await lendingTerminal('', () => host.connect(this.#clock));
         if (access === 'none') throw new Error('it has no sudo: log in as root');
         let refusal = access === 'sudo' ? await host.trySudo() : undefined;
         if (refusal?.includes('have a tty'))

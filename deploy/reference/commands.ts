@@ -9,6 +9,7 @@ export function commandsPage(): string {
   return page(
     'Commands',
     '`shoal COMMAND --help` prints the same text. A command exits with 0 when it succeeds, with 1 when it fails, and with 2 when its usage is wrong.',
+    "On a terminal, a command that has been silent for a second shows what it waits for. It doesn't in a pipeline, with `--quiet` or `--follow`, or with `TERM=dumb`.",
     ...sections(makeClient(), ['shoal']),
   );
 }

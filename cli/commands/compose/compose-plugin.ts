@@ -10,6 +10,7 @@ import { ignoring, isShoalError, ShoalError } from '../../../proto/runtime/error
 import { outputOf } from '../../client/child-output.ts';
 import type { Context } from '../../client/command-context.ts';
 import { isPipe } from '../../client/text-files.ts';
+import { lendingTerminal } from '../../client/waiting-line.ts';
 import { withOptionsUnderDeploy } from '../../compose/option-labels.ts';
 import { usedVariables } from '../../compose/project/dot-env.ts';
 import {
@@ -192,7 +193,10 @@ export class ComposePlugin {
       COMPOSE_COMPATIBILITY: 'false',
     };
     const input = narrowed ? JSON.stringify(narrowed) : this.#input;
-    return spawnSync(program!, args, { input, env, stdio: ['pipe', 2, 2] }).status === 0;
+    return lendingTerminal(
+      '',
+      () => spawnSync(program!, args, { input, env, stdio: ['pipe', 2, 2] }).status === 0,
+    );
   }
 
   /** Runs `docker compose config` with this process's output, and returns its exit status. */
@@ -203,8 +207,10 @@ export class ComposePlugin {
       'config',
       ...words,
     ];
-    return (
-      spawnSync(program!, args, { input: this.#input, env: this.#env, stdio: ['pipe', 1, 2] }).status ?? 1
+    return lendingTerminal(
+      '',
+      () =>
+        spawnSync(program!, args, { input: this.#input, env: this.#env, stdio: ['pipe', 1, 2] }).status ?? 1,
     );
   }
 

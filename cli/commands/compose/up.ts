@@ -7,6 +7,7 @@ import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, collect } from '../../client/command-context.ts';
+import { endWaitingLine } from '../../client/waiting-line.ts';
 import type { Project } from '../../compose/project/project.ts';
 import { safeguardsOf } from '../../compose/safeguards.ts';
 import { printNote } from '../../output/output.ts';
@@ -286,6 +287,7 @@ async function follow(
   const watch = async () => {
     await waitForDeploy(context, 'started', waiting);
     await noteSurvival(context, waiting, flags);
+    endWaitingLine();
     const services = attached.length > 0 ? attached : selected;
     await waitFor(context, { stack: before.name, services, goal: 'exited' }, { signal });
   };

@@ -1,4 +1,5 @@
 /** Asks the managers how far a deploy or services have come. Every command that waits does so through `waitFor`. */
+
 import { addAbortSignal } from 'node:stream';
 import {
   followProgress,
@@ -18,7 +19,9 @@ import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import { withOutput } from '../../../proto/syntax/program-output.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Context } from '../../client/command-context.ts';
+import { waitingFor } from '../../client/waiting-line.ts';
 import { estimatedProgress, estimates } from './estimate.ts';
 
 export async function fetchProgress(context: Context, query: ProgressQuery): Promise<Progress> {
@@ -45,7 +48,15 @@ export function waitFor(
     const response = await client.open('GET', progressPath, progressParameters(query, { follow: true }));
     yield* jsonLines<Progress>(signal ? addAbortSignal(signal, response) : response);
   }
-  return followProgress({ clock: context.clock, open, onProgress, signal });
+  let awaited: string[] = [];
+  const observe = (progress: Progress) => {
+    awaited = progress.Services.filter(({ State }) => State === 'waiting').map(({ Name }) => Name);
+    onProgress?.(progress);
+  };
+  return waitingFor(
+    () => shortList(awaited, 3) || 'the services',
+    followProgress({ clock: context.clock, open, onProgress: observe, signal }),
+  );
 }
 
 /** Repeats a read that belongs to a wait, for as long as the wait itself would outlast an election or a daemon's restart. */

@@ -9,6 +9,7 @@ import { rebootLabel } from '../../../proto/options/reboot.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import { firstItems } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
+import { waitingFor } from '../../client/waiting-line.ts';
 import { print, printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { moveVolumesAway } from '../volume/volume-move.ts';
@@ -49,7 +50,8 @@ export function addDrain(node: Command, context: Context): void {
         return found.ID;
       });
       await warnOfWaitingServices(client, id, flags.now);
-      if (flags.wait) await waitUntilEmpty(context, id, flags.now === true);
+      if (flags.wait)
+        await waitingFor(`the tasks to leave ${name}`, waitUntilEmpty(context, id, flags.now === true));
       print(name);
     });
 }

@@ -1,4 +1,5 @@
 /** shoal service run: runs a one-off container of a service, attached to this process. `compose run` shares the flags and the run. */
+
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { type Command, Option } from 'commander';
@@ -11,6 +12,7 @@ import { poll } from '../../../proto/runtime/runtime.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseDetachKeys } from '../../client/detach-keys.ts';
+import { waitingFor } from '../../client/waiting-line.ts';
 import { printNote } from '../../output/output.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 import { refuseFlags } from '../../usage-error.ts';
@@ -101,7 +103,11 @@ export async function runOneOff(
   };
   let renewal = context.clock.after(renewMs, renew);
   try {
-    process.exitCode = await attachAndStart(context, await preparedTask(context, ID), tty);
+    process.exitCode = await attachAndStart(
+      context,
+      await waitingFor('the container', preparedTask(context, ID)),
+      tty,
+    );
   } finally {
     renewal.cancel();
     await remove().catch((error: unknown) => {

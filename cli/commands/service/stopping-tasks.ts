@@ -1,9 +1,11 @@
 /** Waits until the containers of removed or stopped services have stopped. */
+
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
+import { waitingFor } from '../../client/waiting-line.ts';
 import { printNote } from '../../output/output.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 
@@ -23,7 +25,10 @@ export async function liveTasks(context: Context, stack: string): Promise<Listed
 
 export async function waitUntilStopped(context: Context, tasks: readonly ListedTask[]): Promise<void> {
   for (const task of tasks)
-    await poll({ clock: context.clock, everyMs: pollMs }, async () => !(await isStopping(context, task)));
+    await waitingFor(
+      'containers to stop',
+      poll({ clock: context.clock, everyMs: pollMs }, async () => !(await isStopping(context, task))),
+    );
 }
 
 async function isStopping(context: Context, { ID, NodeID }: ListedTask): Promise<boolean> {

@@ -1,4 +1,5 @@
 /** shoal task exec: runs a command in a running task on any node, as docker exec does in a container. */
+
 import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import type { Command } from 'commander';
@@ -7,6 +8,7 @@ import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { DetachFilter, parseDetachKeys } from '../../client/detach-keys.ts';
+import { endWaitingLine } from '../../client/waiting-line.ts';
 import { envEntry, readEnvFile } from '../../flags/environment.ts';
 import { print } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
@@ -100,6 +102,7 @@ export async function attach(
   keys: Buffer,
   resize: () => void,
 ): Promise<void> {
+  endWaitingLine();
   let isDetached = false;
   const detach = (): void => {
     isDetached = true;
