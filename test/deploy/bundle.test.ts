@@ -1,3 +1,5 @@
+// The daemon has loaded this for its own certificates before it needs the library.
+import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 

@@ -142,6 +142,14 @@ export class ComposePlugin {
     return (await config.catch(ignoring('invalid-argument')))?.project;
   }
 
+  /** Like `withAllProfiles`. For a project without profiles, the runs of `project()` and `variableUse()` are enough. */
+  async wholeProject(): Promise<Project | undefined> {
+    const written = await this.#asWritten();
+    if (!written || Object.values(written.services).some(({ profiles }) => profiles))
+      return this.withAllProfiles();
+    return (await this.#config(this.#projectFlags(), ['--'])).project;
+  }
+
   /** Returns the project, without substituting variables if some are missing. */
   async asFarAsReadable(): Promise<Project> {
     return (
@@ -161,13 +169,18 @@ export class ComposePlugin {
     return { used, set: Object.keys(await this.variables(directory, used)) };
   }
 
+  /** Returns the services of all profiles, with their variables. Returns undefined if the path of an included file has a variable. */
+  async #asWritten(): Promise<Project | undefined> {
+    const flags = [...this.#projectFlags(), '--profile=*'];
+    const config = this.#config(flags, ['--no-interpolate', '--no-consistency']);
+    return (await config.catch(ignoring('invalid-argument')))?.project;
+  }
+
   /** Returns the project's text with its variables, including the files that it includes. */
   async #textsAsWritten(): Promise<string[]> {
-    const config = await this.#config(this.#projectFlags(), ['--no-interpolate', '--no-consistency']).catch(
-      ignoring('invalid-argument'),
-    );
-    if (config) return [JSON.stringify(config.project)];
-    // Compose fails if the path of an included file has a variable. Then only the project's own files can be read.
+    const written = await this.#asWritten();
+    if (written) return [JSON.stringify(written)];
+    // Then only the project's own files can be read.
     const usual = defaultFiles.flatMap((name) => [name, name.replace('.', '.override.')]);
     const directory = await this.directory();
     const paths = (await this.#files()) ?? usual.map((name) => join(directory, name));

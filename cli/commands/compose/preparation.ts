@@ -84,12 +84,13 @@ export async function prepareStack(
   oneOff?: string,
 ): Promise<PreparedStack> {
   const plugin = new ComposePlugin(context, projectFlags);
-  const chosen = withFlags(await readAhead(plugin, named, !oneOff && !flags.isBuild), named, flags);
+  const read = readAhead(plugin, named, !oneOff && !flags.isBuild);
+  const chosen = withFlags(await read.chosen, named, flags);
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
   const extent = oneOff ? extentOfRun(chosen, before, oneOff) : extentOfUp(named, flags);
   const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
-  const whole = await plugin.withAllProfiles();
+  const whole = await read.whole;
   const largest = whole ?? (named.length > 0 ? await plugin.projectToDeploy() : chosen);
   const options = { named, oneOff, allowsImports: importConsent(context, flags) };
   const translated = await compileServices(context, plugin, before, chosen, largest, options);
@@ -167,15 +168,12 @@ export async function prepareStack(
   };
 }
 
-/** Returns the project, and meanwhile starts what later steps need. The plugin keeps each result, so those steps report the faults. */
-function readAhead(
-  plugin: ComposePlugin,
-  named: readonly string[],
-  needsVariables: boolean,
-): Promise<Project> {
-  const project = plugin.projectToDeploy(named);
-  void Promise.allSettled([plugin.withAllProfiles(), needsVariables && plugin.variableUse(), compiler()]);
-  return project;
+/** Starts to read the project, and all else that later steps need. The plugin keeps each result, so those steps report the faults. */
+function readAhead(plugin: ComposePlugin, named: readonly string[], needsVariables: boolean) {
+  const chosen = plugin.projectToDeploy(named);
+  const whole = needsVariables && named.length === 0 ? plugin.wholeProject() : plugin.withAllProfiles();
+  void Promise.allSettled([whole, needsVariables && plugin.variableUse(), compiler()]);
+  return { chosen, whole };
 }
 
 /** The compiler is imported on demand, so that other commands start faster. */
@@ -239,9 +237,10 @@ export async function compileServices(
   { named = Object.keys(chosen.services), ...more }: CompileOptions = {},
 ) {
   const hasPaths = usesOf(chosen).some(({ mount }) => mount.type === 'bind');
-  const [directory, deployed, unresolved] = await Promise.all([
+  const [directory, deployed, cluster, unresolved] = await Promise.all([
     plugin.directory(),
     deployedServices(context, stack),
+    supportOf(context, stack),
     hasPaths ? plugin.withPathsAsWritten(named) : undefined,
   ]);
   const options = { whole, stackName: stack.name, directory, unresolved, ...more };
@@ -251,7 +250,6 @@ export async function compileServices(
   const { compileProject } = await compiler();
   const allServices = { ...whole.services, ...chosen.services };
   const environment = await plugin.variables(directory, variables);
-  const cluster = await supportOf(context, stack);
   const compiled = compileProject({
     project,
     allServices,

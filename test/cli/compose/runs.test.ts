@@ -44,6 +44,10 @@ describe('shoal compose', () => {
       assert.equal(status, 0, stderr);
       return readFileSync(inProject('runs'), 'utf8').trim().split('\n');
     }
+    assert.deepEqual(await runsOf('up -d'), ['usual', 'usual']);
+    writeFiles(project.path, {
+      'compose.override.yml': { services: { db: { image: 'db', profiles: ['db'] } } },
+    });
     assert.deepEqual(await runsOf('up -d'), ['usual', 'usual', 'usual']);
     for (const line of ['ps', 'logs', 'stop']) assert.deepEqual(await runsOf(line), ['usual']);
     writeFiles(project.path, { 'settings/config.json': { cliPluginsExtraDirs: [inProject('extra')] } });

@@ -60,12 +60,10 @@ export async function resolveMounts(
       ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
-  const survey = await withCluster(
-    context,
-    { ...own, whole, oneOff, isMac: process.platform === 'darwin' },
-    names,
-  );
-  const networks = await context.client().get<NetworkResource[]>('/networks');
+  const [survey, networks] = await Promise.all([
+    withCluster(context, { ...own, whole, oneOff, isMac: process.platform === 'darwin' }, names),
+    context.client().get<NetworkResource[]>('/networks'),
+  ]);
   const { refusals, ...resolved } = await decideWithConsent(survey, options.allowsImports);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return {
@@ -87,10 +85,13 @@ async function decideWithConsent(
 
 async function withCluster(context: Context, own: Survey, names: ProjectNames): Promise<Survey> {
   const client = context.client();
-  const records = await getVolumes(client);
-  const services = await fetchServices(context, [`label=${stackLabel}=${own.stackName}`]);
-  const nodes = await client.get<ListedNode[]>('/nodes');
-  const known = knownVolumes(names, records, await getOtherCopies(client));
+  const [records, services, nodes, copies] = await Promise.all([
+    getVolumes(client),
+    fetchServices(context, [`label=${stackLabel}=${own.stackName}`]),
+    client.get<ListedNode[]>('/nodes'),
+    getOtherCopies(client),
+  ]);
+  const known = knownVolumes(names, records, copies);
   const stored = { ...own, records, known, deployed: services.map(({ Spec }) => Spec) };
   const ask = async (Paths: readonly string[]): Promise<Survey> => {
     const Project = own.project.name;
