@@ -15,7 +15,7 @@ import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { Engine, EngineExecs } from '../engine/engine.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
-import { type ExecStream, failureReport, openExecStream } from './exec-client.ts';
+import { ExecConnections, type ExecStream, failureReport } from './exec-client.ts';
 import type { TaskSource } from './task-source.ts';
 
 /** Resizing is retried, because an engine briefly rejects it right after starting the command. */
@@ -30,25 +30,28 @@ export interface ExecRunnerOptions extends TaskSource {
 /** Commands keep running when a session ends. When the agent stops, their connections close but the commands still keep running. */
 export function execRequestStream(options: ExecRunnerOptions): AgentStream {
   const streams = new Set<ExecStream>();
+  const connections = new ExecConnections(options.clock);
   return new ReconnectingStream('Exec/Listen', options, {
     onMessage({ exec_id: id, address }) {
-      if (id && address) void runCommand(options, streams, id, address);
+      if (id && address) void runCommand(options, connections, streams, id, address);
     },
     onAgentStop() {
       for (const stream of streams) stream.close();
+      connections.stop();
     },
   });
 }
 
 async function runCommand(
   options: ExecRunnerOptions,
+  connections: ExecConnections,
   streams: Set<ExecStream>,
   id: string,
   address: string,
 ): Promise<void> {
   let stream: ExecStream;
   try {
-    stream = openExecStream(address, options.identity());
+    stream = connections.open(address, options.identity());
   } catch (error) {
     options.log.warn(
       { manager: address, reason: messageOf(error) },

@@ -222,6 +222,29 @@ describe('commands that are executed in tasks over gRPC', function () {
     assert.equal(output.text.length, 1_000_000);
   });
 
+  it('are not held up by another command on the same connection whose client does not read', async () => {
+    const board = boards[0]!;
+    const ids = await Promise.all(
+      [1, 2].map(() => board.create(task, { ...echo, command: ['cat'], stdin: true })),
+    );
+    const [stalled, moving] = [new Output(), new Output()];
+    const gate = Promise.withResolvers<void>();
+    stalled.gate = gate.promise;
+    const chunk = Buffer.alloc(64 * 1024, 'x');
+    const copy = async (id: string, output: Output) => {
+      const handle = await board.start(id, output, { detach: false });
+      for (let sent = 0; sent < 128; sent += 1) await handle.input(chunk);
+      handle.endInput();
+      await handle.over;
+    };
+    const waiting = copy(ids[0]!, stalled);
+    await copy(ids[1]!, moving);
+    assert.deepEqual([stalled.text.length, moving.text.length], [0, 128 * chunk.length]);
+    gate.resolve();
+    await waiting;
+    assert.equal(stalled.text.length, moving.text.length);
+  });
+
   it('transfer large amounts of data without leaking listeners', async () => {
     const warnings: string[] = [];
     const onWarning = ({ name }: Error): number => warnings.push(name);
