@@ -71,13 +71,13 @@ function endOfMessage(bytes: Buffer, hasDetails: boolean): number | undefined {
 
 function lineOf(stream: EngineLogLine['stream'], bytes: Buffer, hasDetails: boolean): EngineLogLine {
   const timeEnd = bytes.indexOf(space);
-  const timestamp = timeEnd > 0 ? bytes.subarray(0, timeEnd).toString('latin1') : '';
-  if (!/^\d{4}-\d\d-\d\dT/.test(timestamp)) return { stream, timestamp: '', data: Uint8Array.from(bytes) };
+  const timestamp = timeEnd > 0 ? bytes.toString('latin1', 0, timeEnd) : '';
+  if (!/^\d{4}-\d\d-\d\dT/.test(timestamp)) return { stream, timestamp: '', data: bytes };
   const data = bytes.subarray(timeEnd + 1);
-  if (!hasDetails) return { stream, timestamp, data: Uint8Array.from(data) };
+  if (!hasDetails) return { stream, timestamp, data };
   const end = data.indexOf(space);
   const attributes = attributesOf(data.subarray(0, Math.max(0, end)).toString('latin1'));
-  return { stream, timestamp, attributes, data: Uint8Array.from(data.subarray(end + 1)) };
+  return { stream, timestamp, attributes, data: data.subarray(end + 1) };
 }
 
 /** Parses `key=value,key=value`, where keys and values are escaped as in a URL's query. */

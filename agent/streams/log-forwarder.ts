@@ -1,22 +1,25 @@
 /**
  * Sends container logs to the managers that request them. In: subscriptions from the log broker. Out: the existing lines of every matching task on this
- * node. A subscription that follows the logs also gets new lines, including lines from tasks that start later. Lines are not buffered, so a slow reader
- * slows down the engine.
+ * node. A subscription that follows the logs also gets new lines, including lines from tasks that start later. Only one batch of lines is buffered, so a slow
+ * reader slows down the engine.
  */
 
 import { once } from 'node:events';
-import type { LogMessage } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import { wireTimestamp } from '../../proto/rpc/wire-values.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
 import type { LogUpload } from '../dispatcher-client.ts';
-import type { Engine, EngineLogLine, LogOptions } from '../engine/engine.ts';
+import type { Engine, LogOptions } from '../engine/engine.ts';
 import type { WireSubscription, WireTask } from '../message-conversion.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
+import { joinedMessages, logMessage, type TaskLine } from './log-messages.ts';
 import type { TaskSource } from './task-source.ts';
 
-const largestBatch = 200;
+const largestBatch = 500;
 /** The batch limit is well below the 4 MiB that gRPC accepts in a message. */
 const largestBatchBytes = 1024 * 1024;
+/** How long a line waits for more lines. The engine writes each line by itself, and a message costs as much as dozens of lines. */
+const batchWaitMs = 10;
 
 export interface LogSources extends TaskSource {
   readonly engine: Engine;
@@ -66,6 +69,11 @@ class Publication {
   readonly #cursors = new Map<string, Cursor>();
   readonly #startedAt: string;
   readonly #reading = new Set<Promise<void>>();
+  /** The lines of all tasks that have not been sent yet. */
+  #batch: TaskLine[] = [];
+  #batchBytes = 0;
+  #batchTimer: Timer | undefined;
+  #sending: Promise<void> | undefined;
 
   constructor(sources: LogSources, subscription: WireSubscription, upload: LogUpload) {
     this.#sources = sources;
@@ -87,6 +95,7 @@ class Publication {
       const { signal } = this.#abort;
       if (this.#options.follow && !signal.aborted) await once(signal, 'abort');
       while (this.#reading.size > 0) await Promise.all(this.#reading);
+      await this.#sendBatch();
       await this.#upload.send({ subscription_id: this.#subscription.id, close: true });
       await this.#upload.close();
     } catch (error) {
@@ -120,47 +129,40 @@ class Publication {
 
   async #readTask(task: WireTask, containerId: string, options: LogOptions, cursor: Cursor): Promise<void> {
     const context = { service_id: task.service_id, node_id: this.#sources.nodeId(), task_id: task.id };
-    let batch: LogMessage[] = [];
-    let batchBytes = 0;
-    let sending: Promise<void> | undefined;
-    // The next batch is collected while one batch is being sent. When the next batch is full, reading waits.
-    const send = async (): Promise<void> => {
-      while (batch.length > 0) {
-        const messages = batch;
-        batch = [];
-        batchBytes = 0;
-        await this.#upload.send({ subscription_id: this.#subscription.id, messages });
-      }
-      sending = undefined;
-    };
     try {
       for await (const line of this.#sources.engine.logs(containerId, options, this.#abort.signal)) {
-        batch.push({ context, ...logMessage(line) });
+        while (this.#batch.length >= largestBatch || this.#batchBytes >= largestBatchBytes)
+          await this.#sendBatch();
+        this.#batch.push({ context, line });
+        this.#batchBytes += line.data.length;
+        this.#batchTimer ??= this.#sources.clock.after(batchWaitMs, () => void this.#sendBatch());
         cursor.last = line.timestamp;
-        batchBytes += line.data.length;
-        if (sending === undefined) {
-          sending = send();
-          sending.catch(() => this.#abort.abort());
-        }
-        if (batch.length >= largestBatch || batchBytes >= largestBatchBytes) await sending;
       }
-      await sending;
     } catch (error) {
       if (isShoalError(error, 'not-found')) return;
       this.#sources.log.debug({ task: task.id, reason: messageOf(error) }, 'a task’s log stream ended early');
     }
   }
-}
 
-function logMessage(line: EngineLogLine): LogMessage {
-  return {
-    timestamp: wireTimestamp(line.timestamp),
-    stream: line.stream === 'stderr' ? 'LOG_STREAM_STDERR' : 'LOG_STREAM_STDOUT',
-    data: line.data,
-    ...(line.attributes
-      ? { attrs: Object.entries(line.attributes).map(([key, value]) => ({ key, value })) }
-      : {}),
-  };
+  /** Waits until the manager is ready for more, and then sends the batch. A failure cancels the publication. */
+  async #sendBatch(): Promise<void> {
+    while (this.#sending) await this.#sending;
+    const messages = this.#subscription.options?.accepts_joined_lines
+      ? joinedMessages(this.#batch)
+      : this.#batch.map(logMessage);
+    this.#batch = [];
+    this.#batchBytes = 0;
+    this.#batchTimer?.cancel();
+    this.#batchTimer = undefined;
+    if (messages.length === 0) return;
+    this.#sending = this.#upload
+      .send({ subscription_id: this.#subscription.id, messages })
+      .catch(() => this.cancel())
+      .finally(() => {
+        this.#sending = undefined;
+      });
+    await this.#sending;
+  }
 }
 
 function isSelected({ selector }: WireSubscription, task: WireTask, nodeId: string): boolean {

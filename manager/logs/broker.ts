@@ -23,7 +23,7 @@ import type { Commit } from '../model/store-event.ts';
 import { nodeNameById } from '../model/view.ts';
 import { NodeStreams } from '../node-streams/node-streams.ts';
 import { LogCursor } from './log-cursor.ts';
-import { noticeAttribute, streamOf, textOfTime } from './message-conversion.ts';
+import { noticeAttribute, splitLines, streamOf, textOfTime } from './message-conversion.ts';
 
 export interface LogBrokerOptions {
   readonly store: WatchedView;
@@ -297,7 +297,7 @@ export class LogBroker {
     // The node's timeout is suspended while the reader receives lines.
     source.timer?.cancel();
     const newLines = subscription.follow
-      ? messages.filter((line) => isNewLine(subscription, source, line))
+      ? messages.flatMap(splitLines).filter((line) => isNewLine(subscription, source, line))
       : messages;
     if (newLines.length > 0) {
       await subscription.sink.send({ messages: newLines });

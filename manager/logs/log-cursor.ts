@@ -29,6 +29,7 @@ export class LogCursor {
   #hasPastLines = false;
   readonly #startedText: string;
   #isResumed = false;
+  #lastStream = { taskId: '', stream: '', key: '' };
 
   constructor(nowMs: number) {
     this.#startedMs = nowMs;
@@ -49,7 +50,7 @@ export class LogCursor {
    */
   take(line: LineMark, skipsPast: boolean): boolean {
     this.#idleSinceMs = undefined;
-    const key = `${line.taskId}/${line.stream}`;
+    const key = this.#keyOf(line);
     const resumePoint = this.#resumedFrom.get(key);
     if (resumePoint) {
       if (line.timestamp < resumePoint.last) return false;
@@ -65,6 +66,13 @@ export class LogCursor {
     const count = mark?.last === line.timestamp ? mark.count + 1 : 1;
     this.#marks.set(key, { last: line.timestamp, count });
     return true;
+  }
+
+  /** Most lines are from the stream of the line before them, and hashing a new key would take longer than the rest of `take`. */
+  #keyOf({ taskId, stream }: LineMark): string {
+    if (taskId !== this.#lastStream.taskId || stream !== this.#lastStream.stream)
+      this.#lastStream = { taskId, stream, key: `${taskId}/${stream}` };
+    return this.#lastStream.key;
   }
 
   /**

@@ -26,13 +26,32 @@ export function wireLogOptions(options: LogOptions): WireLogOptions {
     follow: options.follow,
     tail: options.tail === undefined ? '0' : String(-(options.tail + 1)),
     since: options.sinceMs === undefined ? undefined : wireTime(options.sinceMs),
+    accepts_joined_lines: true,
   };
 }
 
+/** Returns the single lines of a message in which an agent may have joined several. */
+export function splitLines(message: WireLine): WireLine[] {
+  const { context, stream, attrs, data, line_bytes: lengths = [], line_nanos: nanos = [] } = message;
+  if (lengths.length === 0) return [message];
+  const seconds = message.timestamp?.seconds;
+  let end = 0;
+  return lengths.map((length, at) => {
+    end += length;
+    const timestamp = { seconds, nanos: nanos[at] };
+    return { context, stream, attrs, timestamp, data: data?.subarray(end - length, end) } as WireLine;
+  });
+}
+
+/** Most lines are from the same second as the line before them. */
+let lastSecond = { seconds: '', text: '' };
+
 /** Formats a time as RFC 3339 with nanoseconds, so that the strings sort by time. */
 export function textOfTime(time: WireTimestamp | null | undefined): string {
-  const second = new Date(Number(time?.seconds ?? 0) * 1000).toISOString().slice(0, 19);
-  return `${second}.${String(time?.nanos ?? 0).padStart(9, '0')}Z`;
+  const seconds = time?.seconds ?? '0';
+  if (seconds !== lastSecond.seconds)
+    lastSecond = { seconds, text: new Date(Number(seconds) * 1000).toISOString().slice(0, 19) };
+  return `${lastSecond.text}.${String(time?.nanos ?? 0).padStart(9, '0')}Z`;
 }
 
 export function streamOf(line: WireLine): 'stdout' | 'stderr' {

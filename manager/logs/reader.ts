@@ -9,6 +9,7 @@ import { LogCursor, type LogEntry } from './log-cursor.ts';
 import {
   type LogOptions,
   noticeAttribute,
+  splitLines,
   streamOf,
   textOfTime,
   wireLogOptions,
@@ -43,10 +44,12 @@ export async function* readLogs(
   let interruptedAt: number | undefined;
   while (!signal.aborted) {
     try {
-      for await (const line of readSubscription(open, request, signal, () => progress.onIdle(clock.now()))) {
+      for await (const lines of readSubscription(open, request, signal, () => progress.onIdle(clock.now()))) {
         interruptedAt = undefined;
-        const isNotice = line.attributes[noticeAttribute] !== undefined;
-        if (isNotice || progress.take(line, query.tail !== undefined)) yield line;
+        for (const line of lines) {
+          const isNotice = line.attributes[noticeAttribute] !== undefined;
+          if (isNotice || progress.take(line, query.tail !== undefined)) yield line;
+        }
       }
       return;
     } catch (error) {
@@ -76,14 +79,14 @@ async function* readSubscription(
   request: WireLogRequest,
   signal: AbortSignal,
   onIdle: () => void,
-): AsyncGenerator<LogEntry, void, undefined> {
+): AsyncGenerator<LogEntry[], void, undefined> {
   const queue = new MessageQueue(onIdle);
   const handle = open(request, queue);
   const abort = () => queue.end();
   signal.addEventListener('abort', abort);
   try {
     for (let lines = await queue.take(); lines; lines = await queue.take()) {
-      for (const line of lines.messages ?? []) yield entryOf(line);
+      for (const message of lines.messages ?? []) yield entriesOf(message);
     }
   } finally {
     signal.removeEventListener('abort', abort);
@@ -99,17 +102,19 @@ function wireRequest(query: LogQuery): WireLogRequest {
   };
 }
 
-function entryOf(line: WireLine): LogEntry {
-  return {
+function entriesOf(message: WireLine): LogEntry[] {
+  const { context, attrs = [] } = message;
+  const attributes = Object.fromEntries(attrs.map(({ key = '', value = '' }) => [key, value]));
+  return splitLines(message).map((line) => ({
     kind: 'line',
     stream: streamOf(line),
     timestamp: textOfTime(line.timestamp),
-    nodeId: line.context?.node_id ?? '',
-    serviceId: line.context?.service_id ?? '',
-    taskId: line.context?.task_id ?? '',
-    attributes: Object.fromEntries((line.attrs ?? []).map(({ key = '', value = '' }) => [key, value])),
+    nodeId: context?.node_id ?? '',
+    serviceId: context?.service_id ?? '',
+    taskId: context?.task_id ?? '',
+    attributes,
     data: line.data ?? new Uint8Array(),
-  };
+  }));
 }
 
 /** Passes messages to the reader. Each sender waits until its message has been received. */

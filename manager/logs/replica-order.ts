@@ -1,5 +1,5 @@
 /**
- * Reads a service's logs so that each replica's containers follow each other in the order of time. Nodes send the logs of all selected tasks at once,
+ * Reads the logs of services so that each replica's containers follow each other in the order of time. Nodes send the logs of all selected tasks at once,
  * so the ended tasks are read beforehand, one of each replica at a time. No line is stored.
  */
 import type { Task } from '../../proto/objects/objects.ts';
@@ -45,7 +45,7 @@ export async function* readInOrder(
   for (let age = longest - 1; age >= 0; age--) {
     const seen = new Map<string, number>();
     const ended = histories.flatMap((history) => history[age] ?? []).filter(hasEnded);
-    // The last read selects the whole service, so that it also follows future tasks.
+    // The last read selects whole services, so that it also follows future tasks.
     for await (const line of age > 0 ? readPast(ended) : read(query)) {
       if (line.attributes[noticeAttribute] || increment(seen, line.taskId) > (skipped.get(line.taskId) ?? 0))
         yield line;
@@ -59,9 +59,8 @@ function historiesOf(tasks: readonly Task[]): Task[][] {
   const sorted = tasks.toSorted(
     (a, b) => +hasEnded(a) - +hasEnded(b) || b.CreatedAt.localeCompare(a.CreatedAt),
   );
-  return [...Map.groupBy(sorted, (task) => task.Slot ?? task.NodeID).values()].filter(
-    ({ length }) => length > 1,
-  );
+  const replicas = Map.groupBy(sorted, (task) => `${task.ServiceID}/${task.Slot ?? task.NodeID}`);
+  return [...replicas.values()].filter(({ length }) => length > 1);
 }
 
 const hasEnded = ({ Status }: Task) => isTerminal(Status.State);

@@ -147,6 +147,8 @@ const logLine = message<LogMessage>({
   stream: knownName,
   data: anyValue,
   attrs: list(1_000, message<LogAttr>({ key: text(1_024), value: text(65_536) })),
+  line_bytes: anyValue,
+  line_nanos: anyValue,
 });
 
 export const publishLogsMessage = message<PublishLogsMessage>({

@@ -11,10 +11,11 @@ const headerBytes = 8;
 export const streamNumbers = { stdout: 1, stderr: 2, system: 3 } as const;
 
 export function frame(stream: number, data: Uint8Array): Buffer {
-  const header = Buffer.alloc(headerBytes);
-  header.writeUInt8(stream, 0);
-  header.writeUInt32BE(data.length, 4);
-  return Buffer.concat([header, data]);
+  const bytes = Buffer.allocUnsafe(headerBytes + data.length);
+  bytes.writeUInt32LE(stream, 0);
+  bytes.writeUInt32BE(data.length, 4);
+  bytes.set(data, headerBytes);
+  return bytes;
 }
 
 /** Yields the frames in `chunks`. A chunk may end in the middle of a frame. As in Docker, an incomplete last frame is dropped. */
@@ -23,13 +24,15 @@ export async function* frames(
 ): AsyncGenerator<{ readonly stream: number; readonly data: Buffer }> {
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
-    rest = Buffer.concat([rest, chunk]);
-    while (rest.length >= headerBytes) {
-      const end = headerBytes + rest.readUInt32BE(4);
-      if (rest.length < end) break;
-      yield { stream: rest[0]!, data: rest.subarray(headerBytes, end) };
-      rest = rest.subarray(end);
+    const bytes = rest.length === 0 && Buffer.isBuffer(chunk) ? chunk : Buffer.concat([rest, chunk]);
+    let start = 0;
+    while (bytes.length - start >= headerBytes) {
+      const end = start + headerBytes + bytes.readUInt32BE(start + 4);
+      if (bytes.length < end) break;
+      yield { stream: bytes[start]!, data: bytes.subarray(start + headerBytes, end) };
+      start = end;
     }
+    rest = bytes.subarray(start);
   }
 }
 

@@ -12,8 +12,13 @@ export function wireTimestamp(time: string | undefined): WireTimestamp | undefin
   if (!time) return undefined;
   const milliseconds = Date.parse(time);
   if (Number.isNaN(milliseconds)) return undefined;
+  return { seconds: String(Math.floor(milliseconds / 1000)), nanos: nanosOf(time) };
+}
+
+/** Returns the fraction of an RFC 3339 time in nanoseconds. */
+export function nanosOf(time: string): number {
   const fraction = /\.(\d{1,9})/.exec(time)?.[1] ?? '';
-  return { seconds: String(Math.floor(milliseconds / 1000)), nanos: Number(fraction.padEnd(9, '0')) };
+  return Number(fraction.padEnd(9, '0'));
 }
 
 /**

@@ -36,6 +36,33 @@ describe('agent: forwarded logs', () => {
     assert.deepEqual([first!.stream, second!.stream], ['LOG_STREAM_STDOUT', 'LOG_STREAM_STDERR']);
   });
 
+  it('are joined only for a reader that accepts that', async () => {
+    const node = await twoTasks();
+    node.engine.write(containerOf(node, 't2'), 'more');
+    for (const [id, accepts_joined_lines] of [
+      ['single', false],
+      ['joined', true],
+    ] as const) {
+      node.managers.subscribe({ id, selector: { task_ids: ['t2'] }, options: { accepts_joined_lines } });
+      await node.until(() => node.managers.closedSubscriptions.includes(id));
+    }
+    assert.deepEqual(text(node), ['other', 'more', 'other\nmore']);
+  });
+
+  it('arrive completely and in order when several tasks fill many batches', async () => {
+    const node = await twoTasks();
+    const linesOf = (id: string) => Array.from({ length: 1_200 }, (_, at) => `${id} ${at}`);
+    for (const id of ['t1', 't2'])
+      for (const line of linesOf(id)) node.engine.write(containerOf(node, id), line);
+    node.managers.subscribe({ id: 'sub', selector: { task_ids: ['t1', 't2'] }, options: {} });
+    await node.until(() => node.managers.closedSubscriptions.includes('sub'));
+    for (const id of ['t1', 't2'])
+      assert.deepEqual(
+        text(node).filter((line) => line.startsWith(`${id} `)),
+        linesOf(id),
+      );
+  });
+
   it('respect tail, since and the selected streams', async () => {
     const node = await twoTasks();
     const ask = async (id: string, options: object) => {

@@ -250,6 +250,21 @@ describe('logs/broker', () => {
       assert.equal(sink.ended === undefined, true);
     });
 
+    it('drops the repeated lines of a message with joined lines', async () => {
+      const first = listen(node1);
+      const { sink } = read({ task_ids: ['a'] }, { follow: true });
+      const subscription_id = first.sink.messages[0]?.id ?? '';
+      const joined = (text: string) => ({
+        subscription_id,
+        messages: [{ ...line(text), line_bytes: [...text].map(() => 1), line_nanos: [...text].map(Number) }],
+      });
+      await broker.publisher(node1).publish(joined('12'));
+      first.handle.close();
+      listen(node1);
+      await broker.publisher(node1).publish(joined('1234'));
+      assert.deepEqual(texts(sink), ['1', '2', '3', '4']);
+    });
+
     it('starts again from the beginning when it had not yet sent all past lines', async () => {
       const first = listen(node1);
       const { sink } = read({ task_ids: ['a'] }, { follow: true });

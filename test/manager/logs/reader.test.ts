@@ -71,6 +71,7 @@ describe('logs/reader', () => {
       follow: false,
       tail: '-3',
       since: { seconds: '1', nanos: 500_250_000 },
+      accepts_joined_lines: true,
     });
     opened[0]!.sink.end();
     assert.equal((await lines.next()).done, true);

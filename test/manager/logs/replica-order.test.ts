@@ -6,11 +6,19 @@ import { readInOrder } from '../../../manager/logs/replica-order.ts';
 import type { View } from '../../../manager/model/view.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
-/** `tasks` lists `ID[:STATE[:NODE]]` in the order of creation. An id's letter is its replica, and each task has two lines. */
+/** `tasks` lists `ID[:STATE[:NODE]]` in the order of creation. An id's letter is its replica, capital letters are of a second service, and each task has two lines. */
 async function logsOf(tasks: string, over: Partial<LogQuery> = {}, sharesTail = true): Promise<string> {
   const stored = tasks.split(' ').map((text, at) => {
     const [ID = '', State = 'shutdown', NodeID = 'ready'] = text.split(':');
-    return { ID, NodeID, Slot: ID.charCodeAt(0), Status: { State }, CreatedAt: String(at) };
+    const ServiceID = ID === ID.toLowerCase() ? 'first' : 'second';
+    return {
+      ID,
+      ServiceID,
+      NodeID,
+      Slot: ID.toLowerCase().charCodeAt(0),
+      Status: { State },
+      CreatedAt: String(at),
+    };
   });
   const view = {
     find: () => stored,
@@ -44,6 +52,7 @@ describe('logs/replica-order', () => {
     ['sends a task that outlasted its replacement last', ['a1:running a2:failed'], 'a2x a2y a1x a1y'],
     ['counts the tail across a replica’s tasks', ['a1 a2 a3:running', { tail: 3 }], 'a2y a3x a3y'],
     ['counts the tail for each replica', ['a1 b1 a2 b2 c1', { tail: 1 }], 'c1y b2y a2y'],
+    ['counts the tail for each service', ['a1 A1 a2 A2', { tail: 1 }], 'A2y a2y'],
     ['keeps Docker’s tail unless asked', ['a1 a2', { tail: 1 }, false], 'a1y a2y'],
     ['sends nothing for a tail of 0', ['a1 a2', { tail: 0 }], ''],
     ['skips no line of two running tasks', ['a1 a2:running a3:running', { tail: 1 }], 'a3y a2y'],
