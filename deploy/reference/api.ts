@@ -13,6 +13,10 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /stacks/:name/backup/prepare':
       'Records the data that this deploy would write to. Lists the `Volumes` to back up first, and the `Unsaved` data.',
     'GET /stacks/:name/history': 'Lists the deployments, each with its `Origin`, `Outcome` and `Backups`.',
+    'GET /stacks/:name/logs':
+      "Streams the logs of the stack's services, or of those in `?services=ID,ID`. It takes the parameters of a service's logs, and always sends frames. With `?details=changes`, a line's details are empty if they are those of the line before.",
+    'GET /stacks/:name/top':
+      "Returns the rows of `ps -ef` by task ID, for the stack's services or those in `?services=ID,ID`. For a task that is missing, ask `GET /containers/ID/top`.",
     'GET /stacks/:name/inputs':
       "Returns the `Repository` of the stack's last deploy and the names of its `Variables`, which a deploy sends as `Inputs`.",
     'GET /stacks/:name/images': "Lists the images for a Compose project's tags, also after its removal.",

@@ -66,6 +66,7 @@ import { addNetworkGrowthHandlers } from './extensions/network-growth.ts';
 import { addNotificationHandlers } from './extensions/notifications/notifications.ts';
 import { addOneOffHandlers } from './extensions/one-offs.ts';
 import { addOverviewHandlers } from './extensions/overview/overview.ts';
+import { addProcessHandlers } from './extensions/processes.ts';
 import { addProgressHandlers } from './extensions/progress.ts';
 import { addRouteListHandlers } from './extensions/route-list.ts';
 import { addServiceStateHandlers } from './extensions/service-state.ts';
@@ -229,6 +230,7 @@ export function createApp(
   app.use(routerOf(addVolumeArchiveHandlers, host));
   app.use(routerOf(addBlobUploadHandlers, host));
   app.use(routerOf(addTaskContainerHandlers, host));
+  app.use(routerOf(addProcessHandlers, host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
   app.use(routerOf(addSystemHandlers, host, engine));

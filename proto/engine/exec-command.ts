@@ -25,8 +25,9 @@ export interface ExecCommand {
  * - `attach` carries them as the engine does, for clients and nodes of the previous release.
  * - `running` connects to the program of a running container. The end of the input detaches.
  * - `engine` is a connection to the engine's API, for a request about the container.
+ * - `processes` carries the ProcessLists of all containers on the node as JSON.
  */
-export type ContainerStream = 'held' | 'attach' | 'running' | 'engine';
+export type ContainerStream = 'held' | 'attach' | 'running' | 'engine' | 'processes';
 
 /** The IDs of the cluster's exec sessions begin like this, so that the host's Docker socket can tell them from the engine's. */
 export const clusterExecPrefix = '5ea1c0de5ea1';

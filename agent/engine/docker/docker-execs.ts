@@ -1,12 +1,13 @@
 /** Runs commands in containers of a Docker Engine through its API. It keeps no state. */
 
-import type { Duplex } from 'node:stream';
+import { type Duplex, PassThrough } from 'node:stream';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
 import { attachTo, attachToRunning, connectToHold, type HoldOptions } from './docker-attachments.ts';
 import { forwardToPort } from './docker-forwards.ts';
+import { listProcesses } from './docker-processes.ts';
 
 export class DockerExecs implements EngineExecs {
   readonly #api: EngineClient;
@@ -21,6 +22,10 @@ export class DockerExecs implements EngineExecs {
     const api = this.#api;
     const hold = this.#hold;
     if (stream === 'engine') return this.#streamOf(() => api.connect());
+    if (stream === 'processes')
+      return this.#streamOf(async () =>
+        new PassThrough().end(JSON.stringify(await listProcesses(api.clock))),
+      );
     if (stream === 'running') return this.#forRunning();
     if (stream === 'held' && hold) return this.#streamOf((id) => connectToHold(api, id, hold));
     if (stream !== 'attach') throw new ShoalError('not-supported', `this node has no stream "${stream}"`);

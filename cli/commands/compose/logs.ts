@@ -3,12 +3,13 @@ import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
 import colors from 'picocolors';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { type Context, throwAll } from '../../client/command-context.ts';
 import { parseTime } from '../../flags/value-parsers.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { refuseFlags } from '../../usage-error.ts';
-import { checkTail, LineWriter, readLine, swarmDetail } from '../service/logs.ts';
+import { checkTail, LineWriter, lineReader, swarmDetail } from '../service/logs.ts';
 import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
 import {
   fetchStack,
@@ -33,8 +34,8 @@ interface LogFlags extends DisplayFlags {
 }
 
 interface LogOptions extends LogFlags {
-  /** `atMs` is the line's time by its node's clock. */
-  readonly shows: (task: ListedTask, atMs: number) => boolean;
+  /** `atMs` is the line's time by its node's clock. By default, all lines are shown. */
+  readonly shows?: (task: ListedTask, atMs: number) => boolean;
   /** Whether a replica's ended containers come first. The running container's lines then wait for them. */
   readonly isOrdered?: boolean;
   /** Aborting this signal ends the output without an error. */
@@ -58,7 +59,8 @@ export function addLogs(compose: Command, context: Context): void {
     .option('-t, --timestamps', 'show timestamps')
     .option('--index <number>', 'show only this replica', parseIndex);
   refuseFlags(command, ['--until <time>'], 'is not supported: use --timestamps, and filter the lines');
-  displayOptions(command).action(async (names: string[], flags: LogFlags & { readonly index?: number }) => {
+  displayOptions(command);
+  command.action(async (names: string[], flags: LogFlags & { readonly index?: number }) => {
     checkTail(flags.tail);
     const stack = await fetchStack(context, await stackNameOf(context, compose.opts<ProjectFlags>()));
     const services = servicesNamed(stack, names);
@@ -70,12 +72,28 @@ export function addLogs(compose: Command, context: Context): void {
     await printLogs(context, stack, services, {
       ...flags,
       isOrdered: true,
-      shows: (task) => wanted?.some((one) => isSameReplica(one, task)) ?? true,
+      ...(wanted && { shows: (task) => wanted.some((one) => isSameReplica(one, task)) }),
     });
   });
 }
 
 const palette = [colors.cyan, colors.yellow, colors.green, colors.magenta, colors.blue];
+
+/** The IDs are in the URL, and a request's head may have 16 KiB. */
+const servicesPerRequest = 250;
+
+interface LogRequest {
+  readonly path: string;
+  readonly services: readonly ServiceState[];
+  /** Whether the response lacks frames, as that for a single service with a TTY does. */
+  readonly isRaw: boolean;
+}
+
+/** What all lines of one task share. */
+interface Source {
+  readonly task: ListedTask | undefined;
+  readonly prefix: Buffer;
+}
 
 /** Prints the logs. As with Compose, the containers' stdout and stderr both go to standard output. */
 export async function printLogs(
@@ -86,52 +104,79 @@ export async function printLogs(
 ): Promise<void> {
   const writer = new LineWriter(process.stdout);
   const width = Math.max(...services.map(({ name }) => name.length)) + '-1'.length;
-  const copy = async (state: ServiceState, at: number) => {
-    const color = options.color ? palette[at % palette.length]! : String;
-    const tasks = new Map(state.tasks.map((task): [string, ListedTask | undefined] => [task.ID, task]));
-    for await (const data of messagesOf(context, state, options)) {
-      const line = readLine(data, true);
-      const taskId = line?.details.get(`${swarmDetail}task.id`) ?? '';
-      // The line's task may be newer than the fetched task list, or may be removed already.
-      if (line && !tasks.has(taskId)) {
-        tasks.set(
-          taskId,
-          await context
-            .client()
-            .get<ListedTask>(`/tasks/${taskId}`)
-            .catch(() => undefined),
-        );
+  const sourceOf = async (state: ServiceState, taskId: string): Promise<Source> => {
+    const task = await findTask(context, state, taskId);
+    const node = stack.nodes.find(({ ID }) => ID === task?.NodeID)?.Description.Hostname;
+    const replica = (task && indexOf(state.service, task)) ?? node;
+    const name = oneLine(replica === undefined ? state.name : `${state.name}-${replica}`);
+    const color = options.color ? palette[services.indexOf(state) % palette.length]! : String;
+    return { task, prefix: Buffer.from(options.logPrefix ? color(`${name.padEnd(width)}  | `) : '') };
+  };
+  const copy = async (request: LogRequest) => {
+    const readLine = lineReader(true);
+    const sources = new Map<string, Source>();
+    for await (const data of messagesOf(context, request, options)) {
+      const { taskId = '', time = '', text = data, details } = readLine(data) ?? {};
+      if (!sources.has(taskId)) {
+        const serviceId = details?.get(`${swarmDetail}service.id`);
+        const state = request.services.find(({ service }) => service.ID === serviceId);
+        sources.set(taskId, await sourceOf(state ?? request.services[0]!, taskId));
       }
-      const task = tasks.get(taskId);
-      if (task && !options.shows(task, Date.parse(line!.time.trim()))) continue;
-      const node = stack.nodes.find(({ ID }) => ID === task?.NodeID)?.Description.Hostname;
-      const replica = (task && indexOf(state.service, task)) ?? node;
-      const source = oneLine(replica === undefined ? state.name : `${state.name}-${replica}`);
-      const prefix = options.logPrefix ? color(`${source.padEnd(width)}  | `) : '';
-      writer.write({
-        taskId,
-        prefix: prefix + ((options.timestamps && line?.time) || ''),
-        text: line?.text ?? data,
-      });
+      const { task, prefix } = sources.get(taskId)!;
+      if (task && options.shows?.(task, Date.parse(time.trim())) === false) continue;
+      const wholePrefix = options.timestamps ? Buffer.concat([prefix, Buffer.from(time)]) : prefix;
+      writer.write({ taskId, prefix: wholePrefix, text });
       await writer.drained();
     }
   };
-  const results = await Promise.allSettled(services.map(copy));
-  writer.endLine();
+  const requests = logRequests(stack.name, services, await context.client().release());
+  const results = await Promise.allSettled(requests.map(copy));
+  writer.end();
   if (!options.signal?.aborted)
     throwAll(results.flatMap((one) => (one.status === 'rejected' ? [one.reason] : [])));
 }
 
-/** Yields the log lines of one service, each with its details. A long line arrives in several parts. */
+/** A line's task may be newer than the fetched task list, or may be removed already. */
+async function findTask(context: Context, state: ServiceState, id: string): Promise<ListedTask | undefined> {
+  const listed = state.tasks.find(({ ID }) => ID === id);
+  if (listed || id === '') return listed;
+  return context
+    .client()
+    .get<ListedTask>(`/tasks/${id}`)
+    .catch(() => undefined);
+}
+
+function logRequests(
+  stack: string,
+  services: readonly ServiceState[],
+  release: string | undefined,
+): LogRequest[] {
+  if (!isUpgraded(release)) {
+    return services.map((state) => ({
+      path: `/services/${state.service.ID}/logs`,
+      services: [state],
+      isRaw: state.service.Spec.TaskTemplate.ContainerSpec.TTY === true,
+    }));
+  }
+  const groups = Map.groupBy(services, (_, at) => Math.floor(at / servicesPerRequest));
+  return [...groups.values()].map((group) => ({
+    path: `/stacks/${encodeURIComponent(stack)}/logs`,
+    services: group,
+    isRaw: false,
+  }));
+}
+
+/** Yields the log lines of a request's services, each with its details. A long line arrives in several parts. */
 async function* messagesOf(
   context: Context,
-  { name, service }: ServiceState,
+  { path, services, isRaw }: LogRequest,
   options: LogOptions,
 ): AsyncIterable<Buffer> {
-  const response = await context.client().open('GET', `/services/${service.ID}/logs`, {
+  const response = await context.client().open('GET', path, {
+    services: services.map(({ service }) => service.ID).join(','),
     stdout: 'true',
     stderr: 'true',
-    details: 'true',
+    details: 'changes',
     follow: String(options.follow === true),
     timestamps: 'true',
     tail: options.tail ?? 'all',
@@ -139,12 +184,13 @@ async function* messagesOf(
     since: options.since === undefined ? undefined : parseTime(options.since, '--since', context.clock.now()),
   });
   const chunks: AsyncIterable<Buffer> = options.signal ? addAbortSignal(options.signal, response) : response;
-  // The logs of a container with a TTY are not split into frames.
-  if (service.Spec.TaskTemplate.ContainerSpec.TTY) return yield* linesOf(chunks);
+  if (isRaw) return yield* linesOf(chunks);
+  let failure = '';
   for await (const { stream, data } of frames(chunks)) {
-    if (stream === streamNumbers.system) printNote(`${name}: ${data.toString().trim()}`);
+    if (stream === streamNumbers.system) failure += data.toString();
     else yield data;
   }
+  if (failure !== '') printNote((services.length === 1 ? `${services[0]!.name}: ` : '') + failure.trim());
 }
 
 async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {

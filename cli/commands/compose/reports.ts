@@ -1,8 +1,10 @@
 /** shoal compose ls, config, top and stats. */
 import type { Command } from 'commander';
 import type { Usage } from '../../../proto/api/overview.ts';
+import { type ProcessLists, processTitles } from '../../../proto/api/processes.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { type DeployOrigin, originText } from '../../../proto/objects/stack.ts';
+import { isUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
 import {
@@ -17,7 +19,7 @@ import { type Column, type ListOptions, printExact, printList } from '../../outp
 import type { ListedTask } from '../../output/task-table.ts';
 import { fetchServices } from '../service/service.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
-import { fetchStack, replicasOf, type ServiceState, selectServices } from './stack-state.ts';
+import { fetchStack, replicasOf, type ServiceState, type StackState, selectServices } from './stack-state.ts';
 
 export function addReports(compose: Command, context: Context): void {
   listCommand(compose, 'list the projects in the cluster')
@@ -35,9 +37,10 @@ export function addReports(compose: Command, context: Context): void {
     .command('top')
     .description('list the processes of the containers')
     .argument('[service...]')
-    .action(async (names: string[]) =>
-      listProcesses(context, (await selectServices(context, compose.opts<ProjectFlags>(), names)).named),
-    );
+    .action(async (names: string[]) => {
+      const { stack, named } = await selectServices(context, compose.opts<ProjectFlags>(), names);
+      await listProcesses(context, named, await processesOfStack(context, stack, named));
+    });
   listOptions(
     compose
       .command('stats')
@@ -85,7 +88,24 @@ async function listProjects(context: Context, flags: ListOptions & { all?: boole
   else printList(rows, columns, ({ name }) => name, flags);
 }
 
-async function listProcesses(context: Context, services: readonly ServiceState[]): Promise<void> {
+/** Fetches the processes of most tasks in one request, which is much faster than asking the engines for each container. */
+async function processesOfStack(
+  context: Context,
+  stack: StackState,
+  named: readonly ServiceState[],
+): Promise<ProcessLists> {
+  const client = context.client();
+  if (named.length === 0 || !isUpgraded(await client.release())) return {};
+  const services =
+    named.length === stack.services.length ? '' : named.map(({ service }) => service.ID).join(',');
+  return client.get(`/stacks/${encodeURIComponent(stack.name)}/top`, { services });
+}
+
+async function listProcesses(
+  context: Context,
+  services: readonly ServiceState[],
+  known: ProcessLists,
+): Promise<void> {
   const replicas = new Map<string, ListedTask>(
     services.flatMap((service) =>
       replicasOf(service)
@@ -93,12 +113,15 @@ async function listProcesses(context: Context, services: readonly ServiceState[]
         .map(({ index, task }) => [`${service.name} ${index}`, task] as const),
     ),
   );
-  let titles: string[] = [];
+  let titles: readonly string[] = [];
   const rows = new Map([...replicas.keys()].map((key) => [key, [] as string[][]]));
   const ask = async (key: string) => {
-    const { Titles, Processes } = await context
-      .client()
-      .get<{ Titles: string[]; Processes: string[][] | null }>(`/containers/${replicas.get(key)!.ID}/top`);
+    const { ID } = replicas.get(key)!;
+    const { Titles, Processes } = known[ID]
+      ? { Titles: processTitles, Processes: known[ID] }
+      : await context
+          .client()
+          .get<{ Titles: string[]; Processes: string[][] | null }>(`/containers/${ID}/top`);
     titles = Titles;
     rows.set(
       key,

@@ -4,11 +4,15 @@ import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
+import { JoinedWrites } from '../../../proto/runtime/joined-writes.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseTime } from '../../flags/value-parsers.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { UsageError } from '../../usage-error.ts';
+
+const newline = 0x0a;
+const space = 0x20;
 
 interface LogFlags {
   readonly follow?: boolean;
@@ -51,7 +55,7 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
   const response = await client.open('GET', path, {
     stdout: 'true',
     stderr: 'true',
-    details: flags.raw && !flags.details ? 'false' : 'true',
+    details: flags.raw ? String(flags.details === true) : 'changes',
     follow: flags.follow ? 'true' : 'false',
     timestamps: flags.timestamps ? 'true' : 'false',
     tail: flags.tail ?? 'all',
@@ -67,14 +71,20 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
   let failure = '';
   try {
     for await (const { stream, data } of frames(response as AsyncIterable<Buffer>)) {
-      if (stream === streamNumbers.system) failure += data.toString();
-      else if (prefix === undefined) (stream === 2 ? process.stderr : process.stdout).write(data);
-      else (stream === 2 ? stderr : stdout).write(prefix(data));
-      await (stream === 2 ? stderr : stdout).drained();
+      if (stream === streamNumbers.system) {
+        failure += data.toString();
+        continue;
+      }
+      const [writer, other] = stream === streamNumbers.stderr ? [stderr, stdout] : [stdout, stderr];
+      // Both streams may go to one terminal, where the lines must keep their order.
+      other.flush();
+      if (prefix === undefined) writer.writeRaw(data);
+      else writer.write(prefix(data));
+      await writer.drained();
     }
   } finally {
-    stdout.endLine();
-    stderr.endLine();
+    stdout.end();
+    stderr.end();
   }
   // Unlike Docker, exit with 0. Scripts expect the command to succeed with partial logs while a node is down.
   if (failure !== '') printNote(failure.trim());
@@ -102,25 +112,36 @@ export async function lastLogLines(context: Context, taskId: string, count: numb
 /** A log line or a part of a line. Engines split lines longer than 16 KiB. */
 interface Message {
   readonly taskId: string;
-  readonly prefix: string;
+  readonly prefix: Buffer;
   readonly text: Buffer;
 }
 
 /** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
 export class LineWriter {
   readonly #target: NodeJS.WriteStream;
+  readonly #output: JoinedWrites;
   #draining: Promise<void> | undefined;
   /** The id of the task that has an unfinished line in the output. */
   #unfinished: string | undefined;
 
   constructor(target: NodeJS.WriteStream) {
     this.#target = target;
+    this.#output = new JoinedWrites(target);
   }
 
   write({ taskId, prefix, text }: Message): void {
-    if (this.#unfinished !== taskId) this.endLine();
-    this.#target.write(this.#unfinished === undefined ? Buffer.concat([Buffer.from(prefix), text]) : text);
-    this.#unfinished = text.at(-1) === 0x0a ? undefined : taskId;
+    if (this.#unfinished !== taskId) this.#endLine();
+    if (this.#unfinished === undefined) this.#output.write(prefix);
+    this.#output.write(text);
+    this.#unfinished = text.at(-1) === newline ? undefined : taskId;
+  }
+
+  writeRaw(bytes: Buffer): void {
+    this.#output.write(bytes);
+  }
+
+  flush(): void {
+    this.#output.flush();
   }
 
   /** Waits for a slow reader such as a pager, so that lines don't pile up in memory. */
@@ -131,8 +152,13 @@ export class LineWriter {
     this.#draining = undefined;
   }
 
-  endLine(): void {
-    if (this.#unfinished !== undefined) this.#target.write('\n');
+  end(): void {
+    this.#endLine();
+    this.flush();
+  }
+
+  #endLine(): void {
+    if (this.#unfinished !== undefined) this.#output.write(Buffer.of(newline));
     this.#unfinished = undefined;
   }
 }
@@ -175,38 +201,57 @@ async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffe
     node: new Map(nodes.map((one) => [one.ID, one.Description.Hostname])),
     task: new Map(tasks.map((one) => [one.ID, one])),
   };
+  const readLine = lineReader(flags.timestamps === true);
   let width = 0;
-  return (data) => {
-    const read = readLine(data, flags.timestamps === true);
-    if (!read) return { taskId: '', prefix: '', text: data };
-    const source = sourceOf(read.details, known, flags);
+  const prefixOf = (details: Details): string => {
+    const source = sourceOf(details, known, flags);
     // As in docker, the `|` separators are aligned to the longest name seen so far.
     width = Math.max(width, source.length);
-    const prefix = `${read.time}${source.padEnd(width)}    | ${restOf(read.details, flags)}`;
-    return { taskId: read.details.get(`${swarmDetail}task.id`) ?? '', prefix, text: read.text };
+    return `${source.padEnd(width)}    | ${restOf(details, flags)}`;
+  };
+  let last: { details: Details; prefix: string } | undefined;
+  return (data) => {
+    const line = readLine(data);
+    if (!line) return { taskId: '', prefix: Buffer.alloc(0), text: data };
+    const { time, details, taskId, text } = line;
+    if (last?.details !== details) last = { details, prefix: prefixOf(details) };
+    return { taskId, prefix: Buffer.from(time + last.prefix), text };
   };
 }
 
 export const swarmDetail = 'com.docker.swarm.';
 
+type Details = ReadonlyMap<string, string>;
+
 interface ReadLine {
   /** The timestamp with a trailing space, or an empty string. */
   readonly time: string;
-  readonly details: ReadonlyMap<string, string>;
+  readonly details: Details;
+  readonly taskId: string;
   readonly text: Buffer;
 }
 
-/** Parses a line that was requested with details=true: `[time ]key=value,key=value text`, with URL-encoded values. */
-export function readLine(line: Buffer, hasTime: boolean): ReadLine | undefined {
-  // Latin-1 maps each byte to one character, so decoding doesn't alter the text's bytes.
-  const match = (hasTime ? /^(\S+ )(\S+) ?/ : /^()(\S+) ?/).exec(line.toString('latin1'));
-  if (!match?.[2]?.includes(swarmDetail)) return undefined;
-  if (last.text !== match[2]) last = { text: match[2], details: detailsOf(match[2]) };
-  return { time: match[1]!, details: last.details, text: line.subarray(match[0].length) };
+/**
+ * Returns a parser for the lines of one response to `details=changes`: `[time ]key=value,key=value text`, with URL-encoded values. A line with empty
+ * details has those of the line before. Docker's managers always repeat them.
+ */
+export function lineReader(hasTime: boolean): (line: Buffer) => ReadLine | undefined {
+  let last: { text: string; details: Details; taskId: string } | undefined;
+  return (line) => {
+    const start = hasTime ? line.indexOf(space) + 1 : 0;
+    const end = line.indexOf(space, start);
+    if (end < 0) return undefined;
+    const text = line.toString('latin1', start, end);
+    if (text !== '' && text !== last?.text) {
+      if (!text.includes(swarmDetail)) return undefined;
+      const details = detailsOf(text);
+      last = { text, details, taskId: details.get(`${swarmDetail}task.id`) ?? '' };
+    }
+    if (!last) return undefined;
+    const time = line.toString('latin1', 0, start);
+    return { time, details: last.details, taskId: last.taskId, text: line.subarray(end + 1) };
+  };
 }
-
-/** Most lines have the details of the line before them. */
-let last = { text: '', details: new Map<string, string>() };
 
 function detailsOf(text: string): Map<string, string> {
   const pairs = text.split(',').map((pair): [string, string] => {
@@ -225,7 +270,7 @@ function unescaped(text: string): string {
 }
 
 /** Formats a line's source, such as `web.1.abcdefghijkl@node-1`. */
-function sourceOf(details: ReadonlyMap<string, string>, known: Known, flags: LogFlags): string {
+function sourceOf(details: Details, known: Known, flags: LogFlags): string {
   const taskId = details.get(`${swarmDetail}task.id`) ?? '';
   const serviceId = details.get(`${swarmDetail}service.id`) ?? '';
   const nodeId = details.get(`${swarmDetail}node.id`) ?? '';
@@ -238,7 +283,7 @@ function sourceOf(details: ReadonlyMap<string, string>, known: Known, flags: Log
   return oneLine(`${service}.${slot}${task}@${node}`);
 }
 
-function restOf(details: ReadonlyMap<string, string>, flags: LogFlags): string {
+function restOf(details: Details, flags: LogFlags): string {
   if (!flags.details) return '';
   const rest = [...details].filter(([key]) => !key.startsWith(swarmDetail));
   return rest.length === 0 ? '' : `${rest.map(([key, value]) => `${key}=${value}`).join(',')} `;

@@ -132,6 +132,8 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /stacks/:name': 'view',
   'GET /stacks/:name/history': 'view',
   'GET /stacks/:name/inputs': 'view',
+  'GET /stacks/:name/logs': 'view',
+  'GET /stacks/:name/top': 'deploy',
   'GET /stacks/:name/images': 'view',
   'POST /stacks/:name/images': 'deploy',
   'PUT /stacks/:name': 'deploy',

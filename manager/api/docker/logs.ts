@@ -1,14 +1,17 @@
-/** /services/{id}/logs and /tasks/{id}/logs: log lines from all nodes that run the tasks, as one stream. */
+/** The logs of a service, a task or a stack: log lines from all nodes that run the tasks, as one stream. */
+import { once } from 'node:events';
+import { isDeepStrictEqual } from 'node:util';
 import type { Request, Response, Router } from 'express';
 import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { nodeIdLabel, serviceIdLabel, taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { JoinedWrites } from '../../../proto/runtime/joined-writes.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
 import { readInOrder } from '../../logs/replica-order.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
-import { lookup } from '../http/lookup.ts';
+import { lookup, stackServiceIds } from '../http/lookup.ts';
 import { apiVersion, looseFlag, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse } from '../http/response-stream.ts';
 
@@ -29,6 +32,17 @@ export function addLogHandlers(router: Router, host: ApiHost): void {
     const isRaw = template?.ContainerSpec.TTY === true;
     await sendLogs(cluster, request, response, { serviceIds: [], taskIds: [task.ID] }, isRaw);
   });
+  router.get('/stacks/:name/logs', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const serviceIds = stackServiceIds(
+      cluster.store,
+      pathParameter(request, 'name'),
+      query(request, 'services'),
+    );
+    // Services with and without a terminal share the stream, so all lines get frames.
+    const isRaw = false;
+    await sendLogs(cluster, request, response, { serviceIds, taskIds: [] }, isRaw);
+  });
 }
 
 async function sendLogs(
@@ -39,23 +53,26 @@ async function sendLogs(
   isRaw: boolean,
 ): Promise<void> {
   const logQuery = readLogRequest(request, target);
-  const lineBytes = lineEncoder(looseFlag(request, 'timestamps'), looseFlag(request, 'details'));
+  const lineBytes = lineEncoder(request);
   const encode = (stream: keyof typeof streamNumbers, data: Buffer) =>
     isRaw ? data : frame(streamNumbers[stream], data);
-  await streamResponse(response, async ({ signal, begin, send }) => {
+  await streamResponse(response, async ({ signal, begin }) => {
     begin(outputType(isRaw || apiVersion(request) < typedStreamMinor));
+    const output = new JoinedWrites(response);
     try {
       const read = (selected: LogQuery) => cluster.logs(selected, signal);
       const lines = looseFlag(request, 'ordered')
         ? readInOrder(read, cluster.store, logQuery, looseFlag(request, 'replica-tail'))
         : read(logQuery);
       for await (const line of lines) {
-        await send(encode(line.stream, lineBytes(line)));
+        output.write(encode(line.stream, lineBytes(line)));
+        if (response.writableNeedDrain) await once(response, 'drain', { signal });
       }
     } catch (error) {
       response.addTrailers({ [errorCodeHeader]: isShoalError(error) ? error.code : 'internal' });
-      await send(encode('system', Buffer.from(`Error grabbing logs: ${messageOf(error)}\n`)));
+      output.write(encode('system', Buffer.from(`Error grabbing logs: ${messageOf(error)}\n`)));
     }
+    output.flush();
   });
 }
 
@@ -100,15 +117,35 @@ export function readTime(name: string, text: string): number | undefined {
   return parsed;
 }
 
-/** Returns a function that encodes a log line with its optional prefixes: the timestamp and the line's origin. */
-function lineEncoder(timestamps: boolean, details: boolean): (line: LogEntry) => Buffer {
-  // Most lines have the origin of the line before them.
-  let last = { key: '', origin: '' };
-  return (line) => {
-    const key = details ? JSON.stringify([line.nodeId, line.serviceId, line.taskId, line.attributes]) : '';
-    if (key !== last.key) last = { key, origin: `${originOf(line)} ` };
-    return Buffer.concat([Buffer.from(`${timestamps ? `${line.timestamp} ` : ''}${last.origin}`), line.data]);
+/**
+ * Returns a function that encodes a log line with its optional prefixes: the timestamp and the line's origin. An origin is longer than most lines, so
+ * with `details=changes` it is left empty when it is that of the line before.
+ */
+function lineEncoder(request: Request): (line: LogEntry) => Buffer {
+  const hasTime = looseFlag(request, 'timestamps');
+  const hasOrigin = looseFlag(request, 'details');
+  const repeatsOrigin = query(request, 'details') !== 'changes';
+  let last: LogEntry | undefined;
+  let origin = '';
+  const detailsOf = (line: LogEntry): string => {
+    const isSame = last !== undefined && isSameOrigin(last, line);
+    last = line;
+    if (!isSame) origin = originOf(line);
+    return isSame && !repeatsOrigin ? '' : origin;
   };
+  return (line) => {
+    const prefix = (hasTime ? `${line.timestamp} ` : '') + (hasOrigin ? `${detailsOf(line)} ` : '');
+    return Buffer.concat([Buffer.from(prefix), line.data]);
+  };
+}
+
+function isSameOrigin(one: LogEntry, other: LogEntry): boolean {
+  return (
+    one.taskId === other.taskId &&
+    one.serviceId === other.serviceId &&
+    one.nodeId === other.nodeId &&
+    isDeepStrictEqual(one.attributes, other.attributes)
+  );
 }
 
 function originOf(line: LogEntry): string {

@@ -14,6 +14,17 @@ export function lookup<K extends Kind>(view: View, kind: K, input: string): Obje
   throw new ShoalError('invalid-argument', `${kind} ${input} is ambiguous (${found.length} matches found)`);
 }
 
+/** Returns the IDs of a stack's services. If `selection` has IDs, separated by commas, only those count. Throws 'not-found' when none is left. */
+export function stackServiceIds(view: View, stack: string, selection: string): IdOf<'service'>[] {
+  const selected = new Set(selection.split(','));
+  const ids = view
+    .find('service', 'stack', stack)
+    .map(({ ID }) => ID)
+    .filter((id) => selection === '' || selected.has(id));
+  if (ids.length === 0) throw new ShoalError('not-found', `stack ${stack} has no such services`);
+  return ids;
+}
+
 export function clusterObject(view: View): ObjectOf['cluster'] {
   const cluster = view.cluster();
   if (!cluster) throw new ShoalError('unavailable', 'the cluster is being set up; try again in a second');

@@ -206,6 +206,7 @@ describe('shoal compose', function () {
     for (const _ of [1, 2]) await out('up --wait --scale web.app=2');
     assert.deepEqual(await Promise.all(['runs_migrate', 'runs_once', 'runs_web-app'].map(starts)), [2, 1, 2]);
     assert.equal(await out('logs --no-log-prefix once'), 'ran\nran');
+    assert.equal(await out('-p runs logs --no-color --tail 1'), 'once-1     | ran');
     assert.deepEqual((await out('ps -a --format {{.Service}},{{.State}},{{.Node}}')).split('\n'), [
       'migrate,exited,node-1',
       'once,exited,node-1',

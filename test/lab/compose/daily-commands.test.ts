@@ -280,6 +280,12 @@ describe('lab: the daily commands of a Compose project', () => {
 
   it('`top`, `stats`, `ls` and `config` describe the project', async () => {
     assert.match(await compose('top app'), /^SERVICE +# +UID +PID .*\napp +1 .*sleep 1000000/s);
+    const client = clientOf(manager);
+    const task = (await compose('ps -q app')).trim();
+    const ofStack = await client.get<Record<string, string[][]>>('/stacks/shop/top');
+    const { Processes } = await client.get<{ Processes: string[][] }>(`/containers/${task}/top`);
+    const withoutCpuUse = (rows: string[][] = []) => rows.map((row) => row.toSpliced(6, 1).toSpliced(3, 1));
+    assert.deepEqual(withoutCpuUse(ofStack[task]), withoutCpuUse(Processes));
     assert.equal(await compose("ls --format '{{.Name}} {{.Status}}'"), 'shop running(2)\n');
     assert.equal(await compose('config --services | sort'), 'app\ndb\n');
     await waitFor('figures', 60_000, async () =>

@@ -1,4 +1,4 @@
-/** Tests which stream POST /tasks/{id}/attach asks of a node, and for whom. */
+/** Tests which stream POST /tasks/{id}/attach and GET /stacks/{name}/top ask of a node, and for whom. */
 import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import type { ExecOrder } from '../../../proto/generated/shoal/v1/ExecOrder.ts';
@@ -12,6 +12,7 @@ import { testTask } from './host.ts';
 describe('attaching to a task', () => {
   let cluster: TwoStacks;
   let streams: unknown[];
+  let output: string;
 
   function setRelease(release: string): void {
     const { ID, Description } = cluster.host.store.list('node')[0]!;
@@ -38,7 +39,12 @@ describe('attaching to a task', () => {
     const { dispatched, commands } = cluster.host;
     dispatched.push = ({ nodeId, execId }: { nodeId: NodeId; execId: string }) => {
       const reports = new PassThrough({ objectMode: true });
-      const send = async ({ make }: ExecOrder) => {
+      const send = async ({ make, start }: ExecOrder) => {
+        if (start) {
+          reports.write({ report: 'started' });
+          reports.write({ report: 'output', output: Buffer.from(output) });
+          return void reports.write({ report: 'over' });
+        }
         streams.push(make?.stream);
         reports.write({ report: 'made', made: {} });
       };
@@ -49,6 +55,35 @@ describe('attaching to a task', () => {
   });
 
   afterEach(() => cluster.close());
+
+  it('lists the processes of only those tasks in which the caller may run commands', async () => {
+    const { host } = cluster;
+    const [shop] = ['shop_web', 'bank_web'].map((name) => {
+      const task = host.store.find('task', 'service', cluster.service(name).ID)[0]!;
+      const Status = { ...task.Status, ContainerStatus: { ContainerID: name, PID: 1, ExitCode: 0 } };
+      host.apply([{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }]);
+      return task.ID;
+    });
+    const rows = [['root', '7', '1', '0', '10:00', '?', '00:00:00', 'nginx']];
+    output = JSON.stringify({ shop_web: rows, bank_web: rows });
+    const user = await cluster.user({ Stacks: ['shop'] });
+    const viewer = await cluster.user({ Name: 'viewer', Role: 'view', Stacks: ['shop'] });
+    assert.deepEqual((await user.get('/stacks/shop/top')).json, { [shop!]: rows });
+    assert.deepEqual(streams, ['processes']);
+    assert.equal((await user.get('/stacks/bank/top')).status, 403);
+    assert.equal((await user.get('/stacks/bank/logs?stdout=1')).status, 403);
+    assert.equal((await viewer.get('/stacks/shop/top')).status, 403);
+    output = JSON.stringify({ shop_web: 'no rows' });
+    assert.deepEqual((await user.get('/stacks/shop/top')).json, {});
+    output = JSON.stringify({ shop_web: rows });
+    const revision = host.store.get('revision', host.store.get('task', shop)!.RevisionID)!;
+    const Spec = structuredClone(revision.Spec);
+    Object.assign(Spec.TaskTemplate.ContainerSpec, {
+      Mounts: [{ Type: 'bind', Source: '/', Target: '/host' }],
+    });
+    host.apply([{ op: 'merge', kind: 'revision', id: revision.ID, fields: { Spec } }]);
+    assert.deepEqual((await user.get('/stacks/shop/top')).json, {});
+  });
 
   it('needs the rights of a command in the task, and is audited like one', async () => {
     const user = await cluster.user({ Stacks: ['shop'] });

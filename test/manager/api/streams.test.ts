@@ -75,6 +75,32 @@ describe('api: logs', () => {
     );
   });
 
+  it('leaves out a repeated origin on request', async () => {
+    await api.post('/services/create', service(false));
+    api.host.logLines.push({ ...line('stdout', 'next\n'), attributes: { tier: 'gold' } });
+    const origin = 'com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t';
+    assert.deepEqual(frames((await api.get('/services/web/logs?stdout=1&details=changes')).bytes), [
+      [1, `${origin} hello\n`],
+      [2, ' oh\n'],
+      [1, `${origin},tier=gold next\n`],
+    ]);
+  });
+
+  it('sends the logs of a stack’s own services in frames, also with a terminal', async () => {
+    const create = async (Name: string, stack: string): Promise<string> => {
+      const Labels = { 'com.docker.stack.namespace': stack };
+      return (await api.post('/services/create', { ...service(true), Name, Labels })).json.ID;
+    };
+    const web = await create('shop_web', 'shop');
+    const db = await create('shop_db', 'shop');
+    const foreign = await create('bank_db', 'bank');
+    assert.equal(frames((await api.get('/stacks/shop/logs?stdout=1')).bytes)[0]![1], 'hello\n');
+    assert.deepEqual(api.host.lastLogRequest?.serviceIds.toSorted(), [web, db].sort());
+    await api.get(`/stacks/shop/logs?stdout=1&services=${db},${foreign}`);
+    assert.deepEqual(api.host.lastLogRequest?.serviceIds, [db]);
+    assert.equal((await api.get(`/stacks/shop/logs?stdout=1&services=${foreign}`)).status, 404);
+  });
+
   it('passes the query parameters on, for both service logs and task logs', async () => {
     const id = (await api.post('/services/create', service(false))).json.ID as string;
     await api.get('/services/web/logs?stderr=1&tail=7&since=12.5');
