@@ -12,7 +12,7 @@ import { text as readText } from 'node:stream/consumers';
 import { clientHeader, placeholdersHeader } from '../../proto/api/client-header.ts';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, within, withTimeout } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { isSupportedBy } from '../../proto/syntax/release.ts';
@@ -44,10 +44,10 @@ export class ApiClient {
   /** The pending notice, or undefined once it has been printed. */
   #notice: WaitNotice | undefined;
 
-  /** Keeps ssh connections open for reuse. Node's global agents do that for the other kinds of connections. */
+  /** Makes the connections over ssh. Node's global agents make the other kinds. */
   readonly #ssh: SshAgent | undefined;
 
-  /** The last request in the queue for the ssh connection. */
+  /** Resolves when the next request over ssh may begin. */
   #lastTurn: Promise<unknown> | undefined;
 
   /** True until a response has shown that the daemon's release is supported. */
@@ -107,8 +107,13 @@ export class ApiClient {
     const late = new AbortController();
     const sent = this.#send('GET', '/_ping', undefined, {}, late.signal).then(readResponse);
     await Promise.race([sent, this.#ssh?.login]);
-    const answer = await within(realClock, timeoutMs, sent);
-    if (answer) return String(answer.response.headers.swarm);
+    let receivedBytes: number;
+    // On a slow link, the answer may be queued behind the data of the session's other connections.
+    do {
+      receivedBytes = this.#ssh?.session?.receivedBytes ?? 0;
+      const answer = await within(realClock, timeoutMs, sent);
+      if (answer) return String(answer.response.headers.swarm);
+    } while ((this.#ssh?.session?.receivedBytes ?? 0) > receivedBytes);
     late.abort();
     throw this.#unreachable(new Error(`no answer within ${timeoutMs / 1000} s`));
   }
@@ -118,8 +123,8 @@ export class ApiClient {
     return work(this);
   }
 
-  #exchange<T>(method: string, work: (client: ApiClient) => Promise<T>): Promise<T> {
-    return this.via(method !== 'GET', (client) => client.#inTurn(() => work(client)));
+  #exchange<T>(method: string, work: (client: ApiClient) => Promise<T>, body?: unknown): Promise<T> {
+    return this.via(method !== 'GET', (client) => client.#inTurn(() => work(client), body));
   }
 
   /** Returns the daemon's version of Shoal. Call it before a setting that Docker's daemon would store as a label and ignore. */
@@ -196,12 +201,9 @@ export class ApiClient {
     headers: Headers = {},
   ): Promise<T> {
     const url = this.#urlOf(path, query);
-    return jsonOf(
-      path,
-      await this.#exchange(method, async (client) =>
-        readResponse(await client.#send(method, url, body, headers)),
-      ),
-    );
+    const exchange = async (client: ApiClient) =>
+      readResponse(await client.#send(method, url, body, headers));
+    return jsonOf(path, await this.#exchange(method, exchange, body));
   }
 
   /** Sends a request whose response is a stream. Resolves with the response once its headers report success. */
@@ -213,8 +215,9 @@ export class ApiClient {
     headers: Headers = {},
   ): Promise<IncomingMessage> {
     return this.via(method !== 'GET', async (client) => {
-      const response = await client.#inTurn(() =>
-        client.#send(method, this.#urlOf(path, query), body, headers),
+      const response = await client.#inTurn(
+        () => client.#send(method, this.#urlOf(path, query), body, headers),
+        body,
       );
       if (!isSuccess(response)) throw errorOf(response, await readText(response));
       return response;
@@ -229,16 +232,6 @@ export class ApiClient {
     );
     if (response.statusCode !== 101) throw errorOf(response, await readText(response));
     return response.socket;
-  }
-
-  /** A hijacked connection carries no further request. If the host refuses another login, that must happen before the command has run. */
-  async logInTwice(): Promise<void> {
-    const ping = (client: ApiClient) => client.#send('GET', '/_ping').then(readText);
-    await this.via(false, async (client) => {
-      if (client.#ssh) await client.#inTurn(() => Promise.all([ping(client), ping(client)]));
-    }).catch((cause) => {
-      throw new ShoalError('unavailable', `nothing was started: ${messageOf(cause)}`, { cause });
-    });
   }
 
   /** Begins a request whose path, headers and response are passed on unchanged. */
@@ -258,17 +251,21 @@ export class ApiClient {
   }
 
   /**
-   * Over ssh, requests run one at a time, because a parallel request would need another login. For the same reason, all waiting
-   * requests fail when the connection fails.
+   * Over ssh, a request waits for an earlier upload, behind which it could time out. With a plain relay it waits for all earlier requests, because
+   * it would need another session. If the connection fails, all waiting requests fail.
    */
-  #inTurn<T>(exchange: () => Promise<T>): Promise<T> {
-    if (!this.#ssh) return exchange();
-    const turn = this.#lastTurn?.then(exchange) ?? exchange();
+  #inTurn<T>(exchange: () => Promise<T>, body?: unknown): Promise<T> {
+    const ssh = this.#ssh;
+    if (!ssh) return exchange();
+    const start = this.#lastTurn ?? Promise.resolve();
+    const result = start.then(exchange);
+    const isUpload = body instanceof Readable || body instanceof Uint8Array;
+    const turn = isUpload ? result : Promise.race([result, start.then(() => ssh.multiplexed)]);
     this.#lastTurn = turn;
     turn.catch(() => {
       if (this.#lastTurn === turn) this.#lastTurn = undefined;
     });
-    return turn;
+    return result;
   }
 
   /**
@@ -288,6 +285,7 @@ export class ApiClient {
     return new Promise((resolve, reject) => {
       let isAnswered = false;
       const startMs = realClock.monotonicMs();
+      const session = this.#ssh?.session;
       const request = this.#watched(options, (response) => {
         isAnswered = true;
         const unsupported = this.#unsupportedDaemon(path, response);
@@ -300,10 +298,10 @@ export class ApiClient {
         resolve(response);
       });
       request.on('error', (error) => {
+        const wasReused = request.reusedSocket || session?.acceptsConnections === false;
         // A closed connection fails at once. After a longer silence, a second attempt would only double the wait.
-        const wasClosed = request.reusedSocket && realClock.monotonicMs() - startMs < livenessTimeoutMs;
-        const mayRepeat = wasClosed || this.#ssh?.leavesSharedConnection(error);
-        if (method === 'GET' && mayRepeat && !isAnswered && !signal?.aborted)
+        const wasClosed = wasReused && realClock.monotonicMs() - startMs < livenessTimeoutMs;
+        if (method === 'GET' && wasClosed && !isAnswered && !signal?.aborted)
           resolve(this.#send(method, path, body, headers, signal));
         else reject(this.#unreachable(error));
       });
@@ -315,9 +313,7 @@ export class ApiClient {
 
   /** Detects a closed connection or an unsupported daemon before a write is sent. */
   async #prepareWrite(): Promise<void> {
-    // Over ssh, ping first, because the daemon may have closed the idle connection without the client noticing.
-    if (this.#mustCheckRelease || this.#ssh?.hasIdleConnection)
-      await readText(await this.#send('GET', '/_ping'));
+    if (this.#mustCheckRelease || this.#ssh?.mayBeClosed) await readText(await this.#send('GET', '/_ping'));
     // The kernel already knows whether a direct connection is closed, but this process may have been too busy to notice.
     else await delay(realClock, 1);
   }
@@ -339,7 +335,7 @@ export class ApiClient {
   }
 
   #noticeSilence(request: ClientRequest): void {
-    // Skip the notice over ssh: the delay may come from a password prompt, and a ping would need another login.
+    // Skip the notice over ssh: the delay may come from a password prompt.
     if (!this.#notice || this.#host.kind === 'ssh') return;
     const startPing = () => this.#request({ path: '/_ping' }, () => {});
     watchForSilence(request, this.#notice.clock, startPing, () => {
@@ -374,9 +370,9 @@ export class ApiClient {
     return request;
   }
 
-  /** On a connection of its own, ssh checks the host itself, and a ping would need another login. */
+  /** On a login that the client has made, ssh checks the host itself. */
   async #checkLiveness(): Promise<void> {
-    if (this.#ssh && !(await this.#ssh.isShared())) return;
+    if (this.#ssh && !this.#ssh.isOnUsersLogin) return;
     await this.#ping(livenessTimeoutMs).catch((error) => {
       // A host that refuses a further session is alive.
       if (!(error.cause instanceof SshError)) throw error;

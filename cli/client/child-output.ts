@@ -8,6 +8,8 @@ export interface ChildOptions {
   readonly input?: string;
   readonly cwd?: string | undefined;
   readonly env?: NodeJS.ProcessEnv;
+  /** In milliseconds. */
+  readonly timeout?: number;
 }
 
 export interface ChildOutput {

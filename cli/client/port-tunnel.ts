@@ -1,10 +1,11 @@
 /** Carries any number of TCP connections to a port of one task, over one exec session. proto/rpc/port-forwarding.ts describes the protocol. */
 import type { ClientHttp2Session, Http2Stream } from 'node:http2';
-import { Duplex } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import { connectErrorHeader, sessionOptions, windowBytes } from '../../proto/rpc/port-forwarding.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from './api-client.ts';
+import { transportOver } from './http2-transport.ts';
 
 /** A manager or node that loses power closes no connection. The tunnel ends when nothing has arrived during this many pings. */
 const pingEveryMs = 3_000;
@@ -33,7 +34,7 @@ export class PortTunnel {
       ForwardPort: target.port,
     });
     const connection = await client.upgrade(`/exec/${Id}/start`, {});
-    const transport = transportOver(connection);
+    const transport = transportOver(connection, connection);
     const session = http2.connect('http://task', { ...sessionOptions, createConnection: () => transport });
     const lose = () =>
       session.destroy(new ShoalError('unavailable', `the connection to task ${target.taskName} was lost`));
@@ -66,22 +67,6 @@ export class PortTunnel {
       });
     });
   }
-}
-
-/**
- * Node's HTTP/2 reads nothing while it waits for a write, so transfers in both directions could block each other for ever. Writes to this stream never
- * wait, and HTTP/2's windows limit what is buffered.
- */
-function transportOver(connection: Duplex): Duplex {
-  const transport = new Duplex({
-    read: () => {},
-    write: (chunk, _encoding, done) => {
-      connection.write(chunk);
-      done();
-    },
-  });
-  connection.on('data', (chunk) => transport.push(chunk));
-  return transport;
 }
 
 /** Any data counts as an answer, because a ping may be queued behind a large transfer. */

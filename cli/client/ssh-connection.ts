@@ -1,13 +1,13 @@
 /** Connects to the daemon on another machine by running that machine's `shoal` through `ssh`. */
-
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { Agent } from 'node:http';
 import type { Socket } from 'node:net';
-import { Duplex } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import { movedEngineSocket, usualSocket } from '../../proto/engine/socket-paths.ts';
-import { within } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
+import { connectionTo, RelaySession } from './relay-session.ts';
+import { findSharedLogin, optionsToJoin, optionsToOffer, retire } from './shared-login.ts';
 import { lendingTerminal } from './waiting-line.ts';
 
 /** The argument with which ssh runs `shoal` on the remote machine. cli/shoal.ts then starts connect-program.ts. */
@@ -42,6 +42,18 @@ export const sshOptions = [
 /** With these, ssh ends about 20 s after its host has died. */
 const keepAliveOptions = ['ServerAliveInterval=5', 'ServerAliveCountMax=3'];
 
+/** Returns ssh's arguments up to the remote command. `options` are further values for -o. */
+export function sshWords(
+  { destination, port }: Pick<SshHost, 'destination' | 'port'>,
+  options: readonly string[] = [],
+): string[] {
+  return [
+    ...[...sshOptions, ...keepAliveOptions, ...options].flatMap((option) => ['-o', option]),
+    ...(port ? ['-p', port] : []),
+    ...['-T', '--', destination],
+  ];
+}
+
 /**
  * Any login shell passes this on unchanged, because it has no backslash, exclamation mark or line break. It repairs what start-up
  * files may have done to PATH and SHOAL_HOST. The empty line tells the client that the login is over.
@@ -51,45 +63,48 @@ const remoteCommand = ({ isEngine }: SshHost) =>
 
 /** `ufw limit` refuses the sixth connection in 30 s, and counts each refused one twice. Attempts at shorter intervals would keep its block alive. */
 const retryAfterMs = 11_000;
-/** ssh normally exits right after its output ends, but stays while other sessions share its connection. */
-const exitWaitMs = 1_000;
-/** Most logins are over by then, and need no second ssh process to look for a shared connection. */
-const quickLoginMs = 1_000;
+/** A shared login that is silent for this long may have lost its host or its network. The rest of a manager's 4 s is left for a new login. */
+const sharedLoginWaitMs = 2_000;
 
 /** The status of a shell that doesn't find its command. */
 const notFoundStatus = 127;
 
 export class SshError extends Error {
-  readonly kind: 'changed-key' | 'no-access' | 'other';
+  readonly kind: 'changed-key' | 'other';
+  /** What ssh and the host have printed. */
+  readonly output: string;
 
-  /** `output` is what ssh and the host have printed. */
   constructor(output: string, { destination, port, isEngine }: SshHost, status?: number | null) {
     super(output);
+    this.output = output;
     const login = `${port ? `-p ${port} ` : ''}${destination}`;
     this.kind = 'other';
     if (output.includes('REMOTE HOST IDENTIFICATION HAS CHANGED')) this.kind = 'changed-key';
-    else if (output.includes('connect EACCES')) {
-      this.kind = 'no-access';
+    else if (output.includes('connect EACCES'))
       this.message = `the user may not open the daemon's socket (EACCES). If the host is a manager, add the user to the group docker, which amounts to root on that host: ssh -t ${login} 'sudo usermod -aG docker $USER'`;
-    } else if (status === notFoundStatus && !isEngine)
+    else if (status === notFoundStatus && !isEngine)
       this.message =
         'Shoal is not installed there. To add the host to a cluster, name it and a manager in "shoal setup"';
     else if (output.endsWith('Host key verification failed.'))
       this.message += ` To check and accept the key, run "ssh ${login} true" in a terminal`;
     else if (output.endsWith('Connection refused'))
-      this.message +=
-        '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s. ControlMaster avoids that (docs/contexts.md#ssh)';
+      this.message += '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s';
   }
 }
 
-/** Keeps connections open for later requests, because each new connection needs a login, perhaps with a password or a hardware key. */
+/** Makes all connections to a host in one ssh session if the relay allows it, and starts that session on the login of an earlier command if it can. */
 export class SshAgent extends Agent {
   /** The default is the docker CLI's. Time spent at a password prompt does not count. */
   connectTimeoutMs = 30_000;
-  /** Resolves once the newest connection can't ask the user anything. */
+  /** Resolves once the newest session can't ask the user anything. */
   login: Promise<unknown> | undefined;
+  /** Whether the session uses a login of the user's ControlMaster setting. ssh's timeouts don't apply to such sessions. */
+  isOnUsersLogin = false;
   readonly #host: SshHost;
-  #mayShare = true;
+  readonly #multiplexed = Promise.withResolvers<void>();
+  #session: RelaySession | undefined;
+  #opening: Promise<unknown> | undefined;
+  #hasJustAnswered = false;
   #failure: { readonly error: Error; readonly atMs: number } | undefined;
 
   constructor(host: SshHost) {
@@ -97,128 +112,108 @@ export class SshAgent extends Agent {
     this.#host = host;
   }
 
-  get hasIdleConnection(): boolean {
-    return Object.keys(this.freeSockets).length > 0;
+  /** The open session, if it carries any number of connections. */
+  get session(): RelaySession | undefined {
+    return this.#session?.acceptsConnections ? this.#session : undefined;
   }
 
-  /** Whether sessions use a connection of the user's ControlMaster setting. ssh's timeouts don't apply to such sessions. */
-  async isShared(): Promise<boolean> {
-    if (this.#host.startRelay || !this.#mayShare) return false;
-    const check = spawn('ssh', this.#words('-O', 'check'), { stdio: 'ignore' });
-    return (await once(check, 'exit').catch(() => []))[0] === 0;
+  /** Resolves once parallel requests need no further sessions. With a plain relay, it never does. */
+  get multiplexed(): Promise<void> {
+    return this.#multiplexed.promise;
   }
 
-  /** A shared connection keeps the groups that the user had at its login. Returns true if a new login may therefore overcome `error`. */
-  leavesSharedConnection(error: Error): boolean {
-    if (!(error instanceof SshError && error.kind === 'no-access' && this.#mayShare)) return false;
-    this.#mayShare = false;
-    this.#failure = undefined;
-    return true;
+  /** Whether the next request would go over something that may have ended unnoticed. Ctrl-C, for example, ends ssh too. */
+  get mayBeClosed(): boolean {
+    return this.session ? !this.#hasJustAnswered : Object.keys(this.freeSockets).length > 0;
   }
 
+  /** In a multiplexed session, a new connection costs no round trip, and the daemon can't have closed it. */
   override keepSocketAlive(connection: Socket): boolean {
+    this.#hasJustAnswered = true;
+    realClock.after(0, () => {
+      this.#hasJustAnswered = false;
+    });
     connection.unref();
-    return true;
+    return !this.session;
   }
 
   override createConnection(): Duplex {
-    if (this.#host.startRelay) return streamOf(this.#host.startRelay(), this.#host);
+    return connectionTo(async (signal) => {
+      while (this.#opening) await this.#opening;
+      return (this.session ?? (await this.#open(signal))).connect();
+    });
+  }
+
+  async #open(signal: AbortSignal): Promise<RelaySession> {
+    const { startRelay } = this.#host;
+    const [login, opening] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    this.login = login.promise;
+    this.#opening = opening.promise;
+    try {
+      this.#session = await (startRelay
+        ? this.#greet(startRelay(), signal)
+        : this.#logInUnlessRefused(signal, login.resolve));
+      if (this.session) this.#multiplexed.resolve();
+      return this.#session;
+    } finally {
+      this.#opening = undefined;
+      opening.resolve();
+      login.resolve();
+    }
+  }
+
+  async #logInUnlessRefused(signal: AbortSignal, onLogin: () => void): Promise<RelaySession> {
     const failure = this.#failure;
-    if (failure && realClock.monotonicMs() - failure.atMs < retryAfterMs) {
-      const failed = new Duplex({ read() {}, write() {} });
-      realClock.after(0, () => failed.destroy(failure.error));
-      return failed;
-    }
-    const child = spawn('ssh', [...this.#words(), remoteCommand(this.#host)]);
-    const stream = streamOf(child, this.#host);
-    this.login = new Promise((resolve) => {
-      const timer = realClock.after(quickLoginMs, async () => (await this.isShared()) && resolve(true));
-      const end = () => resolve(timer.cancel());
-      child.stdout.once('data', end);
-      stream.once('close', end);
-    });
-    void lendingTerminal('Logging in', () => this.login);
-    return stream.once('error', (error) => {
-      if (error instanceof SshError && stream.bytesRead === 0)
-        this.#failure = { error, atMs: realClock.monotonicMs() };
+    if (failure && realClock.monotonicMs() - failure.atMs < retryAfterMs) throw failure.error;
+    return this.#logIn(signal, onLogin).catch((error) => {
+      if (error instanceof SshError) this.#failure = { error, atMs: realClock.monotonicMs() };
+      throw error;
     });
   }
 
-  #words(...flags: string[]): string[] {
-    const { destination, port } = this.#host;
-    const options = [
-      ...sshOptions,
-      ...keepAliveOptions,
-      `ConnectTimeout=${Math.ceil(this.connectTimeoutMs / 1000)}`,
-    ];
-    if (!this.#mayShare) options.push('ControlPath=none');
-    return [
-      ...flags,
-      ...options.flatMap((one) => ['-o', one]),
-      ...(port ? ['-p', port] : []),
-      '-T',
-      '--',
-      destination,
-    ];
-  }
-}
-
-/** Turns ssh's input and output into a connection. If ssh fails, the stream's error contains what ssh and the host have printed. */
-function streamOf(child: ChildProcessWithoutNullStreams, host: SshHost) {
-  // An idle connection must not keep this process running. When this process exits, ssh exits too, because its input closes.
-  const handles = [child, child.stdin, child.stdout, child.stderr] as unknown as Socket[];
-  const duplex = new Duplex({
-    allowHalfOpen: false,
-    read: () => void child.stdout.resume(),
-    // Write errors are ignored. They mean that ssh has failed, and ssh reports a better error when it exits.
-    write: (chunk, _encoding, done) => {
-      stream.bytesWritten += chunk.length;
-      child.stdin.write(chunk, () => done());
-    },
-    // Don't wait for the input to close. After ssh has ended, that would never be reported, and the agent would reuse this stream.
-    final: (done) => {
-      child.stdin.end();
-      done();
-    },
-  });
-  // Node's HTTP agent expects these members of a socket.
-  const stream = Object.assign(duplex, {
-    bytesRead: 0,
-    bytesWritten: 0,
-    ref: () => handles.map((handle) => handle.ref()),
-    unref: () => handles.map((handle) => handle.unref()),
-  });
-  let errors = '';
-  /** What the login shell's start-up files, or a forced command, have printed before the first response. */
-  let preamble = Buffer.alloc(0);
-  child.stdin.on('error', () => {});
-  child.stderr.on('data', (chunk) => {
-    errors += chunk;
-  });
-  child.stdout.on('data', (chunk: Buffer) => {
-    let bytes = chunk;
-    if (stream.bytesRead === 0) {
-      preamble = Buffer.concat([preamble, chunk]);
-      const start = preamble.toString('latin1').search(/HTTP\/1\.[01] \d{3}/);
-      if (start < 0) return;
-      [bytes, preamble] = [preamble.subarray(start), Buffer.alloc(0)];
+  async #logIn(signal: AbortSignal, onLogin: () => void): Promise<RelaySession> {
+    const shared = await findSharedLogin(sshWords(this.#host));
+    let timeoutMs = this.connectTimeoutMs;
+    const start = (options: readonly string[]) => {
+      signal.throwIfAborted();
+      const timeout = `ConnectTimeout=${Math.max(1, Math.round(timeoutMs / 1000))}`;
+      return spawn('ssh', [...sshWords(this.#host, [...options, timeout]), remoteCommand(this.#host)]);
+    };
+    this.isOnUsersLogin = false;
+    if (shared && existsSync(shared.socket)) {
+      const startMs = realClock.monotonicMs();
+      const session = await this.#join(start(optionsToJoin(shared)), signal, onLogin);
+      if (session) {
+        this.isOnUsersLogin = shared.isUsers;
+        return session;
+      }
+      await retire(shared);
+      timeoutMs -= realClock.monotonicMs() - startMs;
     }
-    stream.bytesRead += bytes.length;
-    if (!stream.push(bytes)) child.stdout.pause();
-  });
-  child.once('error', (error) => stream.destroy(new Error(`ssh can't be started: ${error.message}`)));
-  const closed = new Promise<number | null>((resolve) => child.once('close', resolve));
-  child.stdout.once('end', async () => {
-    const status = await (stream.bytesRead > 0 ? within(realClock, exitWaitMs, closed) : closed);
-    const output = `${preamble}\n${errors}`.replaceAll('\r', '').trim();
-    if (stream.bytesRead > 0 && (status === 0 || status === undefined)) stream.push(null);
-    else stream.destroy(new SshError(output || `ssh ended with status ${status}`, host, status));
-  });
-  stream.once('close', () => {
-    // After a login, ssh is left to end by itself, because other sessions may share its connection.
-    if (stream.bytesRead === 0) child.kill();
-    for (const pipe of [child.stdin, child.stdout, child.stderr]) pipe.destroy();
-    child.unref();
-  });
-  return stream;
+    const logIn = (options: readonly string[]) => {
+      const child = start(options);
+      child.stdout.once('data', onLogin);
+      return lendingTerminal('Logging in', () => this.#greet(child, signal));
+    };
+    if (!shared) return logIn([]);
+    return logIn(optionsToOffer(shared)).catch((error) => {
+      // ssh gives up if it can't create the socket, for example on a full file system.
+      if (!(error instanceof SshError && error.output.includes(shared.socket))) throw error;
+      return logIn(['ControlPath=none']);
+    });
+  }
+
+  /** Returns undefined after any failure, because a new login may overcome it. A shared login keeps the user's old groups, for example. */
+  #join(child: ChildProcessWithoutNullStreams, signal: AbortSignal, onLogin: () => void) {
+    const silent = new AbortController();
+    const timer = realClock.after(sharedLoginWaitMs, () => silent.abort());
+    child.stdout.once('data', () => timer.cancel()).once('data', onLogin);
+    return this.#greet(child, AbortSignal.any([signal, silent.signal]))
+      .catch(() => undefined)
+      .finally(() => timer.cancel());
+  }
+
+  #greet(child: ChildProcessWithoutNullStreams, signal: AbortSignal): Promise<RelaySession> {
+    return RelaySession.open(child, signal, (output, status) => new SshError(output, this.#host, status));
+  }
 }

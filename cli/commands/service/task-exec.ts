@@ -90,8 +90,7 @@ export function variablesOf({ envFile = [], env = [] }: ExecFlags): string[] {
   return [...envFile.flatMap(readEnvFile), ...entries.filter((entry) => entry.includes('='))];
 }
 
-export async function startSession(client: ApiClient, id: string, flags: ExecFlags): Promise<Duplex> {
-  await client.logInTwice();
+export function startSession(client: ApiClient, id: string, flags: ExecFlags): Promise<Duplex> {
   return client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
 }
 

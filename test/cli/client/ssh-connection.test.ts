@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { ApiClient } from '../../../cli/client/api-client.ts';
@@ -33,6 +34,16 @@ describe('client: a daemon on another machine, through ssh', () => {
     });
     after(() => daemon?.destroy());
 
+    const relays: ChildProcess[] = [];
+    function startRelay() {
+      const program = fileURLToPath(new URL('../../../cli/shoal.js', import.meta.url));
+      const relay = spawn(process.execPath, [program, relayCommand], {
+        env: { SHOAL_HOST: `unix://${daemon.socket}` },
+      });
+      relays.push(relay);
+      return relay;
+    }
+
     async function loginsOf(host: string, ...words: string[]) {
       const before = ssh.logins;
       const result = await runProgram('shoal', ['-H', host, ...words], { env: { PATH: ssh.path } });
@@ -47,6 +58,7 @@ describe('client: a daemon on another machine, through ssh', () => {
         ['service ps web', /web\.2 +nginx/],
         [`stack deploy -c ${file} shop`, /Creating service shop_a/],
         ['service logs web', /^$/],
+        ['task exec web.1 echo hello', /^hello\n$/],
       ];
       for (const [words, output] of commands) {
         const { status, stdout, stderr, logins } = await loginsOf(standInHost, ...words.split(' '));
@@ -55,44 +67,21 @@ describe('client: a daemon on another machine, through ssh', () => {
       }
     });
 
-    it('the client exits when the command that it runs in a task exits', async () => {
-      const { status, stdout, stderr } = await loginsOf(
-        standInHost,
-        'task',
-        'exec',
-        'web.1',
-        'echo',
-        'hello',
-      );
-      assert.deepEqual([status, stdout], [0, 'hello\n'], stderr);
-    });
-
-    it('runs no command in a task if the host refuses the login for its exit status', async () => {
-      const env = { PATH: ssh.path, REFUSED_LOGIN: String(ssh.logins + 2) };
-      const words = `-H ${standInHost} task exec web.1 echo hello`.split(' ');
-      const { status, stdout, stderr } = await runProgram('shoal', words, { env });
-      assert.deepEqual([status, stdout], [1, ''], stderr);
-      assert.match(stderr, /nothing was started: .*Connection refused/);
-    });
-
-    it('connects again after the daemon has closed an idle connection', async () => {
-      const relays: ChildProcess[] = [];
-      const startRelay = () => {
-        const program = fileURLToPath(new URL('../../../cli/shoal.js', import.meta.url));
-        const relay = spawn(process.execPath, [program, relayCommand], {
-          env: { SHOAL_HOST: `unix://${daemon.socket}` },
-        });
-        relays.push(relay);
-        return relay;
-      };
+    it('connects again after an idle session has ended', async () => {
       const client = new ApiClient({ kind: 'ssh', destination: 'h1', port: undefined, startRelay });
       await client.get('/nodes');
-      // The daemon closes a connection whose client sends no more.
+      // The relay exits when its input closes.
       relays[0]!.stdin!.destroy();
       await once(relays[0]!, 'close');
       await setImmediate();
       assert.equal((await client.get<unknown[]>('/nodes')).length, 1);
       assert.equal(relays.length, 2);
+    });
+
+    it('relays a single connection for a client that sends no greeting', async () => {
+      const relay = startRelay();
+      relay.stdin.write('GET /_ping HTTP/1.1\r\nHost: shoal\r\nConnection: close\r\n\r\n');
+      assert.match(await text(relay.stdout), /^HTTP\/1.1 200 .*OK$/s);
     });
 
     it('prints ssh’s error when the connection fails, and makes only one attempt for parallel requests', async () => {

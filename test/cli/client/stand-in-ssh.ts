@@ -1,4 +1,4 @@
-/** A fake ssh that counts its logins, refuses the one with the number REFUSED_LOGIN, and runs the relay on this machine. */
+/** A fake ssh that counts its logins, shares none, and runs the relay on this machine. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -19,9 +19,8 @@ export class StandInSsh {
     this.#log = join(folder, 'logins');
     writeFileSync(this.#log, '');
     const script = `#!/bin/sh
-[ "$1" != -O ] || exit 255
+[ "$1" != -G ] || exit 255
 echo >>${this.#log}
-[ -z "$REFUSED_LOGIN" ] || [ "$(wc -l <${this.#log})" != "$REFUSED_LOGIN" ] || { echo "ssh: Connection refused" >&2; exit 255; }
 case "$*" in *" -p 2222 -T -- root@h1 "*) ;; *) echo "ssh: no route to host" >&2; exit 255 ;; esac
 SHOAL_HOST=unix://${socket} exec "${process.execPath}" ${relay}
 `;

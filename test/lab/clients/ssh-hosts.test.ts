@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, chmodSync, chownSync, existsSync } from 'node:fs';
+import { appendFileSync, chmodSync, chownSync, existsSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import type { ApiClient } from '../../../cli/client/api-client.ts';
+import { findSharedLogin } from '../../../cli/client/shared-login.ts';
+import { sshWords } from '../../../cli/client/ssh-connection.ts';
 import { clientFor } from '../../../cli/client/target.ts';
 import { freePort, runShoal, TestDaemon } from '../../cli/clusters/daemon.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
@@ -73,6 +75,8 @@ describe('the client over a real ssh', function () {
       .map((name) => `/usr/bin/${name}`)
       .filter(existsSync)) {
       server.setUser({ shell });
+      // A shared login would keep the previous shell.
+      server.configure(`SetEnv LC_TEST=${shell}`);
       await assertWorks(shell);
     }
   });
@@ -116,20 +120,42 @@ describe('the client over a real ssh', function () {
     assert.match((await shoal('-H ssh://host node ls')).stderr, /Shoal is not installed there/);
   });
 
-  it('names the remedy for EACCES, and gets past a shared connection that lacks the new group', async () => {
-    server.setUser({ isInGroup: false });
-    await shareConnection(server);
-    const { stderr } = await shoal('-H ssh://host node ls');
-    assert.match(stderr, /EACCES.*amounts to root.*ssh -t host 'sudo usermod -aG docker \$USER'\n$/);
-    server.setUser();
-    await assertWorks('after usermod');
+  for (const owner of ['the client', 'the user'])
+    it(`names the remedy for EACCES, and gets past a login of ${owner} that lacks the new group`, async () => {
+      server.setUser({ isInGroup: false });
+      if (owner === 'the user') await shareConnection(server);
+      const { stderr } = await shoal('-H ssh://host node ls');
+      assert.match(stderr, /EACCES.*amounts to root.*ssh -t host 'sudo usermod -aG docker \$USER'\n$/);
+      server.setUser();
+      await assertWorks('after usermod');
+    });
+
+  it('shares a login between commands, until it is old or silent, or the settings or the key change', async () => {
+    appendFileSync(join(server.home, 'sshd_config'), 'MaxSessions 2\nDisableForwarding yes\n');
+    async function assertLogins(count: number, what: string): Promise<void> {
+      await assertWorks(what);
+      assert.equal(server.logins, count, what);
+    }
+    await assertLogins(1, 'the first command');
+    await assertLogins(1, 'the second command');
+    process.env.PATH = server.environment.PATH;
+    const { socket } = (await findSharedLogin(sshWords({ destination: 'host', port: undefined })))!;
+    utimesSync(socket, 0, 0);
+    await assertLogins(2, 'an old login');
+    server.silenceConnections();
+    await assertLogins(3, 'a silent login');
+    await assertLogins(3, 'its replacement');
+    server.configure('Compression yes');
+    await assertLogins(4, 'other settings');
+    server.newKey('key');
+    await assertLogins(5, 'another key');
   });
 
   it('keeps other streams open when the first session of a shared connection ends', async () => {
     server.configure(...sharing(server));
     const client = clientAt(server);
     const first = await client.open('GET', '/events');
-    const second = await client.open('GET', '/events');
+    const second = await clientAt(server).open('GET', '/events');
     first.destroy();
     await client.post('/networks/create', { Name: 'later', Driver: 'overlay' });
     assert.match(String((await once(second, 'data'))[0]), /later/);
@@ -140,6 +166,7 @@ describe('the client over a real ssh', function () {
   it('stops at a changed host key, and shows the warning without control characters', async () => {
     await shoal(`context create prod ssh://host unix://${daemon.socket}`);
     server.newKey('host-key');
+    server.reboot();
     const { status, stderr } = await shoal('--context prod node ls');
     safety.equal(status, 1);
     assert.match(stderr, /IDENTIFICATION HAS CHANGED.*shoal context create prod/s);

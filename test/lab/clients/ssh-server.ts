@@ -94,15 +94,24 @@ export class SshServer {
   /** From now on, connections stay open and carry nothing. */
   cutPower(): void {
     this.#hasPower = false;
+    this.silenceConnections();
+  }
+
+  /** Only new connections work, as after the client has changed its network. */
+  silenceConnections(): void {
     for (const [connection, sshd] of this.#sessions) {
       connection.unpipe().resume();
       sshd.stdout!.unpipe();
     }
   }
 
+  reboot(): void {
+    for (const connection of this.#sessions.keys()) connection.destroy();
+  }
+
   close(): void {
     this.#server.close();
-    for (const connection of this.#sessions.keys()) connection.destroy();
+    this.reboot();
     rmSync(this.home, { recursive: true });
   }
 
