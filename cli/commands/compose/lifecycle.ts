@@ -147,7 +147,11 @@ async function requireDependencies(context: Context, services: readonly ServiceS
   }
 }
 
-async function kill(context: Context, services: readonly ServiceState[], signal: string): Promise<void> {
+export async function kill(
+  context: Context,
+  services: readonly ServiceState[],
+  signal: string,
+): Promise<void> {
   // As with Docker, the restart policy doesn't apply to a container that the user has killed.
   const isFinal = /^(9|(SIG)?KILL)$/i.test(signal);
   const killOne = async (state: ServiceState) => {

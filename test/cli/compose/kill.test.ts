@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import type { ClusterClient } from '../../../cli/client/cluster-client.ts';
+import { kill } from '../../../cli/commands/compose/lifecycle.ts';
+import type { ServiceState } from '../../../cli/commands/compose/stack-state.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import { type ErrorCode, ShoalError } from '../../../proto/runtime/errors.ts';
+
+describe('shoal compose kill', () => {
+  const state = {
+    service: { ID: 'service', Spec: { Name: 'shop_web', Mode: { Replicated: { Replicas: 1 } } } },
+    tasks: [{ ID: 'task', Slot: 1, DesiredState: 'running', Status: { State: 'running' } }],
+    nodes: [],
+  } as unknown as ServiceState;
+
+  /** Returns the paths that the command posts to, when the request to kill fails with `code`. */
+  async function postsAfter(code: ErrorCode): Promise<string[]> {
+    const paths: string[] = [];
+    const post = async (path: string) => {
+      paths.push(path);
+      if (path.endsWith('/kill')) throw new ShoalError(code, 'the engine has refused');
+    };
+    const client = { post, get: async () => [] } as unknown as ClusterClient;
+    await kill({ client: () => client, clock: realClock }, [state], 'SIGKILL');
+    return paths;
+  }
+
+  it('stops a service whose container has just exited', async () => {
+    assert.deepEqual(await postsAfter('conflict'), ['/containers/task/kill', '/services/service/stop']);
+  });
+
+  it('fails if the container may still run', () =>
+    assert.rejects(postsAfter('unavailable'), { code: 'unavailable' }));
+});
