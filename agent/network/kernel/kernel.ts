@@ -37,8 +37,6 @@ export interface KernelOptions {
 const shownCharacters = 300;
 /** The exit code with which shells and wrapper programs report a missing program. */
 const notFoundCode = 127;
-/** The separator between files when one command reads several files. */
-const endOfFile = '== end ==';
 
 export class Kernel {
   readonly #prefix: readonly string[];
@@ -158,22 +156,24 @@ export class Kernel {
   /** Reads kernel settings by their path under /proc/sys. Settings that don't exist are left out. */
   async settings(paths: readonly string[]): Promise<Map<string, string>> {
     if (paths.length === 0) return new Map();
-    const script = paths.map((path) => `[ -e /proc/sys/${path} ] && echo "${path} $(cat /proc/sys/${path})"`);
-    const output = await this.run('sh', ['-s'], `${script.join('\n')}\ntrue\n`);
-    const lines = output.split('\n').filter((line) => line.includes(' '));
-    return new Map(
-      lines.map((line) => [line.slice(0, line.indexOf(' ')), line.slice(line.indexOf(' ') + 1)]),
-    );
+    const texts = await this.#readFiles('/proc/sys', paths);
+    return new Map([...texts].map(([path, text]) => [path, text.trimEnd()]));
   }
 
   /** Reads files in /proc/PID/net by name. Resolves with undefined when the process does not exist or is not visible. */
   async processFiles(pid: number, names: readonly string[]): Promise<Map<string, string> | undefined> {
-    const folder = `/proc/${Math.trunc(pid)}/net`;
-    const script = names.map((name) => `cat ${folder}/${name} 2>/dev/null; echo; echo ${endOfFile}`);
-    const output = await this.run('sh', ['-s'], `[ -d ${folder} ] || exit 0\n${script.join('\n')}\n`);
-    if (output === '') return undefined;
-    const texts = output.split(`\n${endOfFile}\n`);
-    return new Map(names.map((name, index) => [name, texts[index] ?? '']));
+    const texts = await this.#readFiles(`/proc/${Math.trunc(pid)}/net`, names);
+    return texts.size > 0 ? texts : undefined;
+  }
+
+  /** Leaves out files that are missing or empty. One process reads them all, because each start of a container has the settings read. */
+  async #readFiles(folder: string, names: readonly string[]): Promise<Map<string, string>> {
+    const script = `cd ${folder} 2>/dev/null && grep -Hs '' "$@"; true`;
+    const output = await this.run('sh', ['-c', script, 'sh', ...names]);
+    const texts = new Map<string, string>();
+    for (const [, name = '', line] of output.matchAll(/^([^:\n]+):(.*)$/gm))
+      texts.set(name, `${texts.get(name) ?? ''}${line}\n`);
+    return texts;
   }
 
   async set(settings: ReadonlyMap<string, string>): Promise<void> {
