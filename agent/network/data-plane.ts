@@ -392,6 +392,8 @@ export class DataPlane {
   async #reconcile(): Promise<boolean> {
     const ofBridges = this.#reconciler.isStale ? await this.#checkHost() : [];
     const [received, desired] = [this.#received, this.#desired];
+    // The DNS process starts while the engine creates the node's first network.
+    if (desired.networks.length > 0) this.#dns.prepare?.();
     this.#readiness.keepOnly(desired);
     this.#options.intruders?.follow(desired);
     const problems = await this.#reconciler.run({

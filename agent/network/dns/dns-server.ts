@@ -39,6 +39,8 @@ export interface DnsResponder {
    * new state is in use, or on a timeout.
    */
   setState(desired: DesiredDataPlane, update?: EndpointsUpdate): Promise<void>;
+  /** Begins the slow part of the first `listen`, which reports any failure. */
+  prepare?(): void;
   /** Listens on the node's own address on each network of `desired`. Resolves with a message for each address that can't be opened. */
   listen(desired: DesiredDataPlane): Promise<readonly string[]>;
   /** Replaces the list of this node's containers of one kind. Resolves when the server uses the new list, or on a timeout. */

@@ -62,16 +62,24 @@ export class DnsSupervisor implements DnsResponder {
     return this.#sendContainers(kind, containers);
   }
 
+  prepare(): void {
+    this.#opened().catch(() => {});
+  }
+
+  #opened(): Promise<Link> {
+    this.#opening ??= this.#open().finally(() => {
+      this.#opening = undefined;
+    });
+    return this.#opening;
+  }
+
   async listen(desired: DesiredDataPlane): Promise<readonly string[]> {
     try {
       if (desired.networks.length === 0) {
         await this.end();
         return [];
       }
-      this.#opening ??= this.#open().finally(() => {
-        this.#opening = undefined;
-      });
-      return await this.#listen(await this.#opening, desired);
+      return await this.#listen(await this.#opened(), desired);
     } catch (error) {
       return [`DNS queries are not answered: ${messageOf(error)}`];
     }
