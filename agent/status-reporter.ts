@@ -23,6 +23,11 @@ export interface StatusUpdate {
 /** Sends a batch; rejects when it was not acknowledged. */
 export type Deliver = (updates: StatusUpdate[]) => Promise<void>;
 
+/** A started container whose health check has yet to pass stays `starting` for long, and its dependents and commands wait for the news. */
+function isBrief({ state, container, hasHealthCheck }: AgentStatus): boolean {
+  return briefStates.includes(state) && !(hasHealthCheck && container?.pid);
+}
+
 export class StatusReporter {
   readonly #clock: Clock;
   readonly #log: Log;
@@ -75,7 +80,7 @@ export class StatusReporter {
     if (this.#deliver === undefined || isSending || this.#pending.size === 0) return;
     this.#timer ??= this.#clock.after(delayMs, () => {
       this.#timer = undefined;
-      const canWait = [...this.#pending.values()].every(({ state }) => briefStates.includes(state));
+      const canWait = [...this.#pending.values()].every(isBrief);
       if (canWait && postponements < maxPostponements) this.#schedule(gatherMs, postponements + 1);
       else void this.#send();
     });

@@ -74,6 +74,14 @@ describe('agent: status reports', () => {
     assert.deepEqual(heard, ['t1 PREPARING', 't1 RUNNING']);
   });
 
+  it('tell at once of a started container that waits for its health check', async () => {
+    reporter.connect(hear);
+    const container = { id: 'c', pid: 7, exitCode: 0 };
+    reporter.report('t1', { ...status('starting'), container, hasHealthCheck: true });
+    await clock.run(10);
+    assert.deepEqual(heard, ['t1 STARTING']);
+  });
+
   it('skip a brief "starting" state, and don’t delay the "running" state that follows', async () => {
     reporter.connect(hear);
     reporter.report('t1', status('starting'));
