@@ -10,7 +10,7 @@ import {
 import { nameInStack } from '../../proto/api/stacks.ts';
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { Service } from '../../proto/objects/objects.ts';
+import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -22,6 +22,7 @@ import { awaitedBy, type Judgement, judge, standards } from '../model/judge/judg
 import {
   explainingTask,
   hasExited,
+  hasStarted,
   type Replica,
   type Scene,
   sceneOf,
@@ -47,6 +48,8 @@ export interface Report {
   readonly progress: Progress;
   /** How long the state must last before a waiting client is told. */
   readonly holdMs: number;
+  /** Set if the hold may count from the last start of a container. The text changes with each such start. */
+  readonly starts?: string;
 }
 
 /** Lets a wait depend on a deployment that is still pending, such as the one that a repeated `compose up` finds. */
@@ -94,7 +97,17 @@ export function reportOf(view: View, wait: Wait, now: number): Report {
   if (goal === 'outcome') return { progress, holdMs: 0 };
   // The history must show a failure by the time that the command reports it.
   if (State === 'failed') return { progress, holdMs: verdict === 'failed' ? storingMs : 0 };
-  return { progress, holdMs: Services.length > 0 ? (standards[standard].steadyMs ?? 0) : 0 };
+  const { steadyMs = 0, isSteadySinceStart } = standards[standard];
+  const holdMs = Services.length > 0 ? steadyMs : 0;
+  return { progress, holdMs, ...(isSteadySinceStart && { starts: startsOf(scenes) }) };
+}
+
+function startsOf(scenes: readonly Scene[]): string {
+  const runOf = ({ ID, Status }: Task) => `${ID}/${Status.Round}/${Status.Setbacks}`;
+  return scenes
+    .flatMap((scene) => scene.replicas.filter((replica) => hasStarted(scene, replica)))
+    .map(({ task }) => runOf(task!))
+    .join();
 }
 
 function isWaitForDeploy({ goal, deployment }: Wait): boolean {

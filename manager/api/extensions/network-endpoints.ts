@@ -8,14 +8,21 @@ import type { NetworkDifference, NetworkEndpoints, Programming } from '../../../
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
+import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import { addressText } from '../../../proto/networks/port-addresses.ts';
+import type { ServiceId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
+import { hasRoutes } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import { clusterAttachments } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
-import type { ApiHost } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
 import { managedCluster, pathParameter } from '../http/request.ts';
+
+/** The leader's report has an entry for each node and service. This many take it a few milliseconds. */
+const mostConfirmations = 10_000;
 
 export function addNetworkEndpointHandlers(router: Router, host: ApiHost): void {
   router.get('/networks/:id/endpoints', async (request, response) => {
@@ -33,6 +40,27 @@ export function addNetworkEndpointHandlers(router: Router, host: ApiHost): void 
       Operations: operations ?? [],
     } satisfies NetworkDifference);
   });
+}
+
+/** Whether all nodes that are up send connections to the services' present tasks. It is false where the nodes' confirmations can't show that. */
+export async function areReachable(
+  { store, dataPlanes }: ManagedCluster,
+  ids: readonly ServiceId[],
+): Promise<boolean> {
+  const nodes = store.list('node');
+  if (nodes.length * store.list('service').length > mostConfirmations) return false;
+  // Nodes confirm neither that HAProxy has taken on a task, nor what only a proxy or a stock engine does.
+  if (nodes.some((node) => dataPlaneOf(node).kind !== 'vxlan')) return false;
+  const services = ids.flatMap((id) => store.get('service', id) ?? []);
+  if (services.some(({ Spec }) => hasRoutes(Spec))) return false;
+  const networks = new Set(
+    services.flatMap(({ Spec }) => clusterAttachments(store, Spec).map(({ network }) => network)),
+  );
+  const isCurrent = async (network: Network) => {
+    const { Nodes } = networkEndpoints(store, network, await dataPlanes.programmed(network.ID));
+    return Nodes.every(({ State }) => State === 'current' || State === 'down');
+  };
+  return (await Promise.all([...networks].map(isCurrent))).every(Boolean);
 }
 
 /** Lists a network's endpoints. `programmed` is the leader's report of what each node has applied. */

@@ -3,21 +3,27 @@
  * change until the wait is over. Not part of Docker's API.
  */
 import type { Request, Router } from 'express';
-import { goals, type ProgressQuery, progressPath } from '../../../proto/api/progress.ts';
+import { goals, type Progress, type ProgressQuery, progressPath } from '../../../proto/api/progress.ts';
+import { asId, type ServiceId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { delay, within } from '../../../proto/runtime/runtime.ts';
 import type { Commit } from '../../model/store-event.ts';
 import { reportOf, type Wait, withPendingDeployment } from '../../stack/progress.ts';
-import type { ApiHost, ApiStore } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { managedCluster, query, strictFlag } from '../http/request.ts';
 import { type ResponseStream, streamResponse } from '../http/response-stream.ts';
+import { areReachable } from './network-endpoints.ts';
 
 /** Changes within this interval are sent in one message. */
-const coalesceMs = 50;
+const coalesceMs = 10;
 /** A fault can become a failure merely because time passes, and clients need a sign of life. */
 const heartbeatMs = 1_000;
 /** A stream pauses this many times as long as its last judgement took, so a large service costs it a tenth of the manager's time at most. */
 const restFactor = 9;
+/** The judgement must still be fresh when the leader has answered. */
+const confirmationMs = 100;
+/** A node needs about this long to program a new task. */
+const askAgainMs = 30;
 /** A terminal has room for this many bars. */
 const mostStreamedReplicas = 20;
 
@@ -25,11 +31,12 @@ export function addProgressHandlers(router: Router, host: ApiHost): void {
   router.get(progressPath, async (request, response) => {
     const asked = readQuery(request);
     const follows = strictFlag(request, 'follow');
-    const { store } = await managedCluster(host, request);
+    const cluster = await managedCluster(host, request);
+    const { store } = cluster;
     const askedAtMs = host.clock.now();
     const mostReplicas = follows ? mostStreamedReplicas : Number.POSITIVE_INFINITY;
     const wait = withPendingDeployment(store, { ...asked, askedAtMs, mostReplicas });
-    if (follows) await streamResponse(response, (stream) => follow({ host, request, store, stream }, wait));
+    if (follows) await streamResponse(response, (stream) => follow({ host, request, cluster, stream }, wait));
     else response.json(reportOf(store, wait, askedAtMs).progress);
   });
 }
@@ -65,31 +72,36 @@ function readQuery(request: Request): ProgressQuery {
 interface Follower {
   readonly host: ApiHost;
   readonly request: Request;
-  readonly store: ApiStore;
+  readonly cluster: ManagedCluster;
   readonly stream: ResponseStream;
 }
 
 /** The stream also ends when this manager is cut off from the leader, and the client then asks again. */
-async function follow({ host, request, store, stream }: Follower, wait: Wait): Promise<void> {
+async function follow({ host, request, cluster, stream }: Follower, wait: Wait): Promise<void> {
   const { clock } = host;
+  const { store } = cluster;
   let report = reportOf(store, wait, clock.now());
-  let hasChanged = false;
+  let changed = Promise.withResolvers<void>();
   let isCutOff = false;
   const stopListening = store.onCommit((commit) => {
-    hasChanged ||= concerns(commit, report.progress.Services);
+    if (concerns(commit, report.progress.Services)) changed.resolve();
   });
   stream.onEnd(stopListening);
   stream.begin('application/x-ndjson');
   let held = { state: report.progress.State, sinceMs: clock.monotonicMs() };
+  let started = { text: report.starts, atMs: clock.monotonicMs() };
   let checkedAtMs = clock.monotonicMs();
   let restMs = 0;
   while (!isCutOff) {
-    const { progress, holdMs } = report;
+    const { progress, holdMs, starts } = report;
     const sentAtMs = clock.monotonicMs();
     if (progress.State !== held.state) held = { state: progress.State, sinceMs: sentAtMs };
+    if (starts !== started.text) started = { text: starts, atMs: sentAtMs };
     const mayEnd = wait.goal !== undefined && progress.State !== 'waiting';
     const endAtMs = mayEnd ? held.sinceMs + holdMs : Number.POSITIVE_INFINITY;
-    const isOver = sentAtMs >= endAtMs;
+    const steadyAtMs = mayEnd && starts !== undefined ? started.atMs + holdMs : Number.POSITIVE_INFINITY;
+    const isOver =
+      sentAtMs >= endAtMs || (sentAtMs >= steadyAtMs && (await isReachable(host, cluster, progress)));
     await stream.send(`${JSON.stringify(isOver ? progress : { ...progress, State: 'waiting' })}\n`);
     if (isOver) return;
     if (sentAtMs - checkedAtMs >= heartbeatMs) {
@@ -98,14 +110,26 @@ async function follow({ host, request, store, stream }: Follower, wait: Wait): P
         isCutOff = true;
       });
     }
-    const nextAtMs = Math.min(endAtMs, sentAtMs + heartbeatMs);
+    // No commit tells of the nodes' confirmations.
+    const confirmedAtMs = Math.max(steadyAtMs, sentAtMs + askAgainMs);
+    const nextAtMs = Math.min(endAtMs, confirmedAtMs, sentAtMs + heartbeatMs);
     await delay(clock, coalesceMs + restMs);
-    while (!hasChanged && clock.monotonicMs() < nextAtMs) await delay(clock, coalesceMs);
-    hasChanged = false;
+    await within(clock, Math.max(0, nextAtMs - clock.monotonicMs()), changed.promise);
+    changed = Promise.withResolvers();
     const startMs = clock.monotonicMs();
     report = reportOf(store, wait, clock.now());
     restMs = restFactor * (clock.monotonicMs() - startMs);
   }
+}
+
+/** Without the leader's answer, the whole hold applies. */
+async function isReachable(
+  { clock }: ApiHost,
+  cluster: ManagedCluster,
+  { Services }: Progress,
+): Promise<boolean> {
+  const ids = Services.map(({ ID }) => asId<ServiceId>(ID));
+  return (await within(clock, confirmationMs, areReachable(cluster, ids)).catch(() => false)) === true;
 }
 
 /** The next heartbeat notices all other changes, such as those of nodes. */

@@ -48,6 +48,8 @@ interface Rules {
   readonly faults: readonly FaultKind[];
   /** How long a client waits on after all is ready. A crashing container runs briefly, and other nodes need time to learn of a new one. */
   readonly steadyMs?: number;
+  /** Whether that time may count from the last start of a container, once the nodes have confirmed that they know of all. */
+  readonly isSteadySinceStart?: true;
 }
 
 /** A deploy that waits and the history share these, so they agree. */
@@ -74,6 +76,7 @@ export const standards: Readonly<Record<Standard, Rules>> = {
     awaitsUpdate: true,
     faults: [...faultsOfDeploy, 'stays-down'],
     steadyMs: 1_000,
+    isSteadySinceStart: true,
   },
   recorded: { isReached: isReady, awaitsUpdate: true, faults: faultsOfDeploy },
   converged: {

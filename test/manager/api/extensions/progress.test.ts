@@ -3,6 +3,8 @@ import { get, type IncomingMessage } from 'node:http';
 import { jsonLines } from '../../../../proto/api/follow-progress.ts';
 import type { Progress } from '../../../../proto/api/progress.ts';
 import type { Task } from '../../../../proto/objects/objects.ts';
+import { routeLabel } from '../../../../proto/routes/route.ts';
+import { overlayLabels } from '../../dispatcher/endpoint-objects.ts';
 import { TwoStacks } from '../access/two-stacks.ts';
 import { testTask } from '../host.ts';
 
@@ -35,6 +37,63 @@ describe('api: /swarm/progress', () => {
     }
     assert.deepEqual([...new Set(seen)], ['waiting 0', 'waiting 1', 'ready 1']);
   });
+
+  /** Returns how long the wait goes on after the health check has passed, which it does a second after the container's start. */
+  async function heldMs({ confirmed = '2', Labels = {}, restarts = false } = {}): Promise<number> {
+    const { host } = cluster;
+    const { ID, Spec } = cluster.service('shop_web');
+    const task = healthy(host.store.find('task', 'service', ID)[0]!);
+    const ContainerStatus = { ContainerID: 'c', PID: 7, ExitCode: 0 };
+    const report = (Status: Partial<Task['Status']>) =>
+      host.apply([
+        {
+          op: 'merge',
+          kind: 'task',
+          id: task.ID,
+          fields: { Status: { ...task.Status, ContainerStatus, ...Status } },
+        },
+      ]);
+    const { Description } = host.store.get('node', host.nodeId)!;
+    const Engine = { ...Description.Engine, Labels: overlayLabels };
+    host.apply([
+      { op: 'merge', kind: 'node', id: host.nodeId, fields: { Description: { ...Description, Engine } } },
+      {
+        op: 'merge',
+        kind: 'service',
+        id: ID,
+        fields: { Spec: { ...Spec, Labels: { ...Spec.Labels, ...Labels } } },
+      },
+      { op: 'remove', kind: 'task', id: task.ID },
+    ]);
+    host.apply([
+      {
+        op: 'create',
+        kind: 'task',
+        object: { ...task, Status: { ...task.Status, ContainerStatus, State: 'starting' } },
+      },
+    ]);
+    host.programmed = { nodes: [{ node_id: host.nodeId, watches: true, network: '2', confirmed }] };
+    const stream = await follow(`services=${ID}&goal=healthy`);
+    await stream.next();
+    host.clock.advance(1_000);
+    report({ State: 'running', ...(restarts && { Setbacks: 1 }) });
+    const passedAtMs = host.clock.monotonicMs();
+    assert.equal((await Array.fromAsync(stream)).at(-1)?.State, 'ready');
+    return host.clock.monotonicMs() - passedAtMs;
+  }
+
+  it('counts the hold from the start of the container', async () => {
+    assert.ok((await heldMs()) < 1_000);
+  });
+
+  for (const [reason, options] of [
+    ['a node has not confirmed the task', { confirmed: '1' }],
+    ['the service has a route', { Labels: { [routeLabel]: 'shop.example:80' } }],
+    ['the container has started again', { restarts: true }],
+  ] as const)
+    it(`holds on after the health check if ${reason}`, async () => {
+      assert.ok((await heldMs(options)) >= 1_000);
+    });
 
   it('streams only the counts of a large service', async () => {
     const { host } = cluster;
