@@ -348,7 +348,7 @@ export class TaskController {
     const view = this.#view;
     const isInOrder = this.#desired === 'shutdown' || this.#desired === 'gone';
     if (isInOrder && typeof view === 'object' && view.health !== 'unhealthy') {
-      await this.#options.networks.waitForEmptyBacklog(this.id, view.pid);
+      await this.#options.networks.waitForEmptyBacklog(this.id, view);
     }
     this.#hooks.cancelPostStart();
     await this.#options.sharedNetworks.stopGuests(this, () => this.#hooks.isUrgent);

@@ -7,7 +7,7 @@
 import { taskIdLabel } from '../../../proto/objects/container-labels.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Log, type Timer } from '../../../proto/runtime/runtime.ts';
 import type { ManagerKind } from '../../dispatcher-client.ts';
 import type { Attachment } from '../../engine/container-spec.ts';
 import type { ContainerState, Engine } from '../../engine/engine.ts';
@@ -15,6 +15,7 @@ import type { WireNetwork, WireTask } from '../../message-conversion.ts';
 import type { DesiredNetwork, ReadyNetwork } from '../desired-state.ts';
 import type { TaskResolvers } from '../dns/task-resolvers.ts';
 import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
+import { lastRequestsMs } from '../kernel/listen-backlog.ts';
 import {
   attachedNetwork,
   bridgesOf,
@@ -190,11 +191,17 @@ export class TaskNetworks {
   }
 
   /**
-   * Waits until a stopping task (process `pid`) has accepted its pending connections, or until a timeout. The task must already
-   * be drained. Resolves immediately when the node has no overlay networks or the task uses none.
+   * Waits until a stopping task (process `pid`) has accepted its pending connections, or until a timeout.
+   * Resolves immediately when the node has no overlay networks or the task uses none.
    */
-  async waitForEmptyBacklog(taskId: string, pid: number): Promise<void> {
-    if (pid > 0 && (this.#uses.get(taskId)?.length ?? 0) > 0) await this.#dataPlane?.waitForEmptyBacklog(pid);
+  async waitForEmptyBacklog(
+    taskId: string,
+    { pid, hidesSockets }: Pick<ContainerState, 'pid' | 'hidesSockets'>,
+  ): Promise<void> {
+    if (!(pid > 0 && this.#uses.get(taskId)?.length && this.#dataPlane)) return;
+    await this.#dataPlane.waitForEmptyBacklog(pid);
+    // A sandbox may have clients that the kernel doesn't show.
+    if (hidesSockets) await delay(this.#clock, lastRequestsMs);
   }
 
   pruneSoon(): void {

@@ -7,6 +7,7 @@
  * attempt. The client then retransmits its packet, which goes to another task.
  */
 import { type Clock, poll } from '../../../proto/runtime/runtime.ts';
+import { mayHaveClients } from '../../engine/socket-table.ts';
 import type { Kernel } from './kernel.ts';
 
 /** How long new connections are dropped silently. Later connections are refused, so that clients don't keep waiting when the service has no other task. */
@@ -23,8 +24,10 @@ table inet shoal {
 
 /** The longest wait for the backlog to empty. A program that accepts no connections is stopped anyway. */
 export const backlogTimeoutMs = 2_000;
+/** Short requests in progress get this long to end, because many programs exit without answering them. The task may have had no drain. */
+export const lastRequestsMs = 200;
 const checkEveryMs = 50;
-const files = ['tcp', 'tcp6'] as const;
+const files = ['tcp', 'tcp6', 'udp', 'udp6'] as const;
 const listenState = '0A';
 const halfOpenState = '03';
 
@@ -42,14 +45,18 @@ export function pendingConnections(texts: Iterable<string>): number {
 
 /**
  * Drops new connections to the network namespace of process `pid`, which must be visible to the tools on this host. Resolves when no connection is
- * pending, when the process does not exist, or on a timeout. Never rejects: if the namespace can't be read, the task is stopped without waiting.
+ * pending and clients have had `lastRequestsMs`, when the process does not exist, or on a timeout. Never rejects: if the namespace can't be read, the task is stopped without waiting.
  */
 export async function waitForEmptyBacklog(kernel: Kernel, clock: Clock, pid: number): Promise<void> {
   const loadRules = `nsenter --net=/proc/${Math.trunc(pid)}/ns/net nft -f -`;
   await kernel.run('sh', ['-c', loadRules], dropRules).catch(() => {});
+  const answeredAtMs = clock.monotonicMs() + lastRequestsMs;
+  const isQuiet = (texts: ReadonlyMap<string, string>) =>
+    pendingConnections(texts.values()) === 0 &&
+    (clock.monotonicMs() >= answeredAtMs || !mayHaveClients(texts));
   await poll(
     { clock, everyMs: checkEveryMs, timeoutMs: backlogTimeoutMs },
     () => kernel.processFiles(pid, files).catch(() => undefined),
-    (texts) => texts === undefined || pendingConnections(texts.values()) === 0,
+    (texts) => texts === undefined || isQuiet(texts),
   );
 }

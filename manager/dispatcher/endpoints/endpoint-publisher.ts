@@ -44,6 +44,7 @@ import {
 } from './endpoint-state.ts';
 import { EndpointUpdates, type NodeProgress } from './endpoint-updates.ts';
 import { LostAddresses } from './lost-addresses.ts';
+import { isDrainNeedless } from './needless-drain.ts';
 import { NodeProblems, type NodeProblemsOptions } from './node-problems.ts';
 
 /** Changes within this time are sent in one update. */
@@ -271,6 +272,7 @@ export class EndpointPublisher {
   /** Waits for every node that can send connections to the task, including nodes that are currently disconnected. */
   #drain(task: Task, boundMs?: number): void {
     const { store, clock } = this.#options;
+    if (isDrainNeedless(store, task)) return;
     const nodes = nodesReaching(store, task).filter(mustConfirm);
     // The grace period doesn't begin again under a new leader.
     const usedMs = Math.max(0, clock.now() - (task.Private.RetiredAt ?? Infinity));

@@ -6,11 +6,29 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseContainerState } from '../../../agent/engine/docker/container-state.ts';
 import { readListening } from '../../../agent/engine/docker/docker-sockets.ts';
-import { parseListening } from '../../../agent/engine/socket-table.ts';
+import { mayHaveClients, parseListening } from '../../../agent/engine/socket-table.ts';
 
 const row = (local: string, state = '0A') => `   0: ${local} 00000000:0000 ${state} 00000000:00000000 00:0`;
 const any6 = '0'.repeat(32);
 const mapped = '0000000000000000FFFF0000';
+
+describe('the clients of a container', () => {
+  const server = row('00000000:0050');
+  const cases: [string, files: Record<string, string[]>, mayHave: boolean][] = [
+    ['an idle server', { tcp: [server, row('0200000A:0050', '06')] }, false],
+    ['a request', { tcp: [server, row('0200000A:0050', '01')] }, true],
+    ['a half-closed request', { tcp6: [row(`${any6}:0050`), row(`${mapped}0200000A:0050`, '08')] }, true],
+    ['its own health check', { tcp: [server, row('0100007F:0050', '01')] }, false],
+    ['a connection that it has opened', { tcp: [server, row('0200000A:C350', '01')] }, false],
+    ['a UDP port', { udp: [row('00000000:0035', '07')] }, true],
+    ['the engine’s resolver', { udp: [row('0B00007F:9C41', '07')] }, false],
+  ];
+  for (const [name, files, mayHave] of cases)
+    it(`are ${mayHave ? 'awaited' : 'not awaited'} for ${name}`, () => {
+      const texts = new Map(Object.entries(files).map(([file, rows]) => [file, rows.join('\n')]));
+      assert.equal(mayHaveClients(texts), mayHave);
+    });
+});
 
 describe('the listening ports of a container', () => {
   const cases: [string, tcp: string[], tcp6: string[], ports: number[], loopbackPorts: number[]][] = [

@@ -4,12 +4,14 @@ import { once } from 'node:events';
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
 import {
   backlogTimeoutMs,
+  lastRequestsMs,
   pendingConnections,
   waitForEmptyBacklog,
 } from '../../../../agent/network/kernel/listen-backlog.ts';
 import { realClock } from '../../../../cli/runtime.ts';
 import type { Clock } from '../../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../../lab/lab.ts';
+import { VirtualClock } from '../../../simulation/effects/clock.ts';
 
 const head =
   '  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode';
@@ -30,6 +32,26 @@ describe('pending connections', () => {
     ];
     assert.equal(pendingConnections([tcp.join('\n'), tcp6.join('\n')]), 3 + 1 + 31);
     assert.equal(pendingConnections([head, '']), 0);
+  });
+
+  it('are not all that a stop waits for: a request in progress gets a moment too', async () => {
+    const listener = '0: 00000000:0050 00000000:0000 0A 00000000:00000000 00';
+    const request = '1: 0301000A:0050 0901000A:C350 01 00000000:00000000 00';
+    const waitedMs = async (requestMs: number) => {
+      const clock = new VirtualClock();
+      const startMs = clock.monotonicMs();
+      const ageMs = () => clock.monotonicMs() - startMs;
+      const processFiles = async () =>
+        new Map([['tcp', `${listener}\n${ageMs() < requestMs ? request : ''}`]]);
+      const kernel = { run: async () => '', processFiles } as unknown as Kernel;
+      const waited = waitForEmptyBacklog(kernel, clock, 7).then(ageMs);
+      await clock.run(backlogTimeoutMs);
+      return waited;
+    };
+    assert.deepEqual(
+      [await waitedMs(0), await waitedMs(100), await waitedMs(Infinity)],
+      [0, 100, lastRequestsMs],
+    );
   });
 
   describe('pending connections of a process', function () {
