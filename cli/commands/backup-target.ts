@@ -2,6 +2,7 @@
  * The subcommands of shoal backup for the cluster's backup target. `snapshots` and `fetch` run restic on this machine and need no
  * daemon, because they must work after the cluster is lost.
  */
+
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -19,6 +20,7 @@ import { binarySize } from '../../proto/syntax/quantity.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../client/command-context.ts';
 import { readBytes } from '../client/text-files.ts';
+import { waitingFor } from '../client/waiting-line.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
 import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './volume/backup-checks.ts';
 
@@ -44,9 +46,10 @@ export function addTargetCommands(backup: Command, context: Context): void {
   withCheckFlags(backup.command('upload'))
     .description("save the state of the running cluster to the cluster's backup target")
     .action(async (flags: CheckFlags) => {
-      const saved = await context
-        .client()
-        .post<UploadedBackup>('/swarm/backups', undefined, { check: checkOf(flags) });
+      const saved = await waitingFor(
+        'the upload',
+        context.client().post<UploadedBackup>('/swarm/backups', undefined, { check: checkOf(flags) }),
+      );
       print(`The cluster is saved as snapshot ${saved.Snapshot} (${binarySize(saved.Bytes)}).`);
       if (saved.Warning) printNote(`old snapshots were not removed: ${saved.Warning}`);
       reportCheck({ ...saved, LastSuccess: saved }, flags, 'the cluster', `${shoal} backup upload`);
@@ -78,7 +81,7 @@ function resticFor({ clock }: Context, { target, envFile }: TargetFlags): Restic
 }
 
 async function snapshotsIn(restic: Restic): Promise<Snapshot[]> {
-  const snapshots = await restic.snapshots();
+  const snapshots = await waitingFor('the backup target', restic.snapshots());
   if (snapshots?.length) return snapshots;
   throw new ShoalError('not-found', `${restic.location} has no backup of a cluster: check --target`);
 }
@@ -94,7 +97,7 @@ async function fetch(context: Context, file: string, flags: FetchFlags) {
   }
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
-    await restic.restore(snapshot.id, directory).catch((cause: unknown) => {
+    await waitingFor('the download', restic.restore(snapshot.id, directory)).catch((cause: unknown) => {
       if (!isShoalError(cause, 'corrupted')) throw cause;
       const message = `${cause.message}. Choose another snapshot from "${shoal} backup snapshots" with --snapshot`;
       throw new ShoalError('corrupted', message, { cause });

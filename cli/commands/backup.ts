@@ -27,6 +27,7 @@ import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { readBytes } from '../client/text-files.ts';
+import { waitingFor } from '../client/waiting-line.ts';
 import { parseAvailability, parseDuration } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 import { durationText } from '../output/value-text.ts';
@@ -183,7 +184,10 @@ function addVerify(backup: Command, context: Context): void {
     .action(async (file: string, flags: KeyFlags) => {
       const made = await openWithKey(file, flags);
       const { verifyBackup } = await import('../../manager/backup-verification.ts');
-      const found = await verifyBackup(made, { clock: context.clock, random: realRandom, log: silentLog });
+      const found = await waitingFor(
+        'the test restore',
+        verifyBackup(made, { clock: context.clock, random: realRandom, log: silentLog }),
+      );
       print(summary(made, found));
       if (found.faults.length > 0) {
         throw new ShoalError(

@@ -4,6 +4,8 @@ import { writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { join } from 'node:path';
 import { oneLine, visible } from '../../cli/output/output.ts';
+import { Terminal } from '../lab/clients/terminal.ts';
+import { repositoryRoot } from '../lab/lab.ts';
 import { TestDaemon, waitFor } from './clusters/daemon.ts';
 
 /** Clears the screen, with 7-bit and 8-bit sequences, and rings the bell. */
@@ -59,6 +61,21 @@ describe('cli: control characters', function () {
     const { stderr } = await daemon.shoalUntil(/lamp/, 'service', 'update', '--force', 'web');
     assert.doesNotMatch(stderr, /(?![\n\t])\p{Cc}/u);
     assert.ok(stderr.includes(shown), stderr);
+  });
+
+  it('draw the line of a silent wait on a terminal, but not in a pipeline or with --quiet', async () => {
+    const shoal = `${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${daemon.socket}`;
+    const start = (words: string) =>
+      new Terminal(['sh', '-c', `${shoal} service ${words}`], { ...process.env, TERM: 'xterm' });
+    const silent = [start('start --quiet web'), start('start web | cat')];
+    const plain = start('start web');
+    try {
+      await plain.until(/Waiting for web \((?!1 )\d+ s\)\r/, 60_000);
+      for (const terminal of silent) assert.doesNotMatch(terminal.shown, /Waiting for|Error/);
+    } finally {
+      for (const terminal of [plain, ...silent]) terminal.type('\x03');
+      await Promise.all([plain, ...silent].map(({ ended }) => ended));
+    }
   });
 
   it('JSON and templates are printed unchanged, as docker does', async () => {

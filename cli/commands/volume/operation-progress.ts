@@ -1,9 +1,11 @@
 /** Follows an operation on a volume and shows its progress on standard error. */
+
 import type { VolumeOutcome } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
+import { waitingFor } from '../../client/waiting-line.ts';
 import type { ProgressLine } from '../../output/progress-line.ts';
 import { afterElection } from '../progress/wait.ts';
 import { getVolume } from './volume-requests.ts';
@@ -33,7 +35,7 @@ export async function waitForOutcome(
     return undefined;
   };
   try {
-    return (await poll({ clock, everyMs: pollIntervalMs }, ask))!;
+    return (await waitingFor(`volume ${name}`, poll({ clock, everyMs: pollIntervalMs }, ask)))!;
   } finally {
     line.clear();
   }
