@@ -78,6 +78,12 @@ function clusterTests(): void {
   });
 }
 
+/** A shared login keeps sshd's old settings. The client logs in again once its known hosts have changed. */
+async function changeSshd(script: string): Promise<void> {
+  await Promise.all(prod.map((host) => host.shell(`${script}\nsystemctl reload ssh`)));
+  await workstation.shell('touch ~/.ssh/known_hosts');
+}
+
 /**
  * A repeated deploy of the same file changes nothing, and would not show in the history. So after each cut, a colleague deploys another file at once.
  * In every other round the cut comes between the commit and the response, where a client is most tempted to repeat its request.
@@ -91,16 +97,13 @@ function powerCutTests(): void {
     const delay = 'while (sysread STDIN, $_, 65536) { select undef, undef, undef, 0.3; syswrite STDOUT, $_ }';
     const script = `cat >/etc/ssh/sshd_config.d/slow.conf <<'END'
 ForceCommand sh -c "$SSH_ORIGINAL_COMMAND" | perl -e '${delay}'
-END
-      systemctl reload ssh`;
-    await Promise.all(prod.map((host) => host.shell(script)));
+END`;
+    await changeSshd(script);
     const beganMs = performance.now();
     await workstation.shell(deployCommand('round0'));
     deployMs = performance.now() - beganMs;
   });
-  after(() =>
-    Promise.all(prod.map((host) => host.shell('rm /etc/ssh/sshd_config.d/slow.conf; systemctl reload ssh'))),
-  );
+  after(() => changeSshd('rm /etc/ssh/sshd_config.d/slow.conf'));
 
   for (let round = 1; round <= 10; round++) {
     const losesResponse = round % 2 === 1;
