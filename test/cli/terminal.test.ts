@@ -1,7 +1,7 @@
 /** Tests that control characters in labels, names and errors are escaped, so that they can't control the user's terminal. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
-import { request } from 'node:http';
+import { createServer, request } from 'node:http';
 import { join } from 'node:path';
 import { oneLine, visible } from '../../cli/output/output.ts';
 import { Terminal } from '../lab/clients/terminal.ts';
@@ -64,17 +64,20 @@ describe('cli: control characters', function () {
   });
 
   it('draw the line of a silent wait on a terminal, but not in a pipeline or with --quiet', async () => {
-    const shoal = `${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${daemon.socket}`;
+    const socket = join(daemon.folder, 'silent.sock');
+    const server = createServer(() => {}).listen(socket);
+    const shoal = `${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${socket}`;
     const start = (words: string) =>
-      new Terminal(['sh', '-c', `${shoal} service ${words}`], { ...process.env, TERM: 'xterm' });
-    const silent = [start('start --quiet web'), start('start web | cat')];
-    const plain = start('start web');
+      new Terminal(['sh', '-c', `${shoal} ${words}`], { ...process.env, TERM: 'xterm' });
+    const others = [start('node ls --quiet'), start('node ls | cat')];
+    const plain = start('node ls');
     try {
-      await plain.until(/Waiting for web \((?!1 )\d+ s\)\r/, 60_000);
-      for (const terminal of silent) assert.doesNotMatch(terminal.shown, /Waiting for|Error/);
+      await plain.until(/Waiting for the cluster \((?!1 )\d+ s\)\r/, 60_000);
+      for (const terminal of others) assert.doesNotMatch(terminal.shown, /Waiting for the cluster|Error/);
     } finally {
-      for (const terminal of [plain, ...silent]) terminal.type('\x03');
-      await Promise.all([plain, ...silent].map(({ ended }) => ended));
+      for (const terminal of [plain, ...others]) terminal.type('\x03');
+      await Promise.all([plain, ...others].map(({ ended }) => ended));
+      server.close();
     }
   });
 
