@@ -75,7 +75,7 @@ async function measurePart(user: User, part: Part, options: BenchOptions): Promi
   const rows = rowsOf(part);
   user.write(filesOf(size));
   // Run 0 counts instead of timing, because tracing slows a command down. Where a further run is too long, only reads are counted.
-  const firstRun = sized(size === 4, false) ? 0 : 1;
+  const firstRun = sized(size === 4 && link === 'socket', false) ? 0 : 1;
   for (let run = firstRun; run <= runs && rows.length > 0; run += 1) {
     user.beginRun();
     for (const row of rows) {
