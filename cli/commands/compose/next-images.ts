@@ -19,7 +19,7 @@ import { printNote } from '../../output/output.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { prepareStack } from './preparation.ts';
-import { knownImages, rememberImages } from './project-images.ts';
+import { knownImages, rememberedImages, rememberImages } from './project-images.ts';
 import { fetchStack } from './stack-state.ts';
 
 export function addBuildAndPull(compose: Command, context: Context): void {
@@ -89,7 +89,7 @@ async function pull(
     // As in Compose, these policies still pull the tag `latest`.
     const isKept =
       ['missing', 'if_not_present'].includes(pull_policy) && !familiarName(image).endsWith(':latest');
-    if (isKept && (await knownImages(context, stack, [tagged])).length > 0) {
+    if (isKept && knownImages(stack, [tagged], await rememberedImages(context, stack.name)).length > 0) {
       say(`${name}: skipped, because the project has ${image} and its pull_policy is ${pull_policy}`);
       continue;
     }

@@ -34,8 +34,8 @@ import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { applyEdits, type Edit, type EditFlags, isSent, planEdits } from './mounts/edits.ts';
 import { type ImportConsent, importConsent, runImports } from './mounts/imports.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
-import { knownImages, withResolvedImages } from './project-images.ts';
-import { checkProjectInputs, type Extent } from './project-inputs.ts';
+import { knownImages, rememberedImages, withResolvedImages } from './project-images.ts';
+import { checkProjectInputs, type Extent, requireOwnProject } from './project-inputs.ts';
 import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 const copiesLabel = optionLabel('volume.copies');
@@ -84,16 +84,10 @@ export async function prepareStack(
   oneOff?: string,
 ): Promise<PreparedStack> {
   const plugin = new ComposePlugin(context, projectFlags);
-  const read = readAhead(plugin, named, !oneOff && !flags.isBuild);
-  const chosen = withFlags(await read.chosen, named, flags);
+  const read = await readAndCompile(context, plugin, named, flags, oneOff);
+  const { chosen, whole, largest, record, translated, remembered } = read;
   const stackName = chosen.name;
-  let before = await fetchStack(context, stackName);
-  const extent = oneOff ? extentOfRun(chosen, before, oneOff) : extentOfUp(named, flags);
-  const record = await checkProjectInputs(context, plugin, stackName, extent, flags);
-  const whole = await read.whole;
-  const largest = whole ?? (named.length > 0 ? await plugin.projectToDeploy() : chosen);
-  const options = { named, oneOff, allowsImports: importConsent(context, flags) };
-  const translated = await compileServices(context, plugin, before, chosen, largest, options);
+  let { before } = read;
   const { project, known, imports, compiled, allServices } = translated;
   let { deployed } = translated;
   const edits = await checkData(context, translated, flags);
@@ -104,7 +98,7 @@ export async function prepareStack(
   const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
   const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
-  const withKnownImages = await knownImages(context, before, compiled.services);
+  const withKnownImages = knownImages(before, compiled.services, remembered);
   const running = before.services.map(({ service }) => service.Spec);
   const builds = buildsOf(project, allServices, reusableSpecs(compiled.services, withKnownImages, running));
   const request = {
@@ -166,6 +160,32 @@ export async function prepareStack(
     oneOffSpec,
     resolveOneOff: async () => (await resolve({ specs: [oneOffSpec!] })).specs[0]!,
   };
+}
+
+/** Reads the project and what the cluster has of it. Requests overlap, because over ssh each one costs a round trip. */
+async function readAndCompile(
+  context: Context,
+  plugin: ComposePlugin,
+  named: readonly string[],
+  flags: PreparationFlags,
+  oneOff: string | undefined,
+) {
+  const read = readAhead(plugin, named, !oneOff && !flags.isBuild);
+  const chosen = withFlags(await read.chosen, named, flags);
+  const [before, last] = await Promise.all([
+    fetchStack(context, chosen.name),
+    requireOwnProject(context, plugin, chosen.name),
+  ]);
+  const extent = oneOff ? extentOfRun(chosen, before, oneOff) : extentOfUp(named, flags);
+  const record = await checkProjectInputs(plugin, last, extent, flags);
+  const whole = await read.whole;
+  const largest = whole ?? (named.length > 0 ? await plugin.projectToDeploy() : chosen);
+  const options = { named, oneOff, allowsImports: importConsent(context, flags) };
+  const [translated, remembered] = await Promise.all([
+    compileServices(context, plugin, before, chosen, largest, options),
+    rememberedImages(context, chosen.name),
+  ]);
+  return { chosen, whole, largest, before, record, translated, remembered };
 }
 
 /** Starts to read the project, and all else that later steps need. The plugin keeps each result, so those steps report the faults. */
@@ -237,14 +257,16 @@ export async function compileServices(
   { named = Object.keys(chosen.services), ...more }: CompileOptions = {},
 ) {
   const hasPaths = usesOf(chosen).some(({ mount }) => mount.type === 'bind');
-  const [directory, deployed, cluster, unresolved] = await Promise.all([
+  const [directory, unresolved] = await Promise.all([
     plugin.directory(),
-    deployedServices(context, stack),
-    supportOf(context, stack),
     hasPaths ? plugin.withPathsAsWritten(named) : undefined,
   ]);
   const options = { whole, stackName: stack.name, directory, unresolved, ...more };
-  const { project, ...resolved } = await resolveMounts(context, chosen, options);
+  const [{ project, ...resolved }, deployed, cluster] = await Promise.all([
+    resolveMounts(context, chosen, options),
+    deployedServices(context, stack),
+    supportOf(context, stack),
+  ]);
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const variables = data.flatMap(({ environment }) => environment ?? []);
   const { compileProject } = await compiler();

@@ -18,13 +18,16 @@ import { stackPath } from '../stack/deploy.ts';
 import type { BuildRequest } from './builds.ts';
 import type { StackState } from './stack-state.ts';
 
+export function rememberedImages(context: Context, stack: string): Promise<RememberedImage[]> {
+  return context.client().get(`${stackPath(stack)}/images`);
+}
+
 /** Returns those of `specs` whose tags the project already has an image for, with that image. */
-export async function knownImages(
-  context: Context,
+export function knownImages(
   stack: StackState,
   specs: readonly ServiceSpec[],
-): Promise<ServiceSpec[]> {
-  const remembered = await context.client().get<RememberedImage[]>(`${stackPath(stack.name)}/images`);
+  remembered: readonly RememberedImage[],
+): ServiceSpec[] {
   const deployed = stack.services.map(({ service }) => service.Spec);
   const { known, warnings } = withKnownImages(specs, deployed, remembered);
   printWarnings(warnings);

@@ -12,16 +12,12 @@ import type { ComposePlugin } from './compose-plugin.ts';
 export type Extent = 'whole' | 'part' | 'missing' | 'nothing';
 
 export async function checkProjectInputs(
-  context: Context,
   plugin: ComposePlugin,
-  name: string,
+  last: StackInputs | undefined,
   extent: Extent,
   flags: InputFlags,
 ): Promise<DeployRecord> {
-  const [last, { origin, repository }] = await Promise.all([
-    requireOwnProject(context, plugin, name),
-    plugin.directory().then(readCheckout),
-  ]);
+  const { origin, repository } = await readCheckout(await plugin.directory());
   // The variables of a run may be meant only for its container, so later deploys aren't compared with them.
   const ofRun = recordOf(last, {}, { ...origin, IsOfRun: true }, flags);
   if (extent === 'nothing') return ofRun;

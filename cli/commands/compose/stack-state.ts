@@ -43,16 +43,17 @@ export interface StackState {
 export async function fetchStack(context: Context, name: string, project?: Project): Promise<StackState> {
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
-  const services = (await fetchServices(context, [label])).filter(({ Spec }) => !isOneOff(Spec));
-  const [{ At, Services }, all, nodes] = await Promise.all([
+  const [listed, { At, Services }, all, nodes] = await Promise.all([
+    fetchServices(context, [label]),
     fetchProgress(context, { stack: name }),
     fetchTasks(client, [label]),
     client.get<ClusterNode[]>('/nodes'),
   ]);
+  const services = listed.filter(({ Spec }) => !isOneOff(Spec));
   const nameOf = ({ Spec }: Service) => nameInStack(name, Spec);
   const stateOf = (service: Service): ServiceState | [] => {
     const progress = Services.find(({ ID }) => ID === service.ID);
-    // The service may have been removed a moment ago.
+    // The service may have been created or removed a moment ago.
     if (!progress) return [];
     const tasks = all.filter(({ ServiceID }) => ServiceID === service.ID);
     const key = nameOf(service);
