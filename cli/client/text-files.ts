@@ -1,5 +1,5 @@
 /** Reads files that are named in flags. */
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { type ErrorCode, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../proto/syntax/text-file.ts';
 
@@ -36,4 +36,8 @@ export function isPipe(path: string): boolean {
     // The file's reader reports the error.
     return false;
   }
+}
+
+export function isExecutable(path: string): boolean {
+  return existsSync(path) && (statSync(path).mode & 0o111) !== 0;
 }

@@ -3,11 +3,9 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
-import pLimit from 'p-limit';
 import type { VariableUse } from '../../../proto/objects/stack.ts';
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { ignoring, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { outputOf } from '../../client/child-output.ts';
 import type { Context } from '../../client/command-context.ts';
 import { isPipe } from '../../client/text-files.ts';
 import { lendingTerminal } from '../../client/waiting-line.ts';
@@ -22,6 +20,7 @@ import {
 } from '../../compose/project/project.ts';
 import { clusterOf } from '../../compose/project-cluster.ts';
 import { printNote } from '../../output/output.ts';
+import { runCompose } from './compose-runs.ts';
 import { findCompose, findReader } from './find-compose.ts';
 import { inputOf } from './piped-files.ts';
 import { failsOnSshKey, withPrintableSshKeys } from './ssh-keys.ts';
@@ -46,8 +45,6 @@ export class ComposePlugin {
   readonly #context: Context;
   readonly #flags: ProjectFlags;
   #reader: Promise<readonly string[]> | undefined;
-  /** Runs never overlap. An env file may be a password manager's named pipe, of which one of two readers would get nothing. */
-  readonly #inTurn = pLimit(1);
   /** The runs of Compose by their arguments, so that none is repeated. They last for one command. */
   readonly #configs = new Map<string, Promise<Config>>();
   /** The text of a compose file that came from a pipe. It is kept because each run of Compose needs it again. */
@@ -325,7 +322,7 @@ export class ComposePlugin {
   ): Promise<Config> {
     const command = await this.#readerCommand();
     const config = (before: readonly string[], after: readonly string[], text = input) =>
-      this.#inTurn(outputOf, [...command, ...before, 'config', ...after, ...more], {
+      runCompose([...command, ...before, 'config', ...after, ...more], {
         input: text,
         cwd,
         env: this.#env,

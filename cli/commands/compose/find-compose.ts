@@ -5,7 +5,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import { outputOf } from '../../client/child-output.ts';
 import { dockerFolder } from '../../client/contexts.ts';
-import { isExecutable } from '../stack/compose-files.ts';
+import { isExecutable } from '../../client/text-files.ts';
 
 /** The docker CLI looks here, in this order, after the user's own folders. */
 const systemFolders = ['/usr/local/lib', '/usr/local/libexec', '/usr/lib', '/usr/libexec'].map(
@@ -30,7 +30,7 @@ export async function findReader(): Promise<readonly string[]> {
   return program ? [program] : findCompose();
 }
 
-function pluginProgram(): string | undefined {
+export function pluginProgram(): string | undefined {
   if (!programIn(process.env.PATH?.split(delimiter) ?? [], 'docker')) return undefined;
   const folders = [...extraFolders(), join(dockerFolder(), 'cli-plugins'), ...systemFolders];
   return programIn(folders, 'docker-compose');

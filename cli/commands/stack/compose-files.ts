@@ -1,5 +1,5 @@
 /** Reads and compiles the compose files that the flags of `shoal stack` name. */
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
@@ -64,10 +64,6 @@ export type StackFiles = ReturnType<typeof composeInput>;
 /** Reads a file to which a compose file refers. */
 export function readFile(path: string): Buffer | undefined {
   return existsSync(resolve(path)) ? readFileSync(resolve(path)) : undefined;
-}
-
-export function isExecutable(path: string): boolean {
-  return existsSync(path) && (statSync(path).mode & 0o111) !== 0;
 }
 
 /** A `.env` file with the variables that the compose files use, and that the shell lacks. */
