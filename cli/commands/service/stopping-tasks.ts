@@ -4,12 +4,14 @@ import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts'
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
-import type { Context } from '../../client/command-context.ts';
+import { type Context, forEach } from '../../client/command-context.ts';
 import { waitingFor } from '../../client/waiting-line.ts';
 import { printNote } from '../../output/output.ts';
 import { fetchTasks, type ListedTask } from '../../output/task-table.ts';
 
-const pollMs = 50;
+const pollMs = 40;
+/** Each look at a task that has stopped already still costs a round trip. More at once would load the manager while they stop. */
+const watchedAtOnce = 4;
 
 /**
  * Returns the stack's tasks that may have a container. Call this before removing their service, because no filter finds the tasks afterwards. Tasks on
@@ -24,19 +26,20 @@ export async function liveTasks(context: Context, stack: string): Promise<Listed
 }
 
 export async function waitUntilStopped(context: Context, tasks: readonly ListedTask[]): Promise<void> {
-  for (const task of tasks)
-    await waitingFor(
-      'containers to stop',
-      poll({ clock: context.clock, everyMs: pollMs }, async () => !(await isStopping(context, task))),
-    );
+  const watch = (task: ListedTask) =>
+    poll({ clock: context.clock, everyMs: pollMs }, async () => !(await isStopping(context, task)));
+  await waitingFor('containers to stop', forEach(tasks, watch, watchedAtOnce));
 }
 
 async function isStopping(context: Context, { ID, NodeID }: ListedTask): Promise<boolean> {
+  if (!NodeID) return false;
   const client = context.client();
   try {
-    if (isTerminal((await client.get<ListedTask>(`/tasks/${ID}`)).Status.State)) return false;
-    if (!NodeID) return false;
-    const { Status, Description } = await client.get<ClusterNode>(`/nodes/${NodeID}`);
+    const [task, { Status, Description }] = await Promise.all([
+      client.get<ListedTask>(`/tasks/${ID}`),
+      client.get<ClusterNode>(`/nodes/${NodeID}`),
+    ]);
+    if (isTerminal(task.Status.State)) return false;
     if (Status.State !== 'down') return true;
     printNote(
       `Node ${Description.Hostname} is down. If task ${ID} still runs there, it stops when the node is back.`,
