@@ -46,6 +46,7 @@ const stackSteps = [
   ...both('containers', `${deploy} # first`),
   ...both('reads', 'stack ls', 'stack ps app', 'stack services app'),
   ...both('reads', 'service ls', 'service ps app_web', 'service inspect app_web', 'service logs app_web'),
+  ...both('writes', 'service ls # new login'),
   ...both('reads', 'node ls', 'node ps', 'node inspect self', 'swarm join-token worker', 'info', 'version'),
   ...onlyShoal('reads', 'stack plan --resolve-image=never -c stack.yaml app', 'stack history app'),
   ...onlyShoal('reads', 'service why app_web', 'service history app_web', 'task why app_web.1'),

@@ -94,6 +94,8 @@ export class User {
 
   /** Shoal shows some progress only on a terminal. The peer gets a pipe, which spares it the drawing. */
   async time(side: Side, link: Link, step: Step): Promise<{ firstOutputMs: number; endMs: number }> {
+    // Any change of the known hosts ends the sharing of a login.
+    if (step.variant === 'new login') appendFileSync(join(this.#laptop.home, '.ssh/known_hosts'), '\n');
     const output = side === 'ours' ? 'terminal' : 'pipe';
     const times = await this.#run(side, link, step, ['python3', timer, output]);
     const [firstOutputMs, endMs] = times.split(' ').map(Number);
@@ -103,13 +105,14 @@ export class User {
   async count(side: Side, link: Link, step: Step): Promise<string> {
     const file = join(this.#laptop.home, 'trace');
     const strace = ['strace', '-f', '--seccomp-bpf', '-o', file, '-z', '-e', 'trace=execve,write,writev'];
-    await this.#run(side, link, step, strace);
+    await this.#run(side, link, step, [...strace, '--string-limit=65536']);
     const lines = readFileSync(file, 'utf8').split('\n');
-    const count = (pattern: RegExp) => lines.filter((line) => pattern.test(line)).length;
     // ssh writes only encrypted data, so no request counts twice.
-    const requests = count(/writev?\(\d+, (\[\{iov_base=)?"(GET|HEAD|POST|PUT|DELETE) \//);
+    const requests = lines.flatMap((line) => line.match(/ \/\S* HTTP\/1\.1\\r/g) ?? []).length;
     const children = new Set(lines.flatMap((line) => /^(\d+) +execve/.exec(line)?.[1] ?? [])).size - 1;
-    return `${requests} requests, ${children} child processes, ${count(/execve\("\S+\/ssh"/)} logins`;
+    // The others read ssh's settings, or use a shared login.
+    const logins = lines.filter((line) => /execve\("\S+\/ssh"(?!.*"(-G|-O|ProxyCommand=false)")/.test(line));
+    return `${requests} requests, ${children} child processes, ${logins.length} logins`;
   }
 
   async #run(side: Side, link: Link, step: Step, wrapper: readonly string[]): Promise<string> {
