@@ -18,7 +18,7 @@ const cluster = [
   ...scheduling,
   ...below('manager', 'api exec logs port problems reports usage'),
   ...below('agent', 'docker-socket network self-tests streams'),
-  ...below('cli', '* client commands daemon flags output'),
+  ...below('cli', '* client commands daemon daily flags output'),
   'deploy/*',
 ];
 

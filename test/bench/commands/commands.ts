@@ -89,6 +89,7 @@ async function measurePart(user: User, part: Part, options: BenchOptions): Promi
         for (let at = 0; at < repeats; at += 1) {
           const { firstOutputMs, endMs } = await user.time(side, link, step);
           row[side].push(endMs);
+          progress(`${name}, ${side}: ${Math.round(endMs)} ms`);
           if (side === 'ours') row.firstOutputs.push(firstOutputMs);
         }
       }
