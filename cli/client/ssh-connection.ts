@@ -87,6 +87,8 @@ export class SshError extends Error {
         'Shoal is not installed there. To add the host to a cluster, name it and a manager in "shoal setup"';
     else if (output.endsWith('Host key verification failed.'))
       this.message += ` To check and accept the key, run "ssh ${login} true" in a terminal`;
+    else if (output.endsWith('Permission denied (publickey).'))
+      this.message += ` Check your key with "ssh ${login} true". Without a terminal, a key with a passphrase needs "ssh-add" first`;
     else if (output.endsWith('Connection refused'))
       this.message += '. If sshd is running, "ufw limit" may have refused the sixth login in 30 s: wait 30 s';
   }

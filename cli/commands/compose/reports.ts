@@ -133,7 +133,7 @@ async function listProcesses(
     const columns = ['SERVICE', '#', ...titles].map(
       (heading, at): Column<string[]> => ({ heading, field: heading, value: (row) => row[at] ?? '' }),
     );
-    printList([...rows.values()].flat(), columns, (row) => row.join(' '), {});
+    if (titles.length > 0) printList([...rows.values()].flat(), columns, (row) => row.join(' '), {});
   });
 }
 

@@ -8,7 +8,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
-import { exitCodeOf, sendSize, startSession } from './task-exec.ts';
+import { enterRawMode, exitCodeOf, sendSize, startSession } from './task-exec.ts';
 
 const firstRetryMs = 250;
 /** Over ssh, each attempt may be a login, and servers limit their rate. */
@@ -80,14 +80,14 @@ class ResumedConnection implements RunConnection {
     while (connection) {
       await stream.carryOn(connection);
       if (stream.destroyed || stream.outcome) return;
-      const limit = formatDurationMs(this.#run.patienceMs);
-      printNote(`The connection to the container was lost. Trying to attach again for up to ${limit}.`);
       connection = await withInterruptKey(() => this.#reconnect());
     }
   }
 
   /** Returns undefined when the stream has failed or was closed. */
   async #reconnect(): Promise<Duplex | undefined> {
+    const limit = formatDurationMs(this.#run.patienceMs);
+    printNote(`The connection to the container was lost. Trying to attach again for up to ${limit}.`);
     const { clock } = this.#context;
     const endMs = clock.monotonicMs() + this.#run.patienceMs;
     for (let failures = 0; !this.stream.destroyed; failures += 1) {
@@ -125,7 +125,7 @@ async function withInterruptKey<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } finally {
-    if (!stdin.destroyed) stdin.setRawMode(true);
+    if (!stdin.destroyed) enterRawMode();
   }
 }
 

@@ -135,13 +135,18 @@ export async function attach(
 function enterTerminal(resize: () => void, isInteractive: boolean): () => void {
   const { stdin, stdout } = process;
   const isRaw = isInteractive && stdin.isTTY === true;
-  if (isRaw) stdin.setRawMode(true);
+  if (isRaw) enterRawMode();
   stdout.on('resize', resize);
   resize();
   return () => {
     stdout.off('resize', resize);
     if (isRaw) stdin.setRawMode(false);
   };
+}
+
+/** The usual raw mode adds a carriage return to each line feed, which misplaces the cursor of full-screen programs. Node's types lack the other mode. */
+export function enterRawMode(): void {
+  process.stdin.setRawMode(process.platform === 'win32' || ('io' as unknown as boolean));
 }
 
 export function sendSize(client: ApiClient, id: string): void {

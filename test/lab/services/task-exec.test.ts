@@ -104,7 +104,7 @@ describe('lab: commands in tasks', () => {
     const terminal = shoalInTerminal(lab.host(1), 'task', 'exec', '-it', 'web.h2', 'sh');
     await terminal.until(/# /);
     terminal.type('stty size; tty\n');
-    await terminal.until(/31 101[\s\S]*\/dev\/pts\/\d/);
+    await terminal.until(/31 101\r\n\/dev\/pts\/\d/);
     terminal.type('exit 5\n');
     assert.equal(await terminal.ended, 5);
     const left = shoalInTerminal(
