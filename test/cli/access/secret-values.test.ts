@@ -68,7 +68,7 @@ const notAboutTheCluster =
   /^(setup|context|import|dashboard|completion|__complete|swarm (init|join|leave|unlock)$|node reboot|service forward|(stack|compose) config|compose (build|pull|stats)|image (push|build|pull)|backup (inspect|verify|restore))/;
 /** The outputs that may quote a task's log or its health check. All their readers may read that log. */
 const quotingOutputs =
-  /^(GET \/(tasks|containers|services\/:id\/(logs|why)|swarm\/(overview|progress))|(service|task) why|(service|stack|node|compose) ps|(service|compose) logs)\b/;
+  /^(GET \/(tasks|containers|services\/:id\/(logs|why)|stacks\/:name\/logs|swarm\/(overview|progress))|(service|task) why|(service|stack|node|compose) ps|(service|compose) logs)\b/;
 
 function leavesOf(command: Command, path: readonly string[] = []): { name: string; command: Command }[] {
   if (command.commands.length === 0) return [{ name: path.join(' '), command }];
