@@ -93,7 +93,8 @@ const addresses = '--advertise-addr $WORKER_ADDRESS --listen-addr $WORKER_ADDRES
 /** The worker leaves, is a cluster of its own for a while, and joins again. */
 const nodeSteps = [
   ...both('writes', 'node update --label-add disk=ssd $WORKER', 'node promote $WORKER'),
-  ...both('writes', 'node demote $WORKER', 'swarm ca --rotate'),
+  // Swarm can't demote a manager before it has joined, and the rotation waits for that.
+  ...both('writes', 'swarm ca --rotate', 'node demote $WORKER'),
   ...both('writes', `${onWorker} swarm leave`, 'node rm --force $WORKER'),
   ...both('writes', `${onWorker} swarm init --autolock ${addresses}`),
   ...both('reads', `${onWorker} swarm unlock-key`),
