@@ -34,6 +34,7 @@ import { isMigrated } from './migrations/upgrade-step.ts';
 import { dismissal } from './model/access/dismissed-managers.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
 import { requireManagerRelease } from './model/feature-version.ts';
+import { movedTagNotes } from './model/images/image-check.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import type { View } from './model/view.ts';
 import { recoveryChanges } from './model/volumes/recovery.ts';
@@ -75,7 +76,7 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly authority?: Authority;
   /** Sends requests to webhooks. When absent, as during a backup verification, no notifications are sent. */
   readonly post?: Post;
-  /** Lists the problems that are sent to webhooks. Defaults to the manager's own list. */
+  /** Lists the problems that are sent to webhooks. Defaults to the manager's own list, and the notes about outdated images. */
   readonly listProblems?: () => readonly Problem[];
   /** Overrides Raft's default settings. */
   readonly tuning?: Pick<
@@ -142,7 +143,8 @@ export class Manager {
         post: options.post,
         store,
         problems:
-          options.listProblems ?? (() => this.problems.list().map((one) => problemFor('others', one))),
+          options.listProblems ??
+          (() => [...this.problems.list().map((one) => problemFor('others', one)), ...movedTagNotes(store)]),
         raftStatus: () => raft.status(),
         leading: () => this.leading(),
         propose: (changes) => this.propose(changes),

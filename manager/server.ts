@@ -58,6 +58,7 @@ export interface ManagerServerOptions extends StartOptions {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly sealIdentity?: ManagerOptions['sealIdentity'];
+  readonly lookUpImage?: ManagerOptions['lookUpImage'];
   readonly onFailure: (error: unknown) => void;
 }
 

@@ -40,7 +40,7 @@ const managerMayImport: Record<string, string[]> = {
   routes: ['model', 'store', 'node-streams'],
   problems: ['model', 'event-loop'],
   maintenance: ['model', 'ca', 'node-streams'],
-  api: ['model', 'store', 'stack', 'ca', 'logs', 'exec', 'routes'],
+  api: ['model', 'store', 'stack', 'ca', 'logs', 'exec', 'routes', 'images'],
 };
 
 /** Returns each group of `nodes` that forms a cycle, once. */
@@ -331,7 +331,7 @@ describe('architecture rules', () => {
   it('every file is imported, or is a test or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
-      /^(cli\/(shoald?|shoal-(hold|names|pause|relay)|(shoald?|connect)-program|daily\/\w+)\.ts|agent\/.*\/(digest|forward)-program\.ts|test\/.*\.test\.ts|test\/(run|verify|record-corpus|simulate|faults|operator|compare-(compose|networks)|releases|mutants|scenarios|stored-state)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|commands\/slow-link|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/(dashboard\/screenshots|power\/(row-writer|memory\/visitors)|volumes\/pointer-program)\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;
+      /^(cli\/(shoald?|shoal-(hold|names|pause|relay)|(shoald?|connect)-program|daily\/\w+)\.ts|agent\/.*\/(digest|forward)-program\.ts|test\/.*\.test\.ts|test\/(run|verify|record-corpus|simulate|faults|operator|compare-(compose|networks)|releases|mutants|scenarios|stored-state)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|commands\/slow-link|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/(dashboard\/screenshots|images\/limit-program|power\/(row-writer|memory\/visitors)|volumes\/pointer-program)\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;
     const usedByProduct = new Set(sources.flatMap((file) => file.imports));
     const dead = files
       .filter((file) => !programs.test(file.path) && file.path !== `${page}page.tsx`)

@@ -29,7 +29,8 @@ const swarmFlags: Groups = {
   Networking: 'encrypt entry-address default-addr-* data-path-*',
   'Routes and their certificates': 'acme-* route-*',
   Backups: 'backup-* force',
-  'Services and cleanup': 'allow-privileges max-replicas limit task-history-limit log-* cleanup-*',
+  'Services and cleanup':
+    'allow-privileges max-replicas limit task-history-limit check-images log-* cleanup-*',
   Nodes:
     'return-within restart-grace self-healing cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',
 };

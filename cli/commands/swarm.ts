@@ -4,9 +4,9 @@ import type { Command } from 'commander';
 import type { Info } from '../../proto/api/docker.ts';
 import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
-import { nodeName } from '../../proto/objects/node.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
+  checkImagesLabel,
   cleanupAfterLabel,
   cleanupMinFreeLabel,
   defaultMaxReplicas,
@@ -23,11 +23,9 @@ import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { raisedLimitsLabel, withRaisedLimits } from '../../proto/options/raised-limits.ts';
 import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { poll } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
-import { shortList } from '../../proto/syntax/wording.ts';
-import { type Context, collect, type WaitFlags, waitOptions } from '../client/command-context.ts';
+import { type Context, collect } from '../client/command-context.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
 import { checkLogDriver, type LogFlags, taskDefaultsOf } from '../flags/log-flags.ts';
 import {
@@ -51,6 +49,7 @@ import { printCleanupPlans } from './cleanup-plan.ts';
 import { announceEncryption, encrypts } from './encryption.ts';
 import { changedEntryAddresses, printEntryChange } from './entry-address.ts';
 import { printWarnings } from './service/service-edit.ts';
+import { addCa } from './swarm-ca.ts';
 import { updateSwarm } from './swarm-spec.ts';
 import { addUnlock, formerKeysNote, printUnlockKey } from './swarm-unlock.ts';
 
@@ -353,6 +352,10 @@ function addUpdate(swarm: Command, context: Context): void {
       'let nodes repair themselves, and keep tasks and traffic away from nodes that fail their self-tests (default true)',
     )
     .option(
+      '--check-images [true|false]',
+      'check daily whether the tags of services point to other images, and notify the webhooks (default false)',
+    )
+    .option(
       '--cleanup-after <duration>',
       'remove images and stopped containers that were unused for this long, except images needed by services or rollbacks (default 0s: off)',
     )
@@ -386,6 +389,7 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags, LogFlags
   limit?: string[];
   restartGrace?: string;
   selfHealing?: string | boolean;
+  checkImages?: string | boolean;
   cleanupAfter?: string;
   cleanupMinFree?: string;
   entryAddress?: string[];
@@ -400,8 +404,11 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     return encrypt !== undefined && Object.keys(others).length === 1
       ? print('Nothing was changed.')
       : printCleanupPlans(context, others);
-  const autolock =
-    flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
+  const switchOf = (value: string | boolean | undefined, flag: string) =>
+    value === undefined ? undefined : parseBoolean(String(value), flag);
+  const autolock = switchOf(flags.autolock, '--autolock');
+  const selfHealing = switchOf(flags.selfHealing, '--self-healing');
+  const checkImages = switchOf(flags.checkImages, '--check-images');
   const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
   if (flags.entryAddress) await context.client().requireShoal();
   const formerAddresses = flags.entryAddress
@@ -414,9 +421,8 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
     ...(maxReplicas !== undefined && { [maxReplicasLabel]: maxReplicas }),
     ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
-    ...(flags.selfHealing !== undefined && {
-      [selfHealingLabel]: String(parseBoolean(String(flags.selfHealing), '--self-healing')),
-    }),
+    ...(selfHealing !== undefined && { [selfHealingLabel]: String(selfHealing) }),
+    ...(checkImages !== undefined && { [checkImagesLabel]: String(checkImages) }),
     ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
     ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
     ...(encrypt !== undefined && { [encryptLabel]: String(encrypt) }),
@@ -450,64 +456,4 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (autolock) await printUnlockKey(context);
   if (autolock && !before.EncryptionConfig.AutoLockManagers) printNote(formerKeysNote);
   if (entryAddresses) await printEntryChange(context.client(), formerAddresses, entryAddresses);
-}
-
-function addCa(swarm: Command, context: Context): void {
-  const command = waitOptions(swarm.command('ca'), 'the root rotation to converge')
-    .description("print or rotate the cluster's root certificate")
-    .option('--rotate', 'create a new root certificate; every node gets a new certificate')
-    .option('--cert-expiry <duration>', 'validity period for node certificates (with --rotate)')
-    .action(async (flags: CaFlags) => {
-      if (!flags.rotate && (flags.certExpiry !== undefined || flags.detach || flags.quiet))
-        throw new UsageError('--cert-expiry, --detach and --quiet need --rotate');
-      if (flags.rotate) await rotateRoot(context, flags);
-      if (!flags.detach) print((await context.client().get<Cluster>('/swarm')).TLSInfo.TrustRoot.trimEnd());
-    });
-  refuseFlags(command, ['--ca-cert <file>', '--ca-key <file>', '--external-ca <specification>']);
-}
-
-interface CaFlags extends WaitFlags {
-  readonly rotate?: boolean;
-  readonly certExpiry?: string;
-}
-
-async function rotateRoot(context: Context, flags: CaFlags): Promise<void> {
-  const expiry = specOf(flags).CAConfig ?? {};
-  await updateSwarm(context, (spec) => ({
-    ...spec,
-    CAConfig: { ...spec.CAConfig, ...expiry, ForceRotate: (spec.CAConfig.ForceRotate ?? 0) + 1 },
-  }));
-  if (flags.detach) return;
-  await waitForRotation(context, flags.quiet ?? false);
-  if (!flags.quiet)
-    printNote(
-      'Both join tokens have changed. Create a new backup, because an older one would bring back the old root.',
-    );
-}
-
-const rotationPollMs = 300;
-
-/** Waits until every node has a certificate from the new root, and prints how many nodes are done. */
-async function waitForRotation(context: Context, quiet: boolean): Promise<void> {
-  const client = context.client();
-  let printed = '';
-  await poll({ clock: context.clock, everyMs: rotationPollMs }, async () => {
-    const cluster = await client.get<Cluster>('/swarm');
-    const nodes = await client.get<ClusterNode[]>('/nodes');
-    const behind = nodes.filter(
-      ({ Description }) => Description.TLSInfo?.CertIssuerPublicKey !== cluster.TLSInfo.CertIssuerPublicKey,
-    );
-    const line = `rotated TLS certificates: ${nodes.length - behind.length}/${nodes.length} nodes`;
-    if (!quiet && line !== printed) printNote(line);
-    printed = line;
-    if (!cluster.RootRotationInProgress) warnOfOldKeys(behind);
-    return !cluster.RootRotationInProgress;
-  });
-}
-
-function warnOfOldKeys(nodes: readonly ClusterNode[]): void {
-  if (nodes.length === 0) return;
-  printNote(
-    `Warning: these nodes have no new certificate yet, and can still get one with their old keys: ${shortList(nodes.map(nodeName))}. If such a node was stolen, remove it with "${shoal} node rm --force NODE".`,
-  );
 }

@@ -100,6 +100,7 @@ export const extensions: Record<string, Record<string, string>> = {
   },
   Images: {
     'GET /swarm/images': "Lists the pushed images. `?copies=true` counts the managers' copies.",
+    'GET /swarm/images/outdated': 'Asks the registries whether each service runs the image of its tag.',
     'POST /swarm/images/missing': 'Begins a push: returns which of the `Digests` the cluster lacks.',
     'PUT /swarm/images/blobs/:digest': 'Stores a blob of `?size=N` bytes.',
     'POST /swarm/images': 'Ends a push: records the image.',

@@ -22,6 +22,7 @@ const clusterFlags = {
   'shoal.backup.secret': '--backup-secret',
   'shoal.backup.target': '--backup-target',
   'shoal.backup.timezone': '--backup-timezone',
+  'shoal.check-images': '--check-images',
   'shoal.cleanup.after': '--cleanup-after',
   'shoal.cleanup.min-free': '--cleanup-min-free',
   'shoal.encrypt': '--encrypt',

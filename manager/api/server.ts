@@ -57,6 +57,7 @@ import {
 } from './extensions/execs.ts';
 import { addHistoryHandlers } from './extensions/history.ts';
 import { addImageHandlers } from './extensions/images/images.ts';
+import { addOutdatedHandler } from './extensions/images/outdated.ts';
 import { addProjectImageHandlers } from './extensions/images/project-images.ts';
 import { addBlobUploadHandlers } from './extensions/images/push.ts';
 import { addImportHandlers } from './extensions/imports.ts';
@@ -237,6 +238,7 @@ export function createApp(
   app.use(handlersWithEngine(host, engine));
   app.use(routerOf(addUserHandlers, host, tcp));
   app.use(routerOf(addWhatIfHandlers, host, engine));
+  app.use(routerOf(addOutdatedHandler, host, engine));
   const resources = [
     addSwarmHandlers,
     addNodeHandlers,

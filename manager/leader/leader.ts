@@ -53,6 +53,7 @@ import { runners } from '../volumes/runners.ts';
 import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { HostChecker, type HostCheckerOptions } from './host-checker.ts';
+import { ImageChecker, type ImageCheckerOptions } from './image-checker.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
 
@@ -72,6 +73,8 @@ export interface LeaderOptions extends Runtime {
   /** When absent, no certificates are ordered. */
   readonly ordering?: Pick<CertificateOrdersOptions, 'acme' | 'resolver'>;
   readonly countImageCopies?: HostCheckerOptions['countImageCopies'];
+  /** When absent, the services' tags are not checked. */
+  readonly lookUpImage?: ImageCheckerOptions['lookUpImage'] | undefined;
   readonly observeSchedulingDelay?: (delayMs: number) => void;
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
@@ -161,6 +164,7 @@ export class Leader {
     if (options.ordering)
       this.#add(new CertificateOrders({ ...options, ...options.ordering, progress, outputOf }));
     this.#add(new ClusterBackups(options));
+    if (options.lookUpImage) this.#add(new ImageChecker({ ...options, lookUpImage: options.lookUpImage }));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };
     this.#add(new VolumeOperations(operations, runners));

@@ -21,6 +21,8 @@ const ntfyBytes = 4_000;
 const teamsBytes = 4_000;
 /** Space reserved for the message's last line, which gives the number of omitted problems. */
 const lastLineBytes = 100;
+/** Slack's limit for a heading. */
+const maxTitleLength = 150;
 const json = { 'Content-Type': 'application/json' };
 
 export function formatPayload(format: WebhookFormat, message: Notification): Payload {
@@ -72,17 +74,17 @@ function forTeams(message: Notification): Payload {
 }
 
 function forNtfy(message: Notification): Payload {
-  const isBad = message.Began.length > 0;
+  const isBad = message.Began.some(({ IsNote }) => !IsNote);
   const headers = {
     'Content-Type': 'text/plain; charset=utf-8',
     Title: titleOf(message),
     Priority: isBad ? 'high' : 'default',
-    Tags: isBad ? 'warning' : 'white_check_mark',
+    Tags: isBad ? 'warning' : message.Began.length > 0 ? 'information_source' : 'white_check_mark',
   };
   return { headers, body: fitted(message, ntfyBytes, (text) => text) };
 }
 
-/** The title has only characters that are safe in an HTTP header and in Slack. Slack limits headings to 150 characters. */
+/** The title has only characters that are safe in an HTTP header and in Slack. */
 function titleOf({ Type, Began, Ended, Omitted }: Notification): string {
   const safe = (name: string) => withoutLinks(name.replace(/[^\w .:/-]/g, '_')).slice(0, 48);
   const part = (problems: readonly Problem[], count: number, what: string) => {
@@ -90,8 +92,16 @@ function titleOf({ Type, Began, Ended, Omitted }: Notification): string {
     const [only] = count === 1 ? problems : [];
     return only ? `problem of ${safe(objectText(only.Object))} ${what}` : `${count} problems ${what}`;
   };
-  const parts = [part(Began, Began.length + Omitted, 'began'), part(Ended, Ended.length, 'ended')].flat();
-  return `Shoal: ${Type === 'test' ? 'test' : parts.join(', ')}`;
+  const problems = Began.filter(({ IsNote }) => !IsNote);
+  const images = Began.filter(({ Kind }) => Kind === 'image-outdated');
+  const outdated =
+    images.length === 1 ? `${safe(objectText(images[0]!.Object))} is` : `${images.length} images are`;
+  const parts = [
+    part(problems, problems.length + Omitted, 'began'),
+    part(Ended, Ended.length, 'ended'),
+    images.length > 0 ? `${outdated} outdated` : [],
+  ].flat();
+  return `Shoal: ${Type === 'test' ? 'test' : parts.join(', ')}`.slice(0, maxTitleLength);
 }
 
 /** Returns as many paragraphs as fit into `maxBytes`, followed by the number of omitted problems. */
@@ -115,9 +125,9 @@ function fitted(message: Notification, maxBytes: number, escaped: (text: string)
   return [...shown, ...rest, sender].join('\n\n');
 }
 
-function startText({ Object: object, Cause, Since, Advice }: Problem, nowMs: number): string {
+function startText({ Object: object, Cause, Since, Advice, IsNote }: Problem, nowMs: number): string {
   return [
-    `Problem: ${line(objectText(object), 100)}: ${line(Cause, 500)}`,
+    `${IsNote ? 'Note' : 'Problem'}: ${line(objectText(object), 100)}: ${line(Cause, 500)}`,
     `Since ${timeText(Since)}`,
     ...Advice.slice(0, 3).map((remedy) => `→ ${line(remedyLine(remedy, nowMs), 600)}`),
   ].join('\n');

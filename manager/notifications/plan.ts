@@ -80,9 +80,12 @@ function silentNodes(problems: readonly Problem[]): Set<string> {
   return new Set(silences.map((problem) => problem.Object.ID));
 }
 
-/** Returns the message that is due for a webhook, given the problems already `announced` to it, or undefined when none is due. */
-export function planMessage(seen: Observation, announced: readonly Problem[]): Plan | undefined {
-  const known = new Set(announced.map(({ ID }) => ID));
+/** Returns the message that is due for a webhook, given what it was already `told`, or undefined when none is due. */
+export function planMessage(seen: Observation, told: readonly Problem[]): Plan | undefined {
+  // A note is forgotten without a message about its end, and never takes the place of a problem.
+  const notes = told.filter(({ ID, IsNote }) => IsNote && seen.present.has(ID));
+  const announced = told.filter(({ IsNote }) => !IsNote);
+  const known = new Set(told.map(({ ID }) => ID));
   const starts = [...seen.present.values()].flatMap(({ problem, dueMs }) =>
     dueMs === undefined || known.has(problem.ID) ? [] : [{ problem, dueMs }],
   );
@@ -111,7 +114,7 @@ export function planMessage(seen: Observation, announced: readonly Problem[]): P
   const Began = due.slice(0, maxAnnounced - lasting.length).map(shortened);
   return {
     content: { Began, Ended: Ended.map(remembered), Omitted: due.length - Began.length },
-    announced: [...lasting, ...Began.map(remembered)],
+    announced: [...notes, ...lasting, ...Began.map(remembered)],
   };
 }
 
@@ -120,8 +123,9 @@ export function retryDelayMs(failures: number): number | undefined {
   return retryDelaysMs[failures - 1];
 }
 
-/** The problems of the cluster and of nodes come first, because they often cause the others. */
-function rankOf({ Object: { Type } }: Problem): number {
+/** The problems of the cluster and of nodes come first, because they often cause the others. Notes come last. */
+function rankOf({ Object: { Type }, IsNote }: Problem): number {
+  if (IsNote) return 3;
   return Type === 'cluster' ? 0 : Type === 'node' ? 1 : 2;
 }
 
@@ -129,8 +133,17 @@ function shortened(problem: Problem): Problem {
   return { ...problem, Cause: cut(problem.Cause, 2_000) };
 }
 
-function remembered({ ID, Kind, Object: object, Cause, Since }: Problem): Problem {
-  return { ID, Kind, Object: object, Cause: cut(Cause, 300), Since, Advice: [], Remedies: [] };
+function remembered({ ID, Kind, Object: object, Cause, Since, IsNote }: Problem): Problem {
+  return {
+    ID,
+    Kind,
+    Object: object,
+    Cause: cut(Cause, 300),
+    Since,
+    Advice: [],
+    Remedies: [],
+    ...(IsNote && { IsNote }),
+  };
 }
 
 /** Truncates `text` to at most `length` UTF-16 units, without splitting a character. */

@@ -1,4 +1,4 @@
-/** Finds advice about things that work. Only `shoal doctor` shows these notes, so they wake nobody. Pure. */
+/** Finds advice about things that work. `shoal doctor` shows these notes, and they don't count as problems. Pure. */
 import type { Problem } from '../../proto/api/problems.ts';
 import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import { dataPathAddress, isPublicAddress } from '../../proto/networks/nat.ts';
@@ -9,6 +9,7 @@ import { encryptCommand, readOnly } from '../../proto/problems/remedies.ts';
 import { formatSize } from '../../proto/syntax/quantity.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
+import { imageCheckNotes } from '../model/images/image-check.ts';
 import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import { problemOf, theCluster } from '../model/problem.ts';
 import { hasData } from '../model/services/update-style.ts';
@@ -22,6 +23,7 @@ export function notesOf(view: View, now: number): Problem[] {
     ...nodes.flatMap((named) => unregisteredProblems(named, now)),
     ...storedProblems(view, nodes),
     ...unencryptedNotes(view, now),
+    ...imageCheckNotes(view),
     ...nodes.flatMap((named) => limitNotes(view, named, now)),
   ].filter(({ IsNote }) => IsNote);
 }

@@ -8,6 +8,7 @@
  *
  * `GET /swarm/images` lists the images, and `DELETE /swarm/images?name=NAME` removes those of a name.
  */
+import type { Remedy } from '../objects/problem.ts';
 
 export interface MissingBlobsRequest {
   readonly Digests: readonly string[];
@@ -59,4 +60,22 @@ export interface ImageRemoval {
   /** The references of the removed images. */
   readonly Removed: readonly string[];
   readonly Kept: readonly { readonly Reference: string; readonly History: readonly string[] }[];
+}
+
+/** An element of the response of `GET /swarm/images/outdated`: whether a service runs the image of its tag. */
+export interface CheckedImage {
+  readonly Service: string;
+  /** The name and tag of the service's image. */
+  readonly Image: string;
+  /** The service's digest, and the digest that the tag points to now. */
+  readonly Digest?: string | undefined;
+  readonly TagDigest?: string;
+  readonly Status: 'current' | 'outdated' | 'unchecked';
+  /** Why the service was not checked. `HasFailed` is set if the reason is a look-up that has failed. */
+  readonly Reason?: string;
+  readonly HasFailed?: boolean;
+  /** Whether the registry was asked with a login, which the update then needs too. */
+  readonly NeedsLogin?: boolean;
+  /** What updates the service, or lets it be checked. */
+  readonly Remedy?: Remedy | undefined;
 }

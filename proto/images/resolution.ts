@@ -118,10 +118,17 @@ function isSettled(spec: ServiceSpec): boolean {
   return isClusterImage(imageOf(spec)) && spec.TaskTemplate.Placement?.Platforms !== undefined;
 }
 
+type ImageChoice = Pick<ListedImage, 'Name' | 'IsDefault' | 'PushedAt'> & {
+  readonly Stack?: string | undefined;
+};
+
 /** Chooses a cluster image for the spec. It prefers the service's own stack, then images without a stack, then the newest. */
-function defaultImageOf(spec: ServiceSpec, listed: readonly ListedImage[]): ListedImage | undefined {
+export function defaultImageOf<Listed extends ImageChoice>(
+  spec: ServiceSpec,
+  listed: readonly Listed[],
+): Listed | undefined {
   const name = clusterNameOf(imageOf(spec));
-  const rank = ({ Stack }: ListedImage) => (!Stack ? 1 : Stack === spec.Labels[stackLabel] ? 0 : 2);
+  const rank = ({ Stack }: Listed) => (!Stack ? 1 : Stack === spec.Labels[stackLabel] ? 0 : 2);
   return listed
     .filter(({ IsDefault, Name }) => IsDefault && Name === name)
     .sort((a, b) => rank(a) - rank(b) || b.PushedAt.localeCompare(a.PushedAt))[0];
@@ -192,7 +199,7 @@ export function withImage(spec: ServiceSpec, Image: string, platforms: readonly 
  * Attestations are listed with the platform `unknown` and are skipped. As in Docker, `arm` matches every architecture, because
  * nodes have several names for it.
  */
-function platformsOf(listed: NonNullable<Distribution['Platforms']>): Platform[] {
+export function platformsOf(listed: NonNullable<Distribution['Platforms']>): Platform[] {
   const platforms = listed
     .filter(({ os }) => os !== 'unknown')
     .map(({ architecture = '', os = '' }) => ({

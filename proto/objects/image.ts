@@ -26,3 +26,20 @@ export interface Image extends Meta<ImageId> {
   /** The name of the user who pushed the image. Empty for an admin. */
   PushedBy: string;
 }
+
+/** The result of the leader's last daily check of the services' tags. Times are in ms since the epoch. */
+export interface ImageCheck {
+  At: number;
+  Moved: MovedTag[];
+  /** The tags whose look-up has failed. */
+  Failed: string[];
+}
+
+/** A tag that has pointed to `Digest` since the check at `Since`, while services had the `OldDigests`. */
+export interface MovedTag {
+  Tag: string;
+  Digest: string;
+  OldDigests: string[];
+  NeedsLogin: boolean;
+  Since: number;
+}

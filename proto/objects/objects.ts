@@ -5,6 +5,7 @@
  */
 
 import type { ClusterId, ConfigId, NetworkId, NodeId, SecretId, StackId } from './ids.ts';
+import type { ImageCheck } from './image.ts';
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Problem } from './problem.ts';
@@ -69,6 +70,7 @@ export interface Cluster extends Meta<ClusterId> {
   BackupTarget?: { Path: string; Faults: TargetFault[] };
   /** What the checks of the hosts have found. The leader maintains this field. */
   CheckedProblems?: readonly Problem[];
+  ImageCheck?: ImageCheck;
   /** When a user last requested a cluster backup, and the time of the last request that the leader served. Both are in ms since the epoch. */
   BackupRequested?: number;
   BackupServed?: number;

@@ -25,6 +25,7 @@ export type ProblemKind =
   | 'connection'
   | 'entry-address'
   | 'image'
+  | 'image-outdated'
   | 'manager'
   | 'unchecked'
   | 'route'
@@ -78,7 +79,7 @@ export interface Problem extends Advised {
   readonly ForLimitedUsers?: Advised & Pick<Problem, 'Cause' | 'Explains'>;
   /** The IDs of problems that follow from this one. `shoal doctor` leaves them out. */
   readonly Explains?: readonly string[];
-  /** Marks advice about something that works. Only /swarm/diagnosis has such notes. */
+  /** Marks advice about something that works. Only /swarm/diagnosis has such notes, and webhooks get those about outdated images. */
   readonly IsNote?: true;
   /** When the problem began, in RFC 3339. */
   readonly Since: string;

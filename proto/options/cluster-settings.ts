@@ -21,6 +21,8 @@ export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
 export const encryptLabel = 'shoal.encrypt';
 /** The label that is `false` while nodes only report their failed self-tests. */
 export const selfHealingLabel = 'shoal.self-healing';
+/** The label that is `true` while the leader checks daily whether the services' tags point to other images. */
+export const checkImagesLabel = 'shoal.check-images';
 
 export const defaultMaxReplicas = 100_000;
 export const defaultRestartGraceMs = 90_000;
@@ -49,6 +51,10 @@ export function healsItself(cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | undef
   return cluster?.Spec.Labels[selfHealingLabel] !== 'false';
 }
 
+export function checksImages(cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | undefined): boolean {
+  return cluster?.Spec.Labels[checkImagesLabel] === 'true';
+}
+
 /** Returns the cleanup policy that is sent to agents. A rule is disabled if its label is missing or invalid. */
 export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): CleanupPolicy {
   return {
@@ -69,7 +75,7 @@ export function checkClusterSettings(labels: Labels): void {
     );
   };
   check(maxReplicasLabel, parseMaxReplicas, `a whole number from 1 to ${highestMaxReplicas}`);
-  for (const label of [encryptLabel, selfHealingLabel])
+  for (const label of [encryptLabel, selfHealingLabel, checkImagesLabel])
     check(label, (text) => ['true', 'false'].find((one) => one === text), 'true or false');
   check(
     restartGraceLabel,

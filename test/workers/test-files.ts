@@ -242,6 +242,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },
   'lab/services/moved-tags': { seconds: 130, isCampaign: true },
+  'lab/services/outdated-images': { seconds: 45, isCampaign: true },
   'lab/services/one-node': { seconds: 140, isCampaign: true },
   'lab/services/rollout-load': { seconds: 60, needsQuiet: true, campaignTests: ['when a node loses power'] },
   'lab/services/service-upkeep': { seconds: 190, isCampaign: true },

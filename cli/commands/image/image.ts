@@ -14,6 +14,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../.
 import { ago } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { addHints } from '../docker-command-hints.ts';
+import { addOutdated } from './outdated.ts';
 import { pushImage } from './push.ts';
 import { PushedBlobs } from './pushed-blobs.ts';
 
@@ -26,7 +27,7 @@ const dockerVerbs: Readonly<Record<string, string>> = {
 export function addImageCommands(program: Command, context: Context): void {
   const image = program
     .command('image')
-    .description('manage the images that the cluster keeps without a registry');
+    .description('manage the images that the cluster keeps without a registry, and find outdated ones');
   image
     .command('push')
     .description('send an image from the local Docker engine to the cluster')
@@ -37,6 +38,7 @@ export function addImageCommands(program: Command, context: Context): void {
   listCommand(image, 'list the images of the cluster', { quiet: 'image names' }).action(
     (flags: ListOptions) => printImages(context, flags),
   );
+  addOutdated(image, context);
   removeCommand(image, 'remove images from the cluster')
     .argument('<name...>', `NAME[:TAG], or a digest as "${plainShoal} image ls" shows it`)
     .action((names: string[]) => forEach(names, (name) => remove(context, name)));

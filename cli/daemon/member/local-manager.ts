@@ -1,8 +1,11 @@
 /** Starts and stops this node's manager, and all other components that run only on managers. */
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import type { AgentIdentity } from '../../../agent/identity/node-identity.ts';
+import { registryLookUp } from '../../../manager/images/registry-look-up.ts';
 import type { Metrics } from '../../../manager/metrics.ts';
 import { ManagerServer, type ManagerStart } from '../../../manager/server.ts';
+import { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { lookUpTimeoutMs } from '../../../proto/images/resolution.ts';
 import type { ClusterId, NodeId } from '../../../proto/objects/ids.ts';
 import { gossipPort } from '../../../proto/options/ports.ts';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
@@ -25,6 +28,7 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
   const { clock, random, log, metrics } = node;
   const { identity, certificate } = node.held();
   const { listenAddress, advertiseAddress } = node.addresses.current;
+  const engine = new EngineClient({ clock, connectEngine: () => node.engine.connect() });
   return ManagerServer.start({
     start,
     identity,
@@ -39,6 +43,7 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
     random,
     log,
     metrics,
+    lookUpImage: registryLookUp(engine, lookUpTimeoutMs),
     onFailure: node.onFatal,
     sealIdentity: (unlockKey, alongside) => node.identity.sealUnder(unlockKey, alongside),
   });

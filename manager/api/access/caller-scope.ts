@@ -73,6 +73,7 @@ export class CallerScope implements RequestScope {
           .problems()
           .filter((problem) => seesProblem(store, caller, problem))
           .map((problem) => problemFor(audienceOf(caller), problem)),
+      notes: () => cluster.notes().filter((note) => seesProblem(store, caller, note)),
       preview: (changes) => {
         check(changes);
         return cluster.preview(changes);

@@ -67,6 +67,8 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/of-images/pull': 'deploy',
 
   'GET /swarm/images': 'view',
+  // It uses the services' logins, and look-ups count towards a registry's limit.
+  'GET /swarm/images/outdated': 'deploy',
   'POST /swarm/images': 'deploy',
   'POST /swarm/images/missing': 'deploy',
   'PUT /swarm/images/blobs/:digest': 'deploy',

@@ -2,11 +2,12 @@
 import type { Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { engineImageName } from '../../../proto/images/cluster-images.ts';
-import { dockerHub, paddedRegistryAuth, registryOf } from '../../../proto/images/references.ts';
+import { dockerHub, registryOf } from '../../../proto/images/references.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import { type LookUpImage, registryLookUp } from '../../images/registry-look-up.ts';
 import type { HostProbes } from '../../model/what-if-question.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
@@ -14,11 +15,10 @@ import { managedCluster, query } from '../http/request.ts';
 import { whenClosed } from '../http/response-stream.ts';
 
 const lookTimeoutMs = 5_000;
-const tooManyRequests = 429;
 const limitedHub = { doubt: 'Docker Hub was not asked, because it limits the number of pulls' };
 
 export function addWhatIfHandlers(router: Router, host: ApiHost, engine: EngineClient): void {
-  const askRegistry = registryProbe(engine);
+  const askRegistry = registryProbe(registryLookUp(engine));
   router.get('/swarm/what-if', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const { store } = cluster;
@@ -61,24 +61,19 @@ function clusterProbes({
   };
 }
 
-/** Asks through this manager's engine, as a deploy does. Docker Hub counts that as a pull, so it is not asked for an image that it is known to have had. */
-function registryProbe(engine: EngineClient): HostProbes['askRegistry'] {
+/** Docker Hub counts a look-up as a pull, so it is not asked for an image that it is known to have had. */
+function registryProbe(lookUp: LookUpImage): HostProbes['askRegistry'] {
   const foundOnHub = new Set<string>();
   return async (image, registryAuth) => {
     const isOnHub = registryOf(image) === dockerHub;
     if (isOnHub && (image.includes('@') || foundOnHub.has(image))) return limitedHub;
-    const headers = registryAuth ? { 'X-Registry-Auth': paddedRegistryAuth(registryAuth) } : {};
-    const path = `/distribution/${encodeURIComponent(image)}/json`;
-    try {
-      const { status, json } = await engine.request({ method: 'GET', path, headers });
-      if (status === 200 && isOnHub) foundOnHub.add(image);
-      if (status === 200) return {};
-      const { message = `status ${status}` } = (json ?? {}) as { message?: string };
-      const reason = message.replace(/\s+/g, ' ').trim();
-      return status === tooManyRequests ? { doubt: reason } : { refusal: reason };
-    } catch (error) {
-      return { doubt: `the registry could not be asked (${messageOf(error)})` };
+    const answer = await lookUp(image, registryAuth);
+    if (answer.kind === 'found') {
+      if (isOnHub) foundOnHub.add(image);
+      return {};
     }
+    if (answer.kind === 'silent') return { doubt: `the registry could not be asked (${answer.reason})` };
+    return answer.kind === 'limited' ? { doubt: answer.reason } : { refusal: answer.reason };
   };
 }
 

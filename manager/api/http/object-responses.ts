@@ -33,6 +33,7 @@ export function clusterResponse(cluster: Cluster, options: { tokens: boolean }):
     Backup: _backup,
     BackupTarget: _target,
     CheckedProblems: _problems,
+    ImageCheck: _images,
     BackupRequested: _requested,
     BackupServed: _served,
     RecoveredAt: _recovered,

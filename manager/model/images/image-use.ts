@@ -8,6 +8,7 @@ import {
   storedReferenceOf,
 } from '../../../proto/images/cluster-images.ts';
 import { pushAgain } from '../../../proto/images/manifest.ts';
+import type { Caller } from '../../../proto/objects/access.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -34,6 +35,11 @@ export function taggedImages(view: View, name: string): Image[] {
   return tagged
     .sort((a, b) => b.Version.Index - a.Version.Index)
     .filter((image, at) => tagged.findIndex((one) => stackByLabel(one) === stackByLabel(image)) === at);
+}
+
+/** Whether an admin or the caller pushed the image. */
+export function isTrusted({ Role, Name }: Pick<Caller, 'Role' | 'Name'>, { PushedBy }: Image): boolean {
+  return PushedBy === '' || (Role !== 'admin' && PushedBy === Name);
 }
 
 export function revisionsWith(view: View, image: Image): ServiceRevision[] {

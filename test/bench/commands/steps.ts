@@ -84,6 +84,7 @@ const imageSteps = [
     'containers',
     `service create --name far --with-registry-auth ${checked} $IMAGE sleep 1d # registry`,
   ),
+  ...onlyShoal('reads', 'image outdated'),
   ...both('containers', 'service rm far # registry'),
 ];
 

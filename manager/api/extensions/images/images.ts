@@ -12,7 +12,13 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { shoal } from '../../../../proto/syntax/recommended-commands.ts';
 import { hasStack } from '../../../model/access/ownership.ts';
 import { removalChanges } from '../../../model/images/image-changes.ts';
-import { imagesFor, referenceOf, taggedImages, usersOfImage } from '../../../model/images/image-use.ts';
+import {
+  imagesFor,
+  isTrusted,
+  referenceOf,
+  taggedImages,
+  usersOfImage,
+} from '../../../model/images/image-use.ts';
 import { stackByLabel } from '../../../model/kinds/kind.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
@@ -78,11 +84,6 @@ function nameIn(text: string): string {
     'invalid-argument',
     `${JSON.stringify(text)} is not the name of an image: write it in lower case, such as shop/web:1.2`,
   );
-}
-
-/** Whether an admin or the caller pushed the image. */
-export function isTrusted({ Role, Name }: Caller, { PushedBy }: Image): boolean {
-  return PushedBy === '' || (Role !== 'admin' && PushedBy === Name);
 }
 
 function listed(view: View, caller: Caller, image: Image): ListedImage {

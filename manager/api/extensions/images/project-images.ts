@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { checkStackName, type RememberedImage } from '../../../../proto/api/stacks.ts';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import type { PinnedImage, ProjectImage, Stack } from '../../../../proto/objects/objects.ts';
-import { imagesFor } from '../../../model/images/image-use.ts';
+import { imagesFor, isTrusted } from '../../../model/images/image-use.ts';
 import { withImages } from '../../../model/images/project-images.ts';
 import type { View } from '../../../model/view.ts';
 import { newStack } from '../../../stack/deployments.ts';
@@ -19,7 +19,6 @@ import {
 } from '../../http/request.ts';
 import { check } from '../../validation/fields.ts';
 import { commitPlanned } from '../stacks.ts';
-import { isTrusted } from './images.ts';
 
 const platform = z.object({
   Architecture: z.string().max(50).default(''),
