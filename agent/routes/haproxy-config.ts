@@ -12,10 +12,12 @@ import {
   plainText,
   waitScript,
 } from './haproxy-frontend.ts';
+import { defaultPageSettings, pageFiles } from './haproxy-pages.ts';
 import {
   allowFile,
   grpcErrorRules,
   guardEntries,
+  rateTables,
   routeSection,
   routeTables,
   userLists,
@@ -45,7 +47,9 @@ export function planProxy(
   isImpaired = false,
 ): ProxyPlan {
   const backends = wanted.map((one) =>
-    refused.has(one.name) ? refusedFor(one, refused.get(one.name)!) : one,
+    refused.has(one.name)
+      ? refusedFor(one, refused.get(one.name)!)
+      : { ...one, errorPage: served.errorPages?.[one.serviceId] },
   );
   const lists = new Set(backends.map(({ passwordsId, refusal }) => (refusal ? undefined : passwordsId)));
   const passwords = Object.fromEntries(Object.entries(served.passwords).filter(([id]) => lists.has(id)));
@@ -138,6 +142,7 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
     ...backends.map(({ name, route }) => [`${route}/`, name] as const),
   ]);
   const routes = [...entries].sort(([a], [b]) => b.length - a.length).map((entry) => entry.join(' '));
+  const pages = new Set(backends.flatMap(({ errorPage }) => errorPage ?? []));
   return new Map([
     file(files.config, [...fixedSections(plan, host, fingerprintOf(plan, host)), ...backendSections]),
     file(files.routes, routes),
@@ -153,6 +158,7 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
     ...backends.flatMap(({ allowId, definition: { allow } }) =>
       allowId && allow ? [[allowFile(folder, allowId), `${allow.join('\n')}\n`] as const] : [],
     ),
+    ...[...pages].flatMap((page) => pageFiles(folder, page)),
     ...certificates.map(({ name, pem }) => [keyFile(folder, name), pem] as const),
   ]);
 }
@@ -174,6 +180,7 @@ function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string)
     frontendSection(host, plan.backends),
     ...userLists(plan.passwords),
     backendDefaults(host),
+    ...rateTables(plan.backends, host),
   ];
 }
 
@@ -206,8 +213,7 @@ function backendDefaults({ httpsPort }: HostSettings): string {
   const common = `  mode http
   # Tells the task when the client has left.
   option abortonclose
-  http-error status 502 ${plainText('502 Bad Gateway: the task closed the connection or sent an invalid response.')}
-  http-error status 504 ${plainText('504 Gateway Timeout: the task did not respond in time.')}
+  ${defaultPageSettings.join('\n  ')}
   timeout connect 2s
   timeout server 1h
   timeout tunnel 24h`;
@@ -251,11 +257,10 @@ ${common}
   http-reuse always
   # A download over plain HTTP then needs a small pipe instead of three large buffers.
   option splice-response
-  http-error status 503 ${plainText('503 Service Unavailable: no task of the service is running, healthy and listening on the port of this route.')}
   http-request redirect location ${origin}%[pathq] code 308 if ${needsHttps} !${lacksCertificate}
   # Counts each server's endless streams. An event stream that answers a POST usually ends.
   http-response set-var-fmt(txn.stream) %b/%s if { status 101 } || { res.hdr(content-type) -m beg -i text/event-stream } { method GET }
-  # There are only three counters. Where passwords have taken sc2, a stream is left out of the response times.
+  # There are only three counters. Where passwords or a rate have taken sc2, a stream is left out of the response times.
   http-response track-sc0 var(txn.stream) table streams if { sc2_tracked }
   http-response track-sc2 var(txn.stream) table streams
   http-response track-sc0 be_name table latency

@@ -3,6 +3,7 @@
 import { healthPath } from '../../proto/routes/settings.ts';
 import { plainShoal } from '../../proto/syntax/recommended-commands.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
+import { defaultPage } from './haproxy-pages.ts';
 import { memoryRules } from './memory-bound.ts';
 import { logSettings, serviceRule } from './request-log.ts';
 import { routeLookUp } from './route-look-up.ts';
@@ -15,7 +16,7 @@ export const needsHttps = '{ var(txn.needs_https) -m found }';
 export const lacksCertificate = '{ var(txn.needs_https) -m str missing }';
 export const plainText = (text: string) => `content-type text/plain string "${text}\\n"`;
 
-const noMemory = `status 503 ${plainText('503 Service Unavailable: this node has no memory left for further visitors.')} hdr Retry-After 10`;
+const noMemory = `${defaultPage(503)} hdr Retry-After 10`;
 
 /** How many requests may wait for the tasks of one route on one node. */
 export const mostWaiting = 1_000;

@@ -1,7 +1,10 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
+import { type Rate, ratePeriodSeconds } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
-import { files } from './haproxy-files.ts';
+import { files, type HostSettings } from './haproxy-files.ts';
 import { lacksCertificate, plainText } from './haproxy-frontend.ts';
+import { pageSettings } from './haproxy-pages.ts';
+import { responseRules } from './haproxy-responses.ts';
 import { type Backend, isProtected } from './route-table.ts';
 
 /** A client that has sent this many wrong passwords in a minute gets no further hashes computed. */
@@ -15,6 +18,21 @@ backend logins from internal
 
 backend attempts from internal
   stick-table type ipv6 size 100k expire 2m store http_req_rate(1m)`;
+
+/** What a client costs in a table of rates, as measured. */
+const rateEntryBytes = 360;
+/** The share of the visitors' memory that all tables of rates may use. A full table forgets the clients that it has not seen for longest. */
+const rateShare = 1 / 8;
+
+/** Returns a table for each period that a route uses. The routes share it, and its entries take memory only while they exist. */
+export function rateTables(backends: readonly Backend[], { boundBytes }: HostSettings): string[] {
+  const size = Math.floor((boundBytes * rateShare) / Object.keys(ratePeriodSeconds).length / rateEntryBytes);
+  const periods = new Set(backends.flatMap(({ definition }) => definition.rate?.period ?? []));
+  return [...periods].map(
+    (period) => `backend rates-${period} from internal
+  stick-table type string len 72 size ${size} expire ${period} store http_req_rate(${period})`,
+  );
+}
 
 /** A gRPC error must end with its headers. On the second connection, which speaks HTTP/1.1, only the status 204 keeps that fact. */
 export const grpcErrorRules = {
@@ -38,26 +56,23 @@ export function userLists(passwords: Passwords): string[] {
 }
 
 export function routeSection(backend: Backend, passwords: Passwords, folder: string): string[] {
-  const rules = backend.refusal
-    ? unavailable('route', "this node can't load the route")
-    : routeRules(backend, passwords, folder);
+  const rules = backend.refusal ? unavailable('route') : routeRules(backend, passwords, folder);
   return [`backend ${backend.name} from tasks # ${backend.route}`, ...rules.map((rule) => `  ${rule}`)];
 }
 
 function routeRules(backend: Backend, passwords: Passwords, folder: string): string[] {
-  const { name, definition, passwordsId, realm, allowId } = backend;
-  const { path, redirect, protocol, stripsPrefix, isSticky } = definition;
+  const { name, definition, passwordsId, realm, allowId, errorPage } = backend;
+  const { path, redirect, protocol, stripsPrefix, isSticky, rate } = definition;
   return [
     ...(allowId ? addressRules(allowFile(folder, allowId)) : []),
     // A redirect without a password has nothing to keep secret.
-    ...(redirect && passwordsId === undefined
-      ? []
-      : unavailable('certificate', 'this host name has no certificate yet', `if ${lacksCertificate}`)),
+    ...(redirect && passwordsId === undefined ? [] : unavailable('certificate', `if ${lacksCertificate}`)),
     ...(passwordsId === undefined
       ? []
       : passwordsId in passwords
-        ? passwordRules(digestOf(passwordsId), realm)
-        : unavailable('password', 'this node lacks the passwords of the route')),
+        ? passwordRules(digestOf(passwordsId), realm, rate)
+        : unavailable('password')),
+    ...(rate ? rateRules(name, rate) : []),
     ...(stripsPrefix ? [slashRule(path), ...prefixRules(path)] : []),
     ...(protocol ? [grpcErrorRules.mark] : []),
     ...(redirect ? redirectRules(path, redirect) : []),
@@ -68,11 +83,13 @@ function routeRules(backend: Backend, passwords: Passwords, folder: string): str
           `dynamic-cookie-key ${name}`,
         ]
       : []),
+    ...responseRules(backend),
+    ...(errorPage ? pageSettings(folder, errorPage) : []),
   ];
 }
 
-function unavailable(reason: string, text: string, condition = ''): string[] {
-  return refusal(reason, condition, `status 503 ${plainText(`503 Service Unavailable: ${text}.`)}`);
+function unavailable(reason: string, condition = ''): string[] {
+  return refusal(reason, condition, 'status 503 default-errorfiles');
 }
 
 /** `reason` is for the log of requests. */
@@ -94,9 +111,12 @@ function addressRules(file: string): string[] {
 }
 
 /** A hash takes milliseconds, so right passwords are remembered until the next reload, and wrong ones are limited. */
-function passwordRules(list: string, realm: string): string[] {
+function passwordRules(list: string, realm: string, rate: Rate | undefined): string[] {
   const tooMany = `status 429 ${plainText('429 Too Many Requests: too many wrong passwords; try again in a minute.')} hdr Retry-After 60`;
   const ask = `status 401 ${plainText('401 Unauthorized: this route needs a password.')} hdr WWW-Authenticate 'Basic realm="${realm}", charset="UTF-8"'`;
+  // There are only three counters, and a rate needs sc2. There, a login borrows the counter of downloads, and only for its first request.
+  const counter = rate ? 1 : 2;
+  const isTracked = rate ? 'is_known !{ var(txn.login),table_gpt0(logins) eq 1 }' : 'is_known';
   return [
     'acl has_login var(txn.login) -m found',
     'acl is_known var(txn.known) -m found',
@@ -108,10 +128,28 @@ function passwordRules(list: string, realm: string): string[] {
       tooMany,
     ),
     `http-request set-var(txn.known) bool(1) if has_login !is_known { http_auth(${list}) }`,
-    'http-request track-sc2 var(txn.login) table logins if is_known',
-    'http-request sc-set-gpt0(2) 1 if is_known',
+    `http-request track-sc${counter} var(txn.login) table logins if ${isTracked}`,
+    `http-request sc-set-gpt0(${counter}) 1 if is_known`,
     'http-request track-sc2 var(txn.client),ipmask(32,64) table attempts if has_login !is_known',
     ...refusal('password', 'unless is_known', ask),
+  ];
+}
+
+/**
+ * Only a route's backend counts, so a request that passes the frontend twice counts once. Refused requests don't count, so a client that is too fast
+ * still gets its share. An IPv6 client can choose any address in its /64, but a proxy may write an IPv4 address as IPv6.
+ */
+function rateRules(backend: string, { requests, period }: Rate): string[] {
+  const tooMany = `status 429 ${plainText('429 Too Many Requests: please try again later.')} hdr Retry-After ${ratePeriodSeconds[period]}`;
+  return [
+    `http-request set-var(txn.visitor) var(txn.client),ipmask(32,64),concat(/${backend})`,
+    `http-request set-var(txn.visitor) var(txn.client),concat(/${backend}) if { var(txn.visitor) -m beg ::/ }`,
+    ...refusal(
+      'rate',
+      `if { var(txn.visitor),table_http_req_rate(rates-${period}) ge ${requests} }`,
+      tooMany,
+    ),
+    `http-request track-sc2 var(txn.visitor) table rates-${period}`,
   ];
 }
 

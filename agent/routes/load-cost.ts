@@ -21,8 +21,11 @@ export function withinCost(
     [...new Set(own.map(({ passwordsId = '' }) => passwordsId))].reduce(
       (total, id) => total + (listCosts.get(id) ?? 0),
       own.reduce(
-        (total, { servers, definition }) =>
-          total + 0.1 + servers.size * (definition.protocol === 'https' ? 0.2 : 0.01),
+        (total, { servers, definition, headers }) =>
+          total +
+          0.1 +
+          headers.length * 0.005 +
+          servers.size * (definition.protocol === 'https' ? 0.2 : 0.01),
         0,
       ),
     );

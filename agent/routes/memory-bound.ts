@@ -69,7 +69,7 @@ export function memoryRules(host: HostSettings, refusal: string): string {
   http-request set-var(txn.reason) str(memory) if { var(txn.limit) -m found } is_crowded
   http-request deny ${refusal} if { var(txn.reason) -m found }
   http-response allow if { ${length} lt ${leastDownloadBytes} } || !{ method GET } || !{ status 200 206 } || is_relayed || { var(txn.stream) -m found }
-  http-response track-sc1 str(piped) table downloads if { ${length} -m found } !{ ssl_fc }
+  http-response track-sc1 str(piped) table downloads if { ${length} -m found } !{ ssl_fc } !{ res.comp }
   http-response track-sc1 str(buffered) table downloads
   http-response set-var(txn.piped) str(piped),table_conn_cur(downloads),mul(${cost.piped})
   http-response set-var(txn.limit) str(responses),${limit}

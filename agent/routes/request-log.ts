@@ -110,6 +110,7 @@ const ruleReasons = new Map([
   ['address', "the route does not allow the client's address"],
   ['password', 'the password is missing or wrong'],
   ['attempts', 'the client sent too many wrong passwords'],
+  ['rate', 'the client sent more requests than the rate of the route allows'],
   ['certificate', 'the host name has no certificate yet, and is not served over plain HTTP'],
   ['memory', "the node's visitors use all the memory that HAProxy may use"],
   ['route', "this node can't load the route"],

@@ -3,6 +3,7 @@ import type { RouteCause } from '../../proto/objects/node.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { passwordsId } from '../../proto/routes/passwords.ts';
 import { inheritsOption, protectorsOf } from '../../proto/routes/protection.ts';
+import type { ResponseHeader } from '../../proto/routes/response-headers.ts';
 import { formatRoutes, type Route, routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
@@ -17,6 +18,7 @@ import {
   ingressNetworks,
 } from '../network/desired-state.ts';
 import { digestOf } from './digest.ts';
+import type { ErrorPage } from './haproxy-pages.ts';
 
 const maxWeight = 256;
 
@@ -52,6 +54,9 @@ export interface Backend {
   readonly realm: string;
   /** Identifies the route's own or inherited list of allowed subnets. */
   readonly allowId: string | undefined;
+  readonly headers: readonly ResponseHeader[];
+  /** The service's own page. It arrives apart from the routes, so only a plan's backends have it. */
+  readonly errorPage?: ErrorPage | undefined;
   /** How long requests wait while no task accepts connections. */
   readonly waitMs: number;
   /** ADDRESS:PORT → weight, for each task that gets requests. The key is also the server's name in HAProxy. */
@@ -97,7 +102,7 @@ function routedServices({ services }: DesiredDataPlane): DesiredService[] {
 }
 
 /** A route with its service, and the ids of the lists that the route itself names. */
-interface OwnedRoute extends Pick<Backend, 'definition' | 'passwordsId' | 'allowId'> {
+interface OwnedRoute extends Pick<Backend, 'definition' | 'passwordsId' | 'allowId' | 'headers'> {
   readonly service: DesiredService;
 }
 
@@ -106,6 +111,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
   const byRoute = new Map<string, OwnedRoute>();
   const problems: RouteProblem[] = [];
   for (const service of routedServices(desired).sort((a, b) => (a.id < b.id ? -1 : 1))) {
+    const headers = serviceOption(service.options, 'route.headers');
     for (const definition of routesOf(service.options)) {
       const { host, allow, passwords } = definition;
       const route = routeName(definition);
@@ -114,6 +120,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
         byRoute.set(route, {
           definition,
           service,
+          headers,
           passwordsId: passwords && passwordsId(service.stack, passwords),
           allowId: allow && digestOf(allow.join()),
         });
@@ -131,7 +138,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
 }
 
 function backendOf(
-  { definition, service }: OwnedRoute,
+  { definition, service, headers }: OwnedRoute,
   byRoute: ReadonlyMap<string, OwnedRoute>,
   ingress: readonly DesiredNetwork[],
 ): Backend {
@@ -154,13 +161,15 @@ function backendOf(
     passwordsId,
     realm,
     allowId,
+    headers,
     waitMs: redirect ? 0 : serviceOption(service.options, 'route.wait'),
     servers: serversOf(endpoints, ingress, (endpoint) => endpoint.routePorts?.[route] ?? port),
   };
 }
 
-export function isProtected({ allowId, passwordsId }: Backend): boolean {
-  return allowId !== undefined || passwordsId !== undefined;
+/** Whether a client would gain something by reaching the route's pages through another route. */
+export function isProtected({ allowId, passwordsId, definition }: Backend): boolean {
+  return allowId !== undefined || passwordsId !== undefined || definition.rate !== undefined;
 }
 
 /** Each service's refused routes are reported once. */

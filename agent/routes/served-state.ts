@@ -10,6 +10,7 @@ import type { CertifiedNames } from '../../proto/routes/settings.ts';
 import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { digestOf } from './digest.ts';
+import { type ErrorPage, errorPageOf } from './haproxy-pages.ts';
 import type { RouteProblem } from './route-table.ts';
 
 /** Host names are split over several entries, because a command on HAProxy's socket is limited to 16 kB. */
@@ -39,6 +40,8 @@ export interface ServedState {
   readonly certifiedNames?: CertifiedNames;
   /** Lists of USER:HASH by their id. */
   readonly passwords: Readonly<Record<string, readonly string[]>>;
+  /** By the id of their service. */
+  readonly errorPages?: Readonly<Record<string, ErrorPage>>;
 }
 
 export function withRoutesUpdate(before: ServedState | undefined, update: RoutesUpdate): ServedState {
@@ -63,6 +66,9 @@ export function withRoutesUpdate(before: ServedState | undefined, update: Routes
         const entries = parsePasswords(users.join('\n'));
         return 'fault' in entries ? [] : [[id, entries]];
       }),
+    ),
+    errorPages: Object.fromEntries(
+      (update.error_pages ?? []).map(({ service_id = '', html = '' }) => [service_id, errorPageOf(html)]),
     ),
   };
 }

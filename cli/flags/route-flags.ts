@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { imageOf, resolveImage } from '../../proto/images/resolution.ts';
 import type { Labels, ServiceSpec } from '../../proto/objects/objects.ts';
+import { routeDetailLabels } from '../../proto/options/route-options.ts';
 import { describeOption } from '../../proto/options/service-options.ts';
 import {
   formatRoutes,
@@ -39,8 +40,11 @@ import { withLabel } from './service-flags.ts';
 import { type ListFlag, mergedAt } from './service-list-flags.ts';
 
 const routeOption = describeOption('route');
-const certificateOption = describeOption('route.certificate');
-const certificateLabel = certificateOption.label;
+/** These flags can be repeated. */
+const detailLists = [
+  { ...describeOption('route.certificate'), separator: ',' },
+  { ...describeOption('route.headers'), separator: '\n' },
+];
 
 export const routeFlag: ListFlag = {
   name: 'route',
@@ -76,20 +80,25 @@ function withRoutes(spec: ServiceSpec, routes: readonly Route[]): ServiceSpec {
   return withLabel(spec, routeLabel, formatRoutes(routes));
 }
 
-export function addCertificateFlag(command: Command): void {
-  const { flag, argument, help } = certificateOption;
-  command.option(`${flag} ${argument}`, `${help} (empty: none)`, collect);
+export function addRouteDetailFlags(command: Command): void {
+  for (const { flag, argument, help } of detailLists)
+    command.option(`${flag} ${argument}`, `${help} (empty: none)`, collect);
 }
 
-/** Replaces the service's certificate secrets with `secrets`. Removing the service's last route also removes these secrets. */
-export function withCertificates(
+/** Replaces the service's certificate secrets and headers with the flags' values. Removing the service's last route also removes what belongs to it. */
+export function withRouteDetails(
   before: ServiceSpec | undefined,
   spec: ServiceSpec,
-  secrets: readonly string[],
+  valuesOf: (flag: string) => readonly string[],
 ): ServiceSpec {
-  if (secrets.length > 0) return withLabel(spec, certificateLabel, secrets.filter(Boolean).join(','));
-  const hasLostRoutes = before?.Labels[routeLabel] !== undefined && spec.Labels[routeLabel] === undefined;
-  return hasLostRoutes ? withLabel(spec, certificateLabel, '') : spec;
+  let next = spec;
+  if (before?.Labels[routeLabel] !== undefined && spec.Labels[routeLabel] === undefined)
+    for (const label of routeDetailLabels) next = withLabel(next, label, '');
+  for (const { flag, label, separator } of detailLists) {
+    const values = valuesOf(flag!.slice('--'.length));
+    if (values.length > 0) next = withLabel(next, label, values.filter(Boolean).join(separator));
+  }
+  return next;
 }
 
 export interface RouteSettingFlags {

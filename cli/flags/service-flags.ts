@@ -279,9 +279,9 @@ const restartFlags = fieldFlags<RestartPolicy>(withRestart, {
   Window: duration('--restart-window <duration>', 'window used to evaluate the restart policy'),
 });
 
-/** Each of these flags sets a label, which the managers check. Routes and their certificates are lists (route-flags.ts). */
+/** Each of these flags sets a label, which the managers check. Routes, their certificates and their headers are lists (route-flags.ts). */
 const optionFlags: ScalarFlag[] = optionDescriptions
-  .filter(({ flag }) => flag !== null && !['--route', '--route-certificate'].includes(flag))
+  .filter(({ flag }) => flag !== null && !['--route', '--route-certificate', '--route-header'].includes(flag))
   .map(({ label, flag, argument, help, defaultText }) => ({
     flags: `${flag} ${argument}`,
     description: defaultText === undefined ? help : `${help} (default ${defaultText})`,

@@ -5,7 +5,9 @@ import { maximumBodyBytes } from '../../manager/api/server.ts';
 import { mostPorts, openPorts } from '../../proto/networks/published-ports.ts';
 import { defaultMaxReplicas, highestMaxReplicas } from '../../proto/options/cluster-settings.ts';
 import { boundOf, fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
-import { routeLimits } from '../../proto/routes/route-limits.ts';
+import { headerLimits } from '../../proto/routes/response-headers.ts';
+import { mostRateRequests, ratePeriodSeconds } from '../../proto/routes/route.ts';
+import { mostErrorPageBytes, routeLimits } from '../../proto/routes/route-limits.ts';
 import { code, page, table } from './markdown.ts';
 
 const number = (value: number) => value.toLocaleString('en-US');
@@ -31,6 +33,9 @@ const ranges = {
   '`shoal.rebalance`': 'up to 9,999',
   '`shoal.volume.headroom`': 'up to `1024g`; an admin gets a warning for more, and `1024g` applies',
   '`shoal.route.wait`; `shoal.backup.max-pause`': 'up to 10 minutes; up to an hour',
+  '`shoal.route.headers`': `${headerLimits.headers} headers, with ${number(headerLimits.characters)} characters in all`,
+  'the config of `shoal.route.error-page`': `${mostErrorPageBytes / 1024} KiB`,
+  "a route's `rate`": `1 to ${number(mostRateRequests)} requests in one of the periods ${Object.keys(ratePeriodSeconds).map(code).join(', ')}`,
   'the durations of autoscaling, `shoal.volume.replace-after`, `--restart-grace`': 'up to a day',
   'durations in a spec': 'up to 292 years',
   'sizes, generic resources and other numbers': 'up to 2^53',

@@ -1,22 +1,26 @@
 /**
  * Checks what a user's changes would do to routes. In: the changes of one entry, from any request. Out: an error if the changes
- * would remove a route's secrets or inherited protection or take its ports, or if they name unusable certificates or passwords.
+ * would remove a route's secrets, page or inherited protection or take its ports, or if they name unusable certificates, passwords or pages.
  */
 
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
-import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
-import { optionLabel, routeSecretsOf, serviceOption } from '../../proto/options/service-options.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
+import { routeSecretsOf } from '../../proto/options/route-options.ts';
+import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes, isRestricted, routeName, routesOf } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
+import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../model/change.ts';
 import { areManagersUpgraded } from '../model/feature-version.ts';
 import { inheritedBy, storedRoute } from '../model/routes/route-protection.ts';
-import { routeSecrets } from '../model/routes/route-secrets.ts';
-import { publishedRoutePorts } from '../model/routes/route-servers.ts';
+import { errorPageConfig, routeSecrets } from '../model/routes/route-secrets.ts';
+import { chosenRouteServers, isRouteServer, publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';
+import { errorPageOf } from './error-pages.ts';
 import { checkRouteLimits } from './limit-checks.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
 import { passwordsOf } from './route-passwords.ts';
@@ -29,20 +33,19 @@ export function checkRouteChanges(
   const changed = changes.flatMap((change) =>
     change.kind === 'service' && 'object' in change ? [change.object] : [],
   );
-  const secretUsers = changes.flatMap((change) => {
-    if (change.kind !== 'secret') return [];
-    // A new secret counts too, because a route prefers the name with its stack's prefix.
-    const secrets =
+  const dataUsers = changes.flatMap((change) => {
+    if (change.kind !== 'secret' && change.kind !== 'config') return [];
+    // A new object counts too, because a route prefers the name with its stack's prefix.
+    const objects =
       'object' in change
-        ? [before.get('secret', change.object.ID), change.object]
-        : [before.get('secret', change.id)];
-    return secrets.flatMap((secret) =>
-      secret ? before.find('service', 'routeSecret', secret.Spec.Name) : [],
-    );
+        ? [before.get(change.kind, change.object.ID), change.object]
+        : [before.get(change.kind, change.id)];
+    const index = change.kind === 'secret' ? 'routeSecret' : 'errorPage';
+    return objects.flatMap((object) => (object ? before.find('service', index, object.Spec.Name) : []));
   });
   const ids = [
     ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
-    ...secretUsers,
+    ...dataUsers,
   ].map(({ ID }) => ID);
   const protectedHosts = changes.flatMap((change) => {
     if (change.kind !== 'service') return [];
@@ -57,22 +60,44 @@ export function checkRouteChanges(
   checkRouteLimits(before, after, services, raisedLimits);
   for (const service of services) {
     const present = before.get('service', service.ID);
-    checkPublicRoutes(after, service);
+    checkNewOptions(after, present, service);
     checkPorts(after, present, service);
     if (present) checkSecretsRemain({ before, after }, present, service);
     checkCertificates({ before, after }, present, service);
     checkPasswords({ before, after }, present, service);
+    checkErrorPage({ before, after }, present, service);
   }
   checkProtectionRemains({ before, after }, new Set(protectedHosts));
 }
 
-/** A manager of the previous release would drop the route. */
-function checkPublicRoutes(view: View, { Spec }: Service): void {
-  if (areManagersUpgraded(view) || !routesOf(Spec.Labels).some(({ isPublic }) => isPublic)) return;
-  throw new ShoalError(
-    'failed-precondition',
-    `service ${Spec.Name} can't have a route with the option public while a manager still runs the previous release. Until then, routes inherit no protection (docs/upgrade.md)`,
-  );
+/**
+ * A manager of the previous release would drop the route, and a node would serve it without the option. A node may ignore `public`, because it inherits
+ * nothing. A service that has an option already may keep it.
+ */
+function checkNewOptions(view: View, present: Service | undefined, { Spec }: Service): void {
+  const added = newOptionsOf(Spec.Labels).difference(newOptionsOf(present?.Spec.Labels ?? {}));
+  if (added.size === 0) return;
+  const older = chosenRouteServers(view).find((node) => isRouteServer(view, node) && !isAgentUpgraded(node));
+  for (const option of added) {
+    if (areManagersUpgraded(view) && (!older || option === 'public')) continue;
+    const who = older && areManagersUpgraded(view) ? `node ${nodeName(older)}` : 'a manager';
+    const meanwhile = option === 'public' ? 'Until then, routes inherit no protection' : 'Upgrade it first';
+    throw new ShoalError(
+      'failed-precondition',
+      `service ${Spec.Name} can't have a route with the option ${option} while ${who} still runs the previous release. ${meanwhile} (docs/upgrade.md)`,
+    );
+  }
+}
+
+function newOptionsOf(labels: Labels): Set<string> {
+  return new Set([
+    ...routesOf(labels).flatMap(({ isPublic, isCompressed, hasHsts, rate }) =>
+      [isPublic && 'public', isCompressed && 'compress', hasHsts && 'hsts', rate && 'rate'].filter(
+        (option) => typeof option === 'string',
+      ),
+    ),
+    ...[optionLabel('route.headers'), optionLabel('route.errorPage')].filter((label) => label in labels),
+  ]);
 }
 
 /** Removing a route must not open the routes below it. Removing its option does, because that says what the user wants. */
@@ -146,4 +171,18 @@ function checkPasswords({ before, after }: Views, present: Service | undefined, 
   const fault = passwordsOf(after, Spec.Labels).find((one) => one.fault && !known.has(one.fault))?.fault;
   if (fault)
     throw new ShoalError('invalid-argument', `service ${Spec.Name}: the passwords of its route: ${fault}`);
+}
+
+function checkErrorPage({ before, after }: Views, present: Service | undefined, { Spec }: Service): void {
+  const label = optionLabel('route.errorPage');
+  const kept = present && present.Spec.Labels[label] === Spec.Labels[label] ? present.Spec.Labels : {};
+  const name = errorPageConfig(before, kept)?.Spec.Name;
+  if (name !== undefined && after.find('config', 'name', name).length === 0)
+    throw new ShoalError(
+      'in-use',
+      `config ${name} contains the error page for the routes of service ${Spec.Name}: remove or update that service first`,
+    );
+  const { fault } = errorPageOf(after, Spec.Labels);
+  if (fault !== undefined && fault !== errorPageOf(before, kept).fault)
+    throw new ShoalError('invalid-argument', `service ${Spec.Name}: ${label}: ${fault}`);
 }

@@ -9,6 +9,7 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import { certificateSecrets } from '../model/routes/route-secrets.ts';
 import { scaleOf } from '../model/services/replica-count.ts';
 import type { View } from '../model/view.ts';
+import { errorPages } from './error-pages.ts';
 import { passwordLists } from './route-passwords.ts';
 
 type Total = (view: View, services: readonly Service[]) => number;
@@ -40,6 +41,7 @@ const totals: Record<keyof typeof routeLimits, Total> = {
     const secrets = [...lists.values()].flatMap((labels) => certificateSecrets(view, labels));
     return sum(secrets, ({ secret }) => Buffer.byteLength(secret?.Spec.Data ?? '', 'base64'));
   },
+  pages: (view, services) => sum(errorPages(view, services), ({ html }) => Buffer.byteLength(html)),
   passwords,
   allPasswords: (view) => passwords(view, view.find('service', 'routes', 'true')),
 };

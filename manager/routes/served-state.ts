@@ -7,6 +7,7 @@ import { changesRouteServers, changesRoutes } from '../model/routes/route-events
 import { wildcardRecordOf } from '../model/routes/wildcard-certificates.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
+import { errorPages } from './error-pages.ts';
 import { certificatesIn } from './own-certificates.ts';
 import { passwordLists } from './route-passwords.ts';
 
@@ -23,6 +24,7 @@ export interface ServedState {
   readonly trusted_proxies: string[];
   readonly certified_names: CertifiedNames;
   readonly passwords: { readonly id: string; readonly users: string[] }[];
+  readonly error_pages: { readonly service_id: string; readonly html: string }[];
 }
 
 export const servesNothing: ServedState = {
@@ -32,6 +34,7 @@ export const servesNothing: ServedState = {
   trusted_proxies: [],
   certified_names: '',
   passwords: [],
+  error_pages: [],
 };
 
 /** If the secret of a user's certificate was just removed, the certificate from `previous` is served until the record names a replacement. */
@@ -48,6 +51,7 @@ export function buildServedState(view: View, previous: ServedState): ServedState
     certificates.get(found.id)!.hosts.push(record.ID);
   }
   const settings = view.cluster()?.Spec.Labels ?? {};
+  const services = view.find('service', 'routes', 'true');
   return {
     serves: true,
     certificates,
@@ -58,7 +62,8 @@ export function buildServedState(view: View, previous: ServedState): ServedState
     ),
     trusted_proxies: trustedProxiesOf(settings),
     certified_names: certifiedNamesOf(settings),
-    passwords: passwordLists(view, view.find('service', 'routes', 'true')),
+    passwords: passwordLists(view, services),
+    error_pages: errorPages(view, services),
   };
 }
 
@@ -99,6 +104,7 @@ export function changesServedState(event: StoreEvent, view: View): boolean {
     event.kind === 'certificate' ||
     event.kind === 'cluster' ||
     (event.kind === 'secret' && view.find('service', 'routeSecret', event.object.Spec.Name).length > 0) ||
+    (event.kind === 'config' && view.find('service', 'errorPage', event.object.Spec.Name).length > 0) ||
     changesRoutes(event) ||
     changesRouteServers(event, view)
   );

@@ -36,7 +36,17 @@ const neverKept = (['publishAddresses', 'publishIpv4Only', 'files.writable', 'fi
   optionLabel,
 );
 const copiesLabel = optionLabel('volume.copies');
-const routeOptions = ['protocol', 'stripsPrefix', 'isSticky', 'allow', 'passwords', 'isPublic'] as const;
+const routeOptions = [
+  'protocol',
+  'stripsPrefix',
+  'isSticky',
+  'isCompressed',
+  'hasHsts',
+  'rate',
+  'allow',
+  'passwords',
+  'isPublic',
+] as const;
 /** Limits the settings that the files no longer have, because some projects have new host names for each branch. */
 const mostFormerSettings = 200;
 

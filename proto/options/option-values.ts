@@ -1,5 +1,6 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
 
+import { parseResponseHeaders, type ResponseHeader } from '../routes/response-headers.ts';
 import {
   parseEntries,
   quotedRoute,
@@ -54,6 +55,18 @@ export function parseRoutes(value: string): Route[] {
       `${routeName(loop)} redirects to itself: choose another target, or give the service a route for it. HTTPS needs no redirect`,
     );
   return all;
+}
+
+export function parseRouteHeaders(value: string): ResponseHeader[] {
+  const headers = parseResponseHeaders(value);
+  if ('fault' in headers) throw new BadEntry(headers.fault);
+  return headers;
+}
+
+export function parseConfigName(value: string): string {
+  if (/^[\w.-]{1,64}$/.test(value)) return value;
+  // Don't quote the value, because it may be a whole page.
+  throw new BadEntry('must be the name of a config');
 }
 
 export function parseSecretNames(value: string): string[] {

@@ -7,7 +7,7 @@
  */
 
 import { type Labels, stackLabel } from '../objects/objects.ts';
-import { routeOptionForms, routesOf } from '../routes/route.ts';
+import { routeOptionForms } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { defaultRetentionText } from './backup-options.ts';
 import { dockerSocketTargets } from './docker-socket.ts';
@@ -110,6 +110,17 @@ const table = {
     '<secret>',
     values.parseSecretNames,
     'secrets with your own certificates and their keys for the routes, in PEM format',
+  ),
+  'route.headers': list(
+    '<name: value>',
+    values.parseRouteHeaders,
+    'headers for the responses of the routes, one on each line or in each flag; a name without a value removes that header',
+    '--route-header',
+  ),
+  'route.errorPage': optional(
+    '<config>',
+    values.parseConfigName,
+    'config with the HTML page that the routes show while the service is stopped or doesn’t answer',
   ),
   dependsOn: list(
     '<list>',
@@ -492,17 +503,6 @@ export function dependencyNames(labels: Labels): string[] {
   const sidecar = serviceOption(labels, 'network.of');
   const all = [...serviceOption(labels, 'dependsOn'), ...(sidecar ? [{ service: sidecar }] : [])];
   return [...new Set(all.flatMap((one) => namesOfDependency(labels, one)))];
-}
-
-/** Returns the secrets with the certificates and passwords of a service's routes, as the labels name them. */
-export function routeSecretsOf(labels: Labels): string[] {
-  const passwords = routesOf(labels).flatMap((route) => route.passwords ?? []);
-  return [...serviceOption(labels, 'route.certificate'), ...passwords];
-}
-
-/** Returns the full names that those secrets may have. */
-export function routeSecretNames(labels: Labels): string[] {
-  return routeSecretsOf(labels).flatMap((service) => namesOfDependency(labels, { service }));
 }
 
 /** Returns the labels for what only a current agent does with a container. They belong to the container, so a change replaces it. */

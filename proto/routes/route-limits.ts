@@ -1,6 +1,9 @@
 /** Nodes leave out services above a total cost of 12,000 (agent/routes/load-cost.ts). The rest of that is for routes and tasks. */
 const mostLoadedPasswords = 10_000;
 
+/** A response of this size fits into the kernel's buffers, so slow visitors of a stopped service cost HAProxy no memory. */
+export const mostErrorPageBytes = 32 * 1024;
+
 /**
  * The limits on routes. All stacks share each node's HAProxy, so one stack must not make it slow to start. A service outside of stacks counts as a
  * stack of its own. Any excess delays the other stacks' routes, so these limits hold for admins too, until they raise one by its `name`.
@@ -29,6 +32,12 @@ export const routeLimits = {
     what: 'bytes in the certificate secrets of a stack',
     most: 500_000,
     remedy: 'let the cluster order the certificates, or use a wildcard',
+  },
+  pages: {
+    name: 'route-pages',
+    what: 'bytes in the error pages of the services of a stack',
+    most: 1_000_000,
+    remedy: 'use smaller pages',
   },
   passwords: {
     name: 'passwords',

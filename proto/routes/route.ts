@@ -31,6 +31,19 @@ export interface Route {
   readonly isPublic?: boolean;
   /** Whether a cookie keeps each client on one task. */
   readonly isSticky?: boolean;
+  readonly isCompressed?: boolean;
+  readonly hasHsts?: boolean;
+  readonly rate?: Rate;
+}
+
+/** HAProxy needs a table for each period, so a few fixed periods bound the memory of all routes together. */
+export const ratePeriodSeconds = { '1s': 1, '10s': 10, '1m': 60, '10m': 600, '1h': 3_600 } as const;
+export const mostRateRequests = 1_000_000;
+
+/** How many requests each client may send to a node. */
+export interface Rate {
+  readonly requests: number;
+  readonly period: keyof typeof ratePeriodSeconds;
 }
 
 /** Why a text is not a valid route, as a phrase that follows that text in a message. */
@@ -63,16 +76,28 @@ export function routeTarget({
   passwords,
   isSticky,
   isPublic,
+  isCompressed,
+  hasHsts,
+  rate,
 }: Route): string {
   return [
     redirect ?? port,
     ...(protocol === 'http' ? [] : [`protocol=${protocol}`]),
     ...(stripsPrefix ? ['strip-prefix'] : []),
     ...(isSticky ? ['sticky'] : []),
+    ...(isCompressed ? ['compress'] : []),
+    ...(hasHsts ? ['hsts'] : []),
+    ...(rate ? [`rate=${rate.requests}/${rate.period}`] : []),
     ...(isPublic ? ['public'] : []),
     ...allow.map((subnet) => `allow=${subnet}`),
     ...(passwords ? [`passwords=${passwords}`] : []),
   ].join(' ');
+}
+
+/** Returns the route as the previous release can read it, or undefined if that release can read the route itself. */
+export function withoutNewOptions(route: Route): Route | undefined {
+  const { isPublic, isCompressed, hasHsts, rate, ...known } = route;
+  return isPublic || isCompressed || hasHsts || rate ? known : undefined;
 }
 
 export function isWildcard(host: string): boolean {
@@ -141,6 +166,9 @@ export const routeOptions = {
   protocol: '=https|grpc',
   'strip-prefix': '',
   sticky: '',
+  compress: '',
+  hsts: '',
+  rate: '=COUNT/PERIOD',
   allow: '=ADDRESS',
   passwords: '=SECRET',
   public: '',
@@ -157,7 +185,7 @@ const slips: readonly (readonly [RegExp, string])[] = [
     'is not a route: commas separate routes, so write allow=ADDRESS once for each address',
   ],
   [
-    /^((strip-prefix|sticky|public)( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/,
+    /^((strip-prefix|sticky|public|compress|hsts)( |$)|(protocol|allow|passwords|rate)=(?!\d+( |$)|https?:))/,
     'is not a route: commas separate routes, and options follow their route after a space',
   ],
   [/(^|\s)#/, 'has a comment, which is not possible inside a label: move it above the label'],
@@ -179,28 +207,27 @@ export function parseRoute(text: string): Route | RouteFault {
       fault:
         'has a second route after a space: separate routes by commas or line breaks, and in YAML write "|" in place of ">"',
     };
-  if (/^https?:\/\//i.test(target))
-    return options.some((option) => option !== 'public')
-      ? { fault: 'is a redirect, which takes no options other than public' }
-      : redirectOf({ ...parsed, ...(options.length > 0 && { isPublic: true }) }, target);
+  const isRedirect = /^https?:\/\//i.test(target);
+  if (isRedirect && options.some((option) => option !== 'public' && option !== 'hsts'))
+    return { fault: 'is a redirect, which takes no options other than public and hsts' };
   const port = /^\d{1,5}$/.test(target) ? Number(target) : 0;
-  if (port < 1 || port > 65_535)
+  if (!isRedirect && (port < 1 || port > 65_535))
     return { fault: 'must have a port from 1 to 65535 after "=", or a URL with https:// for a redirect' };
   const route: Draft = { ...parsed, port };
   for (const option of options) {
     const fault = addOption(route, option);
     if (fault) return { fault };
   }
-  return route;
+  return isRedirect ? redirectOf(route, target) : route;
 }
 
-function redirectOf(from: Pick<Route, 'host' | 'path' | 'isPublic'>, url: string): Route | RouteFault {
+function redirectOf(from: Route, url: string): Route | RouteFault {
   const [, scheme = '', host = '', port = '', path = ''] = /^(\w+):\/\/([^/]*?)(:\d{1,5})?(\/.*)?$/.exec(
     url,
   )!;
   const to = isWildcard(host) ? { fault: 'has a wildcard' } : parseRouteName(host + path);
   if ('fault' in to) return { fault: `redirects to a URL that ${to.fault}` };
-  return { ...from, port: 0, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path && path}` };
+  return { ...from, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path && path}` };
 }
 
 type Draft = { -readonly [K in keyof Route]: K extends 'allow' ? string[] : Route[K] };
@@ -208,7 +235,7 @@ type Draft = { -readonly [K in keyof Route]: K extends 'allow' ? string[] : Rout
 /** Returns the fault of an invalid option. The route is changed in place, because it may have thousands of addresses. */
 function addOption(route: Draft, option: string): string | undefined {
   const [key, value = ''] = option.split(/=(.*)/);
-  if ((key === 'protocol' || key === 'passwords') && route[key]) return `has ${key} twice`;
+  if ((key === 'protocol' || key === 'passwords' || key === 'rate') && route[key]) return `has ${key} twice`;
   if (option === 'strip-prefix') {
     if (!route.path) return 'has strip-prefix, but no path to remove';
     route.stripsPrefix = true;
@@ -216,6 +243,15 @@ function addOption(route: Draft, option: string): string | undefined {
     route.isSticky = true;
   } else if (option === 'public') {
     route.isPublic = true;
+  } else if (option === 'compress') {
+    route.isCompressed = true;
+  } else if (option === 'hsts') {
+    route.hasHsts = true;
+  } else if (key === 'rate') {
+    const rate = parseRate(value);
+    if (!rate)
+      return `needs 1 to ${mostRateRequests} requests and one of the periods ${Object.keys(ratePeriodSeconds).join(', ')} after rate=, such as rate=100/10s`;
+    route.rate = rate;
   } else if (key === 'protocol') {
     const protocol = routeProtocols.find((one) => one === value);
     if (!protocol) return 'has an unknown protocol: use http, https or grpc';
@@ -231,6 +267,13 @@ function addOption(route: Draft, option: string): string | undefined {
     route.passwords = value;
   } else return `has an unknown option: use ${routeOptionForms}`;
   return undefined;
+}
+
+function parseRate(text: string): Rate | undefined {
+  const [, count, period = ''] = /^([1-9]\d*)\/(\w+)$/.exec(text) ?? [];
+  const requests = Number(count);
+  const isValid = requests <= mostRateRequests && Object.hasOwn(ratePeriodSeconds, period);
+  return isValid ? { requests, period: period as Rate['period'] } : undefined;
 }
 
 /** Quotes an entry of the label for a message. Users may have put a password in place of a secret's name. */

@@ -70,6 +70,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
     'options',
     'plain-http',
     'request-log',
+    'responses',
     'serving',
     'sticky',
     'wildcards',

@@ -4,7 +4,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import type { VariableUse } from '../../../proto/objects/stack.ts';
-import { routeSecretsOf } from '../../../proto/options/service-options.ts';
+import { routeSecretsOf } from '../../../proto/options/route-options.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { ignoring, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { isPipe } from '../../client/text-files.ts';
@@ -81,20 +82,27 @@ export class ComposePlugin {
 
   /** Like `project`, with the details that only a deploy needs. */
   async projectToDeploy(services: readonly string[] = []): Promise<Project> {
-    return this.#withRouteSecrets(await this.#withCreateHostPath(await this.project(services)));
+    return this.#withRouteFiles(await this.#withCreateHostPath(await this.project(services)));
   }
 
-  /** Adds the secrets that routes refer to, because Compose omits secrets that no container mounts. */
-  async #withRouteSecrets(project: Project): Promise<Project> {
-    const names = Object.values(project.services).flatMap(({ deploy }) =>
-      routeSecretsOf(deploy?.labels ?? {}),
-    );
-    if (names.length === 0) return project;
-    const { secrets = {} } = (await this.#config([...this.#projectFlags(), '--all-resources'], [])).project;
-    const named = Object.entries(secrets).filter(
-      ([key, { name }]) => names.includes(key) || names.includes(name ?? key),
-    );
-    return { ...project, secrets: { ...project.secrets, ...Object.fromEntries(named) } };
+  /** Adds the secrets and configs that routes refer to, because Compose omits those that no container mounts. */
+  async #withRouteFiles(project: Project): Promise<Project> {
+    const labels = Object.values(project.services).map(({ deploy }) => deploy?.labels ?? {});
+    const secrets = labels.flatMap(routeSecretsOf);
+    const configs = labels.flatMap((one) => serviceOption(one, 'route.errorPage') ?? []);
+    if (secrets.length + configs.length === 0) return project;
+    const { project: all } = await this.#config([...this.#projectFlags(), '--all-resources'], []);
+    const named = (section: Project['secrets'], names: readonly string[]) =>
+      Object.fromEntries(
+        Object.entries(section ?? {}).filter(
+          ([key, { name }]) => names.includes(key) || names.includes(name ?? key),
+        ),
+      );
+    return {
+      ...project,
+      secrets: { ...project.secrets, ...named(all.secrets, secrets) },
+      configs: { ...project.configs, ...named(all.configs, configs) },
+    };
   }
 
   /** Compose 2 omits `create_host_path` when it is false. Later versions omit it when it is true. */

@@ -4,7 +4,8 @@ import type { Command } from 'commander';
 import type { CompiledStack, Safeguards } from '../../../proto/api/stacks.ts';
 import { imageOf } from '../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { routeSecretNames, serviceOption } from '../../../proto/options/service-options.ts';
+import { errorPageNames, routeSecretNames } from '../../../proto/options/route-options.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -38,7 +39,7 @@ export function addRun(compose: Command, context: Context): void {
     const complete = imageVolumeStep(context, before, services, prepared.known, flags);
     const held = await holdExited(context, before, prepared.project, selected);
     // Standard output belongs to the container, so that it can be redirected to a file.
-    const { deployment } = await deployStack(context, before.name, withoutRouteSecrets(prepared), {
+    const { deployment } = await deployStack(context, before.name, withoutRouteFiles(prepared), {
       ...flags,
       prune,
       resolveImage: 'never',
@@ -68,10 +69,16 @@ export function addRun(compose: Command, context: Context): void {
   });
 }
 
-/** A route always uses the newest version of its passwords or certificate, so a new version would change a deployed service. */
-function withoutRouteSecrets({ compiled, before }: PreparedStack): CompiledStack {
-  const used = new Set(before.services.flatMap(({ service }) => routeSecretNames(service.Spec.Labels)));
-  return { ...compiled, secrets: compiled.secrets.filter(({ Name }) => !used.has(Name)) };
+/** A route always uses the newest version of its passwords, certificate or error page, so a new version would change a deployed service. */
+function withoutRouteFiles({ compiled, before }: PreparedStack): CompiledStack {
+  const labels = before.services.map(({ service }) => service.Spec.Labels);
+  const secrets = new Set(labels.flatMap(routeSecretNames));
+  const configs = new Set(labels.flatMap(errorPageNames));
+  return {
+    ...compiled,
+    secrets: compiled.secrets.filter(({ Name }) => !secrets.has(Name)),
+    configs: compiled.configs.filter(({ Name }) => !configs.has(Name)),
+  };
 }
 
 /** Names the dependencies that `up` would change. */

@@ -8,7 +8,7 @@ import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { type RegistryAccess, registryAccess } from '../../client/image-look-up.ts';
 import { readEnvFile } from '../../flags/environment.ts';
-import { addCertificateFlag, routeFlag, withCertificates } from '../../flags/route-flags.ts';
+import { addRouteDetailFlags, routeFlag, withRouteDetails } from '../../flags/route-flags.ts';
 import {
   scalarFlags,
   switchFlags,
@@ -45,7 +45,7 @@ function addSharedFlags(command: Command): Command {
     .option('--cap-drop <capability>', 'drop Linux capabilities', collect)
     .option('--no-resolve-image', 'do not query the registry for the digest and platforms of the image')
     .option('--with-registry-auth', 'send registry authentication details from `docker login` to the nodes');
-  addCertificateFlag(command);
+  addRouteDetailFlags(command);
   refuseFlags(command, ['--credential-spec <spec>']);
   return waitOptions(command);
 }
@@ -180,7 +180,7 @@ export async function createSpec(
     const values = list(flags, flag.name);
     if (values.length > 0) spec = await flag.add(spec, values, client);
   }
-  return withCertificates(undefined, spec, list(flags, 'route-certificate'));
+  return withRouteDetails(undefined, spec, (name) => list(flags, name));
 }
 
 export function addUpdate(service: Command, context: Context): void {
@@ -258,5 +258,5 @@ export async function updateSpec(
     const added = list(flags, `${flag.name}-add`);
     if (added.length > 0) spec = await flag.add(spec, added, client, before);
   }
-  return withCertificates(before, spec, list(flags, 'route-certificate'));
+  return withRouteDetails(before, spec, (name) => list(flags, name));
 }

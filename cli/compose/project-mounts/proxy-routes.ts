@@ -13,7 +13,7 @@ export function routeAdvice(served: readonly (readonly [string, ProjectService])
     const isValid = routes.length > 0 && routes.every((route) => 'host' in parseRoute(route));
     return `\n  ${key}: ${isValid ? `${routeLabel}=${routes.join(',')}` : 'translate its rules and port yourself'}`;
   });
-  return `To use any node, replace the proxy with routes under deploy.labels. Routes need ports 80 and 443 open in each node's firewall, and have their own options for passwords (docs/routes.md)${lines.join('')}`;
+  return `To use any node, replace the proxy with routes under deploy.labels. Routes need ports 80 and 443 open in each node's firewall, and have their own options for passwords, headers, compression and rate limits (docs/routes.md)${lines.join('')}`;
 }
 
 /** Returns no valid route for rules that a plain route would serve differently, such as those with a password. */

@@ -25,7 +25,14 @@ import {
 } from '../../../proto/objects/objects.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { inheritsOption } from '../../../proto/routes/protection.ts';
-import { formatRoutes, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import {
+  formatRoutes,
+  hasRoutes,
+  routeLabel,
+  routeName,
+  routesOf,
+  withoutNewOptions,
+} from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
@@ -54,7 +61,12 @@ const encryptedMtu = 1370;
 const segmentHeaderBytes = 60;
 const mtuOption = 'com.docker.network.driver.mtu';
 /** Nodes without a task of the service get its labels too, and other labels, such as a dump command, may contain passwords. */
-const dataPlaneLabels = new Set([routeLabel, optionLabel('route.wait'), optionLabel('ingress')]);
+const dataPlaneLabels = new Set([
+  routeLabel,
+  optionLabel('route.wait'),
+  optionLabel('route.headers'),
+  optionLabel('ingress'),
+]);
 
 /** Ids of the networks on which a node has an address. */
 export function networkIdsOf(node: ClusterNode): NetworkId[] {
@@ -226,14 +238,13 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
 }
 
 /**
- * A node uses the first entry of each route that it can parse. The previous release can't parse `public`, and inherits nothing, so such routes are
- * repeated without that option. Delete this with the callers of `isAgentUpgraded`.
+ * A node uses the first entry of each route that it can parse. The previous release can't parse the new options, and would give the route's
+ * requests to a shorter path, so such routes are repeated without those options. Delete this with the callers of `isAgentUpgraded`.
  */
 function inheritingRoutes(labels: Labels): Labels {
-  const repeated = routesOf(labels).flatMap((route) =>
-    route.isPublic ? formatRoutes([{ ...route, isPublic: false }]) : [],
-  );
-  return { [routeLabel]: [labels[routeLabel], ...repeated].join(), [inheritsOption]: 'true' };
+  const repeated = routesOf(labels).flatMap((route) => withoutNewOptions(route) ?? []);
+  const entries = [labels[routeLabel], ...repeated.map((route) => formatRoutes([route]))];
+  return { [routeLabel]: entries.join(), [inheritsOption]: 'true' };
 }
 
 /** Whether other nodes can reach a task, which must be running with an address on a node that has a data plane. */

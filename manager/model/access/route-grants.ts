@@ -1,13 +1,13 @@
-/** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and secrets. */
+/** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, secrets and configs. */
 import type { Caller } from '../../../proto/objects/access.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Need } from '../../../proto/options/host-access.ts';
-import { routeSecretsOf } from '../../../proto/options/service-options.ts';
+import { errorPageNames, routeSecretsOf } from '../../../proto/options/route-options.ts';
 import { passwordsId } from '../../../proto/routes/passwords.ts';
 import { isBelow } from '../../../proto/routes/protection.ts';
 import { isRestricted, isWildcard, type Route, routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
-import { routeSecrets } from '../routes/route-secrets.ts';
+import { errorPageConfig, routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
 
@@ -40,7 +40,26 @@ export function routeNeeds(
     ...secrets.map(
       (name): Need => [grantFor('secret', name), `uses secret ${name} from outside of its stack`],
     ),
+    ...errorPageNeeds(view, caller, spec, changes),
   ];
+}
+
+/** The route would show another stack's config to everyone. */
+function errorPageNeeds(
+  view: View,
+  caller: Caller,
+  { Labels }: ServiceSpec,
+  changes: readonly Change[],
+): Need[] {
+  const config = errorPageConfig(view, Labels);
+  if (!config || hasStack(caller, stackOf(view, 'config', config))) return [];
+  const [preferred] = errorPageNames(Labels);
+  if (
+    changes.some((one) => one.op === 'create' && one.kind === 'config' && one.object.Spec.Name === preferred)
+  )
+    return [];
+  const { Name } = config.Spec;
+  return [[grantFor('config', Name), `uses config ${Name} from outside of its stack`]];
 }
 
 /** A route for a path under another stack's host name would receive that site's requests and cookies. Routes set by an admin are allowed. */

@@ -4,7 +4,8 @@ import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
-import { dependencyNames, isOneOff, routeSecretNames } from '../../../proto/options/service-options.ts';
+import { errorPageNames, routeSecretNames } from '../../../proto/options/route-options.ts';
+import { dependencyNames, isOneOff } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
 import { writtenVolumesOf } from '../../../proto/volumes/sent-files.ts';
@@ -52,6 +53,8 @@ export const service: StoredKind<Service> = {
     routeHost: by(['Spec'], ({ Spec }) => unique(routesOf(Spec.Labels).map(({ host }) => host))),
     /** Indexes services by the names of the secrets that may hold their routes' certificates or passwords. */
     routeSecret: by(['Spec'], ({ Spec }) => unique(routeSecretNames(Spec.Labels))),
+    /** Indexes services by the names of the configs that may hold their routes' error page. */
+    errorPage: by(['Spec'], ({ Spec }) => errorPageNames(Spec.Labels)),
     /** Indexes services by the names of their possible dependencies; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
     /** Indexes services by the names of the volumes that they mount and of their paths' pins, or by volumeKey if the name depends on the task. */

@@ -1,7 +1,7 @@
 /** Explains why a service can't have the routes that it requests. Pure. */
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { optionLabel } from '../../../proto/options/service-options.ts';
+import { routeDetailLabels } from '../../../proto/options/route-options.ts';
 import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -15,8 +15,8 @@ export function checkRouteOptions(spec: ServiceSpec): void {
     throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${label} ${why}`);
   };
   if (!hasRoutes(spec)) {
-    const label = optionLabel('route.certificate');
-    if (label in spec.Labels) refuse(label, `has no effect without a route (${routeLabel})`);
+    const label = routeDetailLabels.find((one) => one in spec.Labels);
+    if (label) refuse(label, `has no effect without a route (${routeLabel})`);
     return;
   }
   if (spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob)

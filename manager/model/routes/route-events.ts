@@ -9,12 +9,14 @@ import type { StoreEvent } from '../store-event.ts';
 import type { View } from '../view.ts';
 import { publishedRoutePorts, servicesOnRoutePorts } from './route-servers.ts';
 
-/** Whether a service gained or lost routes, or changed the secrets that hold its certificates. */
+/** Whether a service gained or lost routes, or names other certificates or another error page. */
 export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, { kind: 'service' }> {
   if (event.kind !== 'service') return false;
   if (event.op !== 'update' || !event.previous) return hasRoutes(event.object.Spec);
   const labelsOf = ({ Spec }: Service) =>
-    [optionLabel('route'), optionLabel('route.certificate')].map((label) => Spec.Labels[label]);
+    (['route', 'route.certificate', 'route.errorPage'] as const).map(
+      (option) => Spec.Labels[optionLabel(option)],
+    );
   const before = labelsOf(event.previous);
   return labelsOf(event.object).some((value, at) => value !== before[at]);
 }

@@ -1,5 +1,6 @@
-/** The secrets that a service names for its routes' certificates and passwords. */
-import { type Labels, type Secret, stackLabel } from '../../../proto/objects/objects.ts';
+/** The secrets that a service names for its routes' certificates and passwords, and the config with their error page. */
+import { type Config, type Labels, type Secret, stackLabel } from '../../../proto/objects/objects.ts';
+import { errorPageNames } from '../../../proto/options/route-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { View } from '../view.ts';
 
@@ -15,6 +16,10 @@ export function routeSecrets(
     name,
     secret: (stack ? named(`${stack}_${name}`) : undefined) ?? named(name),
   }));
+}
+
+export function errorPageConfig(view: Pick<View, 'find'>, labels: Labels): Config | undefined {
+  return errorPageNames(labels).flatMap((name) => view.find('config', 'name', name))[0];
 }
 
 export function certificateSecrets(view: Pick<View, 'find'>, labels: Labels) {

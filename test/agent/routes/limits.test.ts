@@ -3,9 +3,9 @@ import { HaproxySync } from '../../../agent/routes/haproxy-sync.ts';
 import { routeTableOf } from '../../../agent/routes/route-table.ts';
 import { withRoutesUpdate } from '../../../agent/routes/served-state.ts';
 import { realClock } from '../../../cli/runtime.ts';
-import { routeLimits } from '../../../proto/routes/route-limits.ts';
+import { mostErrorPageBytes, routeLimits } from '../../../proto/routes/route-limits.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
-import { largestRoutes, usersOf } from '../../manager/routes/largest-routes.ts';
+import { largestHeaders, largestRoutes, usersOf } from '../../manager/routes/largest-routes.ts';
 import { describeWithEachHaproxy, type RoutingNode, until } from './fixture.ts';
 import { endpoint, service, stateOf, waiting } from './states.ts';
 
@@ -44,8 +44,11 @@ describeWithEachHaproxy('another stack’s route', (started, isNewer) => {
       node.send({
         trusted_proxies: ['127.0.0.1/32'],
         passwords: [{ id: '/staff', users: usersOf(passwords.most) }],
+        error_pages: [{ service_id: 'id-shop', html: 'x'.repeat(mostErrorPageBytes) }],
       });
-      void node.follow(other, waiting('0', service('shop', label, ...tasks)));
+      const shop = waiting('0', service('shop', label, ...tasks));
+      shop.options!['shoal.route.headers'] = largestHeaders;
+      void node.follow(other, shop);
       await waitUntilLoaded();
       assert.deepEqual([...answers], ['hr']);
 

@@ -150,8 +150,8 @@ describeWithEachHaproxy('the memory that visitors cost', (started, isNewer) => {
       client.write(body);
     }
     await until(async () => (await limitOf('connections')) > 0);
-    const { status, body: text } = await node.request('page.test');
-    assert.match(`${status} ${text}`, /^503 .*no memory left/);
+    const refused = (await node.open('page.test')).resume();
+    assert.deepEqual([refused.statusCode, refused.headers['retry-after']], [503, '10']);
     page.server.closeAllConnections();
     await until(async () => Number.isNaN(await limitOf('connections')));
     assert.equal((await node.open('page.test', { path: '/refuse' })).resume().statusCode, 413);

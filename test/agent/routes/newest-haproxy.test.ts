@@ -17,17 +17,19 @@ describe('the HAProxy of Debian experimental', () => {
       await node.start();
       const task = await node.task('web');
       const routes = [
-        `a.test=${task.port} sticky`,
-        `a.test/admin=${task.port} strip-prefix allow=127.0.0.0/8 passwords=admins`,
+        `a.test=${task.port} sticky compress hsts`,
+        `a.test/admin=${task.port} strip-prefix allow=127.0.0.0/8 passwords=admins rate=100/10s`,
         '*.b.test=https://a.test',
         `c.test=${task.port} protocol=grpc`,
         `d.test=${task.port} protocol=https`,
       ];
       const web = service('web', routes.join(), endpoint('127.0.0.1'));
+      web.options!['shoal.route.headers'] = 'X-Frame-Options: DENY\nServer:';
       await node.follow(web);
       await node.apply({
         certificates: [{ id: 'a', pem: pemFor('a'), hosts: ['a.test'] }],
         passwords: [{ id: '/admins', users }],
+        error_pages: [{ service_id: 'id-web', html: 'Back soon' }],
       });
       await node.follow(web, service('other', 'other.test=80'));
       const sent = { isSecure: true, path: '/admin/x', headers: login('ann:secret') };

@@ -43,7 +43,7 @@ describeWithEachHaproxy('a host name without a certificate', (started) => {
     assert.deepEqual([response.statusCode, response.headers['www-authenticate']], [503, undefined]);
     const { status, body } = await node.request(host, { path: '/admin/', headers });
     assert.deepEqual([status, web.requests], [503, 0]);
-    assert.match(body, /no certificate/);
+    assert.match(body, /Temporarily unavailable/);
     await until(async () => {
       const { requests } = await node.server.readLog({ host, tail: 10, after: 0 });
       return requests.some(({ Reason }) => /no certificate/.test(Reason));

@@ -63,12 +63,12 @@ describeWithEachHaproxy('HAProxy serving routes', (started) => {
     });
   }
 
-  it('responds with a one-line explanation when the host is unknown or the route has no task', async () => {
+  it('responds with a one-line explanation when the host is unknown, and with a page when the route has no task', async () => {
     for (const host of ['other.test', 'shop.test.other', 'shop.tes', 'shop.test/api'])
       assert.match((await node.request(host)).body, /^404 Not Found: no service .*\n$|400 Bad request/, host);
     const { status, body } = await node.request('empty.test');
     assert.equal(status, 503);
-    assert.match(body, /^503 Service Unavailable: no task .*\n$/);
+    assert.match(body, /<h1>Temporarily unavailable</);
   });
 
   it('answers the health path for any host, over IPv6 too', async () => {

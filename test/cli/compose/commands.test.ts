@@ -81,18 +81,21 @@ describe('shoal compose', function () {
     assert.equal(await out('up -d'), 'Nothing to change.');
   });
 
-  it('deploys a secret that is referenced only by the certificate label', async () => {
+  it('deploys a secret and a config that are referenced only by the labels of routes', async () => {
     const { chain, key } = certificateFor(['a.example.com']);
-    const labels = { 'shoal.route': 'a.example.com=80', 'shoal.route.certificate': 'tls' };
+    const page = { 'shoal.route.error-page': 'sorry' };
+    const labels = { 'shoal.route': 'a.example.com=80', 'shoal.route.certificate': 'tls', ...page };
     project = new HealthyProject('site', {
       'tls.pem': chain + key,
       'compose.yaml': {
         services: { web: { image: 'web', deploy: { labels } } },
         secrets: { tls: { file: 'tls.pem' }, unused: { file: 'tls.pem' } },
+        configs: { sorry: { content: '<h1>Back soon</h1>' }, unused: { content: 'x' } },
       },
     });
     const plan = await out('up --dry-run');
     assert.match(plan, /site_tls/);
+    assert.match(plan, /site_sorry/);
     assert.doesNotMatch(plan, /site_unused/);
   });
 

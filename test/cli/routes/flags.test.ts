@@ -45,6 +45,22 @@ describe('cli: flags for routes', () => {
       assert.deepEqual([Labels['shoal.route'], Labels['shoal.route.certificate']], [route, certificate]);
     });
 
+  it('sets one header with each flag, and removes the headers and the page with the last route', async () => {
+    const before = await create({
+      route: ['a.test=80'],
+      routeHeader: ['A: 1, 2', 'B:'],
+      routeErrorPage: 'p',
+    });
+    assert.equal(before.Labels['shoal.route.headers'], 'A: 1, 2\nB:');
+    const labelsAfter = async (flags: ServiceFlags) =>
+      Object.keys((await updateSpec(before, flags, client)).Labels);
+    assert.deepEqual((await labelsAfter({ routeHeader: [''] })).sort(), [
+      'shoal.route',
+      'shoal.route.error-page',
+    ]);
+    assert.deepEqual(await labelsAfter({ routeRm: ['a.test'] }), []);
+  });
+
   it('accepts the terms of the ACME directory that the cluster will use after the command', () => {
     const present = { 'shoal.acme.directory': 'https://old.test/dir' };
     const agreed = (acmeDirectory?: string) =>

@@ -1,4 +1,5 @@
 /** Labels and secrets at the limits on routes. */
+import { headerLimits } from '../../../proto/routes/response-headers.ts';
 import type { routeOptions } from '../../../proto/routes/route.ts';
 
 /** Each hash is one of "secret", with a cost of 5. Only the first is right for other costs. */
@@ -14,11 +15,18 @@ export const allowed = (count: number, from = 0) =>
     (_, at) => `allow=fd00::${((from + at) >> 16).toString(16)}:${((from + at) & 0xffff).toString(16)}`,
   ).join(' ');
 
+export const largestHeaders = Array.from({ length: headerLimits.headers }, (_, at) =>
+  `X-${at}: `.padEnd(headerLimits.characters / headerLimits.headers - 1, "'%"),
+).join('\n');
+
 /** The costliest form of each option. A new option needs a line here. */
 const options: Record<keyof typeof routeOptions, (at: number, addresses: number) => string> = {
   protocol: () => 'protocol=https',
   'strip-prefix': () => 'strip-prefix',
   sticky: () => 'sticky',
+  compress: () => 'compress',
+  hsts: () => 'hsts',
+  rate: () => 'rate=1000000/1h',
   allow: (at, addresses) => allowed(addresses, at * addresses),
   passwords: () => 'passwords=staff',
   public: () => 'public',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { routeMistakes } from '../../../manager/model/routes/route-mistakes.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { routeLimits } from '../../../proto/routes/route-limits.ts';
+import { mostErrorPageBytes, routeLimits } from '../../../proto/routes/route-limits.ts';
 import { speedLimit } from '../../speed.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import type { Answer, TestApi } from '../api/host.ts';
@@ -73,6 +73,18 @@ describe('api: limits and rights of routes', function () {
       );
       const names = Array(Math.ceil(amount / 50_000)).fill(`tls${amount}`);
       return routed('blog_site', hosts(2_000), 1, { 'shoal.route.certificate': names.join() });
+    },
+    async pages(amount) {
+      // The other services leave room for a page of 25,000 bytes.
+      const { most } = routeLimits.pages;
+      const withPage = async (name: string, bytes: number) => {
+        const Data = base64('x'.repeat(bytes));
+        await api.post('/configs/create', { Name: `blog_page${bytes}`, Data, Labels: labelsOf('blog') });
+        return routed(`blog_${name}`, `${name}.test=80`, 1, { 'shoal.route.error-page': `page${bytes}` });
+      };
+      for (let at = 1; amount === most && at < most / 25_000; at++)
+        await succeeds(create(await withPage(`other${at}`, 25_000)));
+      return withPage('site', Math.min(amount - most + 25_000, mostErrorPageBytes));
     },
     passwords: (amount) => withUsers('blog', usersOf(Math.ceil(amount / 32), '10')),
     async allPasswords(amount) {

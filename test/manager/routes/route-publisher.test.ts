@@ -12,7 +12,7 @@ import { routeStatusExpiry } from '../../../manager/routes/server-status.ts';
 import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import { asId, type CertificateId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
-import type { Labels } from '../../../proto/objects/objects.ts';
+import type { Labels, Service } from '../../../proto/objects/objects.ts';
 import { defaultAcmeDirectory } from '../../../proto/routes/settings.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { TestHost, testNode } from '../api/host.ts';
@@ -85,7 +85,7 @@ class Bed {
     return { op: 'create', kind: 'secret', object: { ...newMeta(this.#id()), Spec } };
   }
 
-  removal(kind: 'service' | 'secret', name: string): Change {
+  removal(kind: 'service' | 'secret' | 'config', name: string): Change {
     return { op: 'remove', kind, id: this.store.find(kind, 'name', name)[0]!.ID } as Change;
   }
 
@@ -143,6 +143,18 @@ describe('the leader’s route publisher', () => {
     assert.deepEqual(node.last().passwords, [{ id: '/users', users: [ann] }]);
     await bed.apply(bed.removal('secret', 'users'), bed.secret('users', bob));
     assert.deepEqual(node.last().passwords, [{ id: '/users', users: [bob] }]);
+  });
+
+  it('sends a service’s error page, and sends it again when its config or the label changes', async () => {
+    const config = (Name: string, html: string) => ({ ...bed.secret(Name, html), kind: 'config' }) as Change;
+    await bed.apply(config('page', 'Zurück'), ...bed.service('web', `${host}=80`));
+    const node = bed.watch('n1');
+    const [{ ID, Spec }] = bed.store.list('service') as [Service];
+    const Labels = { ...Spec.Labels, 'shoal.route.error-page': 'page' };
+    await bed.apply({ op: 'merge', kind: 'service', id: ID, fields: { Spec: { ...Spec, Labels } } });
+    assert.deepEqual(node.last().error_pages, [{ service_id: ID, html: 'Zurück' }]);
+    await bed.apply(bed.removal('config', 'page'), config('page', 'Back soon'));
+    assert.deepEqual(node.last().error_pages, [{ service_id: ID, html: 'Back soon' }]);
   });
 
   it('tells the nodes which names need a certificate, and lists those that still lack it', async () => {

@@ -370,6 +370,71 @@ describe('api: routes of services', () => {
     });
   });
 
+  describe('with an error page, headers or a new option', () => {
+    const labelled = (Labels: object, stack?: string) => {
+      const spec = routed(stack ? `${stack}_site` : 'web', 'a.example.com=80', stack ? { stack } : {});
+      return { ...spec, Labels: { ...spec.Labels, ...Labels } };
+    };
+    const withPage = (name: string, stack?: string) => labelled({ 'shoal.route.error-page': name }, stack);
+    const config = (Name: string, data: string | Buffer, stack?: string) => ({
+      Name,
+      Data: Buffer.from(data).toString('base64'),
+      Labels: labelsOf(stack),
+    });
+
+    it('accepts only a usable page, and protects its config', async () => {
+      await refused(create(withPage('<h1>Back soon</h1>')), /must be the name of a config$/);
+      await refused(create(withPage('page')), /config page not found: .* config create page FILE/);
+      await succeeds(api.post('/configs/create', config('logo', Buffer.from([0x89, 0x50]))));
+      await refused(create(withPage('logo')), /config logo is not HTML in UTF-8/);
+      await succeeds(api.post('/configs/create', config('page', 'x'.repeat(32_768))));
+      await succeeds(create(withPage('page')));
+      const newVersion = (text: string) => api.post('/configs/page/versions', { Data: base64(text) });
+      await refused(newVersion('x'.repeat(32_769)), /has 32769 bytes, and a page may have 32768/);
+      await succeeds(newVersion('Back soon'));
+      await refused(api.delete('/configs/page'), /contains the error page for the routes of service web/);
+      await succeeds(update(web));
+      await succeeds(api.delete('/configs/page'));
+    });
+
+    it('shows no config of another stack to a user who is limited to stacks', async () => {
+      const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:example.com'] });
+      await succeeds(api.post('/configs/create', config('bank_page', 'private', 'bank')));
+      await refused(create(withPage('bank_page', 'shop'), user), /--grant-add config:bank_page$/);
+      await succeeds(api.post('/configs/create', config('page', 'of the admins')));
+      await refused(create(withPage('page', 'shop'), user), /--grant-add config:page$/);
+      const Compiled = {
+        ...{ Services: [withPage('page', 'shop')], Configs: [config('shop_page', 'own', 'shop')] },
+        ...{ Secrets: [], Networks: [] },
+      };
+      await succeeds(user.put('/stacks/shop', { Source: 'x', Compiled }));
+      await refused(user.delete('/configs/shop_page'), /contains the error page/);
+      await succeeds(user.delete('/stacks/shop'));
+    });
+
+    it('refuses headers that are invalid or have no route', async () => {
+      await refused(create(labelled({ 'shoal.route.headers': 'Content-Length: 1' })), /headers: can't set/);
+      const Labels = { 'shoal.route.headers': 'X-A: 1' };
+      await refused(create({ ...web, Labels }), /headers has no effect without a route/);
+    });
+
+    it('waits until the nodes that serve routes are upgraded, but lets a service keep what it has', async () => {
+      await succeeds(create(labelled({ 'shoal.route': 'a.example.com=80 hsts' })));
+      addServer();
+      await succeeds(update(labelled({ 'shoal.route': 'a.example.com=81 hsts public' })));
+      for (const [Labels, option] of [
+        [{ 'shoal.route': 'a.example.com=80 rate=1/1s' }, 'rate'],
+        [{ 'shoal.route': 'a.example.com=80 compress' }, 'compress'],
+        [{ 'shoal.route.headers': 'X-A: 1' }, 'shoal.route.headers'],
+        [{ 'shoal.route.error-page': 'page' }, 'shoal.route.error-page'],
+      ] as const)
+        assert.match(
+          (await update(labelled(Labels))).json.message,
+          RegExp(`option ${option} while node edge still runs the previous release`),
+        );
+    });
+  });
+
   it('a user who is limited to stacks needs a grant for a route’s domain', async () => {
     const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:shop.example.com'] });
     const own = (route: string) => routed('shop_api', route, { stack: 'shop' });

@@ -133,10 +133,11 @@ describe('stack: settings made with flags', () => {
   });
 
   it('include the options of a route that the file sets', () => {
+    const added = 'compress hsts rate=5/1s allow=10.0.0.0/8 passwords=staff';
     cluster.deploy(routes(`${site} sticky`));
-    cluster.setWithFlags(routes(`${site} sticky allow=10.0.0.0/8 passwords=staff`));
+    cluster.setWithFlags(routes(`${site} sticky ${added}`));
     cluster.deploy(routes('a.example=81'));
-    assert.deepEqual(cluster.settings, routes('a.example=81 allow=10.0.0.0/8 passwords=staff'));
+    assert.deepEqual(cluster.settings, routes(`a.example=81 ${added}`));
   });
 
   it('protect a path that the file drops, as long as another route would serve it', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import * as fc from 'fast-check';
 import { targetText } from '../../../proto/api/routes.ts';
 import { parsePasswords } from '../../../proto/routes/passwords.ts';
+import { parseResponseHeaders } from '../../../proto/routes/response-headers.ts';
 import { formatRoutes, parseRoute, quotedRoute, routesOf } from '../../../proto/routes/route.ts';
 import {
   agreedAcmeSettings,
@@ -29,6 +30,8 @@ describe('the syntax of routes', () => {
       'a.test/x=80  passwords=p allow=10.1.2.3/8 strip-prefix allow=::1 protocol=grpc',
       'a.test/x=80 protocol=grpc strip-prefix allow=10.0.0.0/8 allow=::1/128 passwords=p',
     ],
+    ['a.test=80 rate=100/10s hsts compress', 'a.test=80 compress hsts rate=100/10s'],
+    ['www.a.test=https://a.test public hsts', 'www.a.test=https://a.test hsts public'],
     ['www.a.test=HTTPS://A.test/', 'www.a.test=https://a.test'],
     ['a.test/x=http://a.test:8080/x', 'a.test/x=http://a.test:8080/x'],
   ] as const) {
@@ -64,6 +67,16 @@ describe('the syntax of routes', () => {
     ['a.test=https://b.test?x', /redirects to a URL that has an invalid host name/],
     ['a.test=https://b.test/%[src]', /redirects to a URL that has an invalid path/],
     ['a.test=https://b.test allow=::1', /takes no options/],
+    ['a.test=https://b.test compress', /takes no options/],
+    ['rate=100/10s', /options follow their route after a space/],
+    ['a.test=80 rate=1/1s rate=2/1m', /rate twice/],
+    ...['', '100', '0/1s', '1000001/1h', '5/7s', '1.5/1s', '1/constructor', '1/1s}'].map(
+      (rate) =>
+        [
+          `a.test=80 rate=${rate}`,
+          /1 to 1000000 requests and one of the periods 1s, 10s, 1m, 10m, 1h/,
+        ] as const,
+    ),
     ['a.test=80 strip-prefix', /no path to remove/],
     ['a.test=80 protocol=h3', /unknown protocol/],
     ['a.test=80 allow=::1 allow=10.1.1.300', /, not 10\.1\.1\.300$/],
@@ -122,6 +135,30 @@ describe('the syntax of routes', () => {
     it(`reads the passwords ${JSON.stringify(file.slice(0, 30))}`, () => {
       const parsed = parsePasswords(file);
       assert.match('fault' in parsed ? parsed.fault : parsed.join(), expected);
+    });
+  }
+
+  for (const [label, expected] of [
+    ['\n X-A:  b: c, d \r\n\nServer:\n', /^X-A=b: c, d;Server=$/],
+    ['X-A: 1\nX-B=2', /line 2 is not NAME: VALUE/],
+    ['X-A if TRUE: 1', /line 1 is not/],
+    [':status: 200', /line 1 is not/],
+    ['X-A: 1\rSet-Cookie: a', /X-A may only have printable ASCII/],
+    ['X-A: \0', /printable ASCII/],
+    ['X-A: ü', /printable ASCII/],
+    ['X-A: 1\nx-a: 2', /has x-a twice/],
+    ['transfer-ENCODING: chunked', /can't set transfer-ENCODING/],
+    ['Content-Length:', /can't set/],
+    ['Set-Cookie: a=b', /can't set/],
+    [`X-A: ${'a'.repeat(2_996)}`, /may have 3000 characters, but has 3001/],
+    [Array.from({ length: 21 }, (_, at) => `X-${at}: 1`).join('\n'), /may have 20 headers/],
+  ] as const) {
+    it(`reads the headers ${JSON.stringify(label.slice(0, 30))}`, () => {
+      const parsed = parseResponseHeaders(label);
+      assert.match(
+        'fault' in parsed ? parsed.fault : parsed.map(({ name, value }) => `${name}=${value}`).join(';'),
+        expected,
+      );
     });
   }
 

@@ -8,14 +8,19 @@ describe('routes in endpoints', () => {
   it('a node gets only the labels that its data plane needs, because a dump command may contain a password', async () => {
     const bed = new Harness();
     const { ID, Spec } = bed.store.get('service', asId<ServiceId>('service1'))!;
-    const needed = { 'shoal.route': 'a.test=80', 'shoal.route.wait': '5s', 'shoal.ingress': 'local' };
+    const needed = {
+      'shoal.route': 'a.test=80',
+      'shoal.route.wait': '5s',
+      'shoal.route.headers': 'X-A: 1',
+      'shoal.ingress': 'local',
+    };
     const Labels = { ...needed, 'shoal.backup.dump': 'dump --password=example', other: 'label' };
     bed.commit({ op: 'merge', kind: 'service', id: ID, fields: { Spec: { ...Spec, Labels } } });
     const { sink } = await bed.watcher('n1');
     assert.deepEqual(sink.messages[0]?.services?.[0]?.options, { ...needed, [inheritsOption]: 'true' });
   });
 
-  it('routes inherit once all managers are upgraded, and a public route is repeated for the previous release', async () => {
+  it('routes inherit once all managers are upgraded, and a route with a new option is repeated for the previous release', async () => {
     const bed = new Harness();
     const { ID, Spec } = bed.store.get('service', asId<ServiceId>('service1'))!;
     const setRoutes = (label: string) =>
@@ -42,6 +47,8 @@ describe('routes in endpoints', () => {
       (await options())?.['shoal.route'],
       'a.test=80,a.test/x=81 public allow=::1,a.test/x=81 allow=::1/128',
     );
+    setRoutes('a.test=80 compress hsts rate=1/1s passwords=p');
+    assert.match((await options())!['shoal.route']!, /,a\.test=80 passwords=p$/);
   });
 
   it('requests to a route don’t wait for a service that is stopped or scaled to zero', async () => {
