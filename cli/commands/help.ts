@@ -19,7 +19,7 @@ const serviceFlags: Groups = {
     'entrypoint user group workdir hostname container-label init read-only tty stop-* log-* shm-size ulimit sysctl oom-score-adj isolation',
   Networking: 'route-certificate route-header route-error-page route-wait endpoint-mode host dns dns-*',
   'Volumes and backups': 'backup backup-* volume-*',
-  Jobs: 'cron cron-* max-concurrent',
+  Jobs: 'cron cron-* job-timeout max-concurrent',
   Autoscaling: 'autoscale-max autoscale-*',
   Privileges: 'cap-* device security-opt privileged ipc pid docker-socket',
 };

@@ -11,6 +11,7 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../proto/objects/objects.ts';
+import { jobOptionFault } from '../../proto/options/option-conflicts.ts';
 import {
   dependencyConditions,
   formatDependencies,
@@ -74,6 +75,9 @@ export function buildServiceSpec(scope: Scope, key: string, service: ComposeServ
     RollbackConfig: updateConfigOf(scope, [...deployPath, 'rollback_config'], deploy?.rollback_config),
     EndpointSpec: endpoint.spec,
   });
+  // The managers would refuse this only after the images are built and sent.
+  const fault = jobOptionFault(spec);
+  if (fault) scope.error(path, fault);
   scope.remember('service', spec.Name, path);
   scope.checkName('service', path, spec.Name);
   return spec;

@@ -37,6 +37,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /services/:id/rebalance': 'Moves tasks to less loaded nodes. `?dry-run=true` only lists the moves.',
     'POST /services/rebalance': 'Does the same for all services.',
     'GET /services/:id/runs': "Returns a job's schedule and runs.",
+    'POST /services/:id/end-runs':
+      'Ends the unfinished runs of a scheduled job as failed. Its schedule continues.',
     'POST /services/:id/stop': 'Stops a service, which then has `IsStopped`.',
     'POST /services/:id/start': 'Starts a stopped service, and replicas that have exited.',
     'POST /services/:id/next-image':

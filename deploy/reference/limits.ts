@@ -30,6 +30,7 @@ const ranges = {
   "replicas; a job's `MaxConcurrent` and `TotalCompletions`": `up to ${number(defaultMaxReplicas)} (\`swarm update --max-replicas\`, at most ${number(highestMaxReplicas)})`,
   '`shoal.autoscale.min`, `.max`': '0 to 10,000, and 1 to 10,000',
   '`shoal.cron.history`': '0 to 100',
+  '`shoal.job.timeout`': '1 s to 30 days',
   '`shoal.rebalance`': 'up to 9,999',
   '`shoal.volume.headroom`': 'up to `1024g`; an admin gets a warning for more, and `1024g` applies',
   '`shoal.route.wait`; `shoal.backup.max-pause`': 'up to 10 minutes; up to an hour',

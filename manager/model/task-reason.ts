@@ -53,7 +53,7 @@ export function explainTask(view: View, task: Task, now: number): string {
 /** Returns the reason for a task's state. `now` is in ms since the epoch. */
 export function explain(view: View, task: Task, now: number): Reason {
   const { State, Err, Message } = task.Status;
-  if (isTerminal(State)) return endReason(task);
+  if (isTerminal(State)) return endReason(view, task);
   const unresponsive = unresponsiveNodeReason(view, task);
   if (unresponsive !== undefined) return cause(unresponsive);
   if (!isActive(task)) return cause(stoppingReason(view, task));
@@ -120,8 +120,10 @@ function waitingForNode(view: View, task: Task, step: string): Reason {
   return { kind: 'step', by: 'node', text };
 }
 
-function endReason({ Status: { State, Err } }: Task): Reason {
+function endReason(view: View, { ServiceID, JobIteration, Status: { State, Err } }: Task): Reason {
   if (Err) return cause(Err);
+  const end = JobIteration && State === 'shutdown' && view.get('service', ServiceID)?.Private.EarlyEnd;
+  if (end && end.Iteration === JobIteration.Index) return cause(end.Reason);
   if (State !== 'failed' && State !== 'rejected' && State !== 'orphaned') return none;
   return { kind: 'step', by: 'node', text: `${State}, and its node reported no reason` };
 }

@@ -56,40 +56,57 @@ function hasSchedule(service: Service): boolean {
 function decide(context: ServiceContext, options: CronOptions): Reconciliation {
   const { service, now } = context;
   const schedule = `${options.schedule} ${options.timezone}`;
-  const stored = service.Private.Cron;
+  const before = service.Private.Cron;
   const nextAt = (after = now) => nextRunAt(options.schedule, options.timezone, after);
-  if (stored?.Schedule !== schedule) {
+  if (before?.Schedule !== schedule) {
     const next = nextAt();
-    return store(service, { Schedule: schedule, Runs: stored?.Runs ?? [], ...(next && { NextAt: next }) });
+    return store(service, { Schedule: schedule, Runs: before?.Runs ?? [], ...(next && { NextAt: next }) });
   }
-  const runs = stored.Runs.map((run) => withOutcome(context, run));
+  const runs = before.Runs.map((run) => withOutcome(context, run));
+  const ended = runs.filter((run, index) => run !== before.Runs[index]);
+  const { Missed: _, ...caughtUp } = before;
+  const stored: CronState = ended.some(({ Outcome }) => Outcome === 'complete') ? caughtUp : before;
   const dueAt = stored.NextAt;
   if (dueAt === undefined || dueAt > now) {
     const next = nextAt(now + maximumClockDifferenceMs);
     // Corrects a stored due time that was computed while a clock was ahead.
     if (dueAt !== undefined && next !== undefined && next < dueAt)
-      return store(service, { ...stored, NextAt: next });
-    const hasChanged = runs.some((run, index) => run !== stored.Runs[index]);
-    const kept = hasChanged
-      ? store(service, { ...stored, Runs: withoutOldRuns(runs, options.history) })
-      : nothing;
+      return store(service, { ...before, NextAt: next });
+    const kept =
+      ended.length > 0 ? store(service, { ...stored, Runs: withoutOldRuns(runs, options.history) }) : nothing;
     return dueAt === undefined ? kept : { ...kept, wakeAt: dueAt };
   }
   const next = nextAt();
   const { NextAt: _due, ...rest } = stored;
-  const state: CronState = { ...rest, ...(next && { NextAt: next }) };
+  return runOrSkip(context, options, { ...rest, Runs: runs, ...(next && { NextAt: next }) }, dueAt);
+}
+
+/** Starts the run that was due at `dueAt`, or records why it is skipped. */
+function runOrSkip(
+  context: ServiceContext,
+  options: CronOptions,
+  state: CronState,
+  dueAt: number,
+): Reconciliation {
+  const { service, now } = context;
+  const { Runs: runs, Missed } = state;
   const running = runs.filter((run) => run.Outcome === 'running').length;
   const limit = { forbid: 1, allow: maximumConcurrentRuns(context), replace: Number.POSITIVE_INFINITY }[
     options.overlap
   ];
+  if (running >= limit || service.IsStopped) {
+    const Reason = service.IsStopped ? 'the service was stopped' : 'the previous run had not finished';
+    const skipped: CronRun = { ScheduledAt: dueAt, Outcome: 'skipped', EndedAt: now, Reason };
+    return store(service, {
+      ...state,
+      Runs: withoutOldRuns([...runs, skipped], options.history),
+      Missed: { Count: (Missed?.Count ?? 0) + 1, Since: Missed?.Since ?? dueAt, Reason },
+    });
+  }
   const iteration = (service.JobStatus?.JobIteration.Index ?? 0) + 1;
-  const run: CronRun =
-    running >= limit || service.IsStopped
-      ? { ScheduledAt: dueAt, Outcome: 'skipped', EndedAt: now }
-      : { ScheduledAt: dueAt, StartedAt: now, Iteration: iteration, Outcome: 'running' };
-  const ended = options.overlap === 'replace' ? runs.map((one) => markReplaced(one, now)) : runs;
-  const Runs = withoutOldRuns([...ended, run], options.history);
-  if (run.Outcome === 'skipped') return store(service, { ...state, Runs });
+  const run: CronRun = { ScheduledAt: dueAt, StartedAt: now, Iteration: iteration, Outcome: 'running' };
+  const earlier = options.overlap === 'replace' ? runs.map((one) => markReplaced(one, now)) : runs;
+  const Runs = withoutOldRuns([...earlier, run], options.history);
   const JobStatus = { JobIteration: { Index: iteration }, LastExecution: new Date(now).toISOString() };
   return store({ ...service, JobStatus }, { ...state, Runs });
 }

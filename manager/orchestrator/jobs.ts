@@ -6,7 +6,8 @@
  *
  * A slot is complete when one of its tasks has completed. A failed task is restarted according to the restart policy,
  * where `any` means `on-failure`, because a successful job is not run again. When the policy allows no further
- * attempt, the slot has failed until the next iteration, and the other slots continue.
+ * attempt, the slot has failed until the next iteration, and the other slots continue. A run that was ended early
+ * gets no further tasks (run-limits.ts).
  *
  * A key is a service or, when only one slot is affected, its slot (as slotKey of model/tables.ts).
  */
@@ -24,6 +25,7 @@ import {
   reconciliation,
 } from '../model/reconciler-interface.ts';
 import { finishesOnDrain } from '../model/services/drained-jobs.ts';
+import { earlyEndOf } from '../model/services/ended-runs.ts';
 import { endedByItself } from '../model/services/failures.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -49,7 +51,7 @@ function jobReconciler(
     keysForNode: (event, view) => keysForNode(event, view, mode),
     reconcile(context, key) {
       const { view, service } = context;
-      if (waitsForSchedule(context)) return nothing;
+      if (earlyEndOf(service) || waitsForSchedule(context)) return nothing;
       if (key === service.ID) return reconcileService(context);
       const slot = slotOf(relevantTasks(service, view.find('task', 'slot', key)), key);
       const { changes, wakeAt } = repairJobSlot(context, slot);

@@ -3,7 +3,7 @@
  *
  * In: the store's objects, the time, and a source of ids. Out: changes, and when to reconcile again. It decides how
  * many tasks a service has and which of them run, stop or are removed: by scale and mode (replicated.ts, global.ts,
- * jobs.ts), schedules (cron.ts), failures and lost nodes (slot-repair.ts, restart-policy.ts, lost-tasks.ts,
+ * jobs.ts), schedules (cron.ts), time limits (run-limits.ts), failures and lost nodes (slot-repair.ts, restart-policy.ts, lost-tasks.ts,
  * isolation.ts), updates and rollbacks (rolling-update.ts), shrunken nodes (eviction.ts), and age (reaper.ts). manager/leader/reconcile-loop.ts
  * runs the reconcilers and proposes their changes.
  *
@@ -22,6 +22,7 @@ import { oneOffLeases } from './one-off-leases.ts';
 import { reaper } from './reaper.ts';
 import { reboots } from './reboots.ts';
 import { replicated } from './replicated.ts';
+import { runLimits } from './run-limits.ts';
 
 /** The reconcilers that decide which tasks a service has. Each accepts a service's id as its key. */
 export const serviceReconcilers: readonly Reconciler[] = [replicated, global, replicatedJobs, globalJobs];
@@ -31,6 +32,7 @@ export const reconcilers: readonly Reconciler[] = [
   isolation,
   lostTasks,
   ...serviceReconcilers,
+  runLimits,
   cron,
   oneOffLeases,
   evictor,

@@ -30,6 +30,7 @@ import { candidateProblems } from './checks/entry-problems.ts';
 import { managerProblems } from './checks/manager-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { splitFileProblems } from './file-problems.ts';
+import { missedRunProblems } from './job-problems.ts';
 import { nodeProblems } from './node-problems.ts';
 import { optionProblems } from './option-problems.ts';
 import { pressureProblems } from './pressure-problems.ts';
@@ -76,6 +77,7 @@ export function problemsOf(
     ...optionProblems(view, now),
     ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
+    ...view.list('service').flatMap(missedRunProblems),
     ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),
     ...routeProblems(view, now),
     ...candidateProblems(view, now),

@@ -46,6 +46,7 @@ import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import { listedVolume } from '../model/volume-descriptions.ts';
 import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
+import { failedRuns } from './job-problems.ts';
 
 /** The grace period for a missing task. Tasks take a moment to start, and the default restart delay is 5 s. */
 const graceMs = 10_000;
@@ -206,28 +207,6 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
       : []),
     { Text: `if its last update is the cause${dataCaveat(service)}`, Command },
   ];
-}
-
-/** Reports a job's failed runs. The problem lasts until a run completes. */
-function failedRuns({ view, service, name }: Scene): Found | undefined {
-  const ended = (service.Private.Cron?.Runs ?? []).filter(({ Outcome }) =>
-    ['failed', 'replaced', 'complete'].includes(Outcome),
-  );
-  const failed = ended.slice(ended.findLastIndex(({ Outcome }) => Outcome === 'complete') + 1);
-  const [first, last] = [failed[0], failed.at(-1)];
-  if (!first || !last) return undefined;
-  const task = view
-    .find('task', 'service', service.ID)
-    .findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
-  const reason = last.Outcome === 'replaced' ? 'it had not ended when the next run began' : task?.Status.Err;
-  const which = failed.length > 1 ? `last ${failed.length} scheduled runs` : 'last scheduled run';
-  return {
-    kind: 'job-failed',
-    Cause: `its ${which} failed${reason ? `: ${reason}` : ''}`,
-    Advice: [logRemedy(name), readOnly('to list its runs', `${shoal} service runs ${name}`)],
-    sinceMs: first.EndedAt ?? first.ScheduledAt,
-    TaskID: task?.ID,
-  };
 }
 
 function noRestart(scene: Scene): Found | undefined {

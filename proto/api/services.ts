@@ -107,6 +107,8 @@ export interface RunsAnswer {
   Schedule: string;
   Timezone: string;
   Overlap: string;
+  IsStopped?: true;
+  /** Absent while the job is stopped. */
   NextAt?: string;
   Runs: Run[];
 }
@@ -119,6 +121,8 @@ export interface Run {
   /** The run's last failed task, or its last task if none failed. Absent when the run's tasks have been deleted. */
   TaskID?: string;
   Outcome: CronRun['Outcome'];
+  /** Why the run has failed or was skipped, if that is known. */
+  Reason?: string;
 }
 
 /** The plan for moving or restoring a volume, or for removing an object other than a service or stack. */

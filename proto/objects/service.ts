@@ -46,6 +46,10 @@ export interface Service extends Meta<ServiceId> {
     PausedBy?: TaskId;
     /** The iteration of a job that counts as complete without running, because a rollback has skipped it. */
     SkippedRun?: number;
+    /** The last run of a job that was ended before its tasks were done (manager/model/services/ended-runs.ts). */
+    EarlyEnd?: { Iteration: number; Reason: string; At: number };
+    /** When the active runs of a job with a time limit began, in ms since the epoch. */
+    RunStarts?: { Iteration: number; At: number }[];
     /** Present for a job with a schedule. */
     Cron?: CronState;
     /** Present for an autoscaled service. */
@@ -121,6 +125,8 @@ export interface CronState {
   NextAt?: number;
   /** The job's runs, oldest first. */
   Runs: CronRun[];
+  /** The runs that were skipped since a run last completed, with the reason for the latest. `Runs` may have forgotten them. */
+  Missed?: { Count: number; Since: number; Reason: string };
 }
 
 export interface CronRun {
@@ -131,6 +137,10 @@ export interface CronRun {
   /** The run's JobIteration. */
   Iteration?: number;
   Outcome: 'running' | 'complete' | 'failed' | 'replaced' | 'skipped';
+  /** Why the run was skipped or ended early. */
+  Reason?: string;
+  /** Set if a forced update has started the run. */
+  IsForced?: true;
 }
 
 /** A version of a service's spec. Tasks refer to it instead of copying it. */

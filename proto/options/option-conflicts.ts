@@ -1,16 +1,23 @@
 /** Checks that a service's options fit its mode and each other. */
-import type { Labels } from '../objects/objects.ts';
+import type { Labels, ServiceSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { optionLabel, optionPrefix, type ServiceOptions, serviceOption } from './service-options.ts';
+import { optionLabel, type ServiceOptions, serviceOption } from './service-options.ts';
 
 /** Throws 'invalid-argument' when labels are not valid for the service's mode. */
-export function checkOptionsForMode(labels: Labels, isJob: boolean): void {
-  const about = Object.keys(labels).find((label) => label.startsWith(`${optionPrefix}cron`));
-  if (about === undefined) return;
-  const wrong = isJob
-    ? labels[optionLabel('cron')] === undefined && 'has no effect without a schedule (shoal.cron)'
-    : 'is for jobs: only a service of mode replicated-job or global-job can have a schedule';
-  if (wrong) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${about} ${wrong}`);
+export function checkOptionsForMode(spec: ServiceSpec): void {
+  const fault = jobOptionFault(spec);
+  if (fault) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${fault}`);
+}
+
+/** Says which option for jobs doesn't fit the service, if there is one. */
+export function jobOptionFault({ Labels, Mode }: ServiceSpec): string | undefined {
+  const ofSchedule = Object.keys(Labels).find((label) => label.startsWith(optionLabel('cron')));
+  if (Mode.ReplicatedJob ?? Mode.GlobalJob)
+    return ofSchedule && !(optionLabel('cron') in Labels)
+      ? `${ofSchedule} has no effect without a schedule (shoal.cron)`
+      : undefined;
+  const label = ofSchedule ?? Object.keys(Labels).find((label) => label === optionLabel('job.timeout'));
+  return label && `${label} is for jobs: set deploy.mode (or --mode) to replicated-job or global-job`;
 }
 
 /** Throws 'invalid-argument' when labels for backups contradict each other. */

@@ -181,6 +181,7 @@ function durationFrom(shortestMs: number, longestMs: number, limit: string): Par
 
 export const parseWindow = durationFrom(0, 24 * 3_600_000, 'a day, such as 90s or 5m');
 export const parseRouteWait = durationFrom(0, 600_000, '10m, such as 60s, or 0');
+export const parseJobTimeout = durationFrom(1_000, 720 * 3_600_000, '720h and at least 1s, such as 30m');
 export const parseMaxPause = durationFrom(1, 3_600_000, 'an hour, such as 10s or 2m');
 
 export const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;

@@ -217,6 +217,7 @@ const table = {
     '10',
     'number of runs to keep in the history',
   ),
+  'job.timeout': optional('<duration>', values.parseJobTimeout, 'time after which a job’s run fails'),
   privileged: withDefault(
     '<true|false>',
     values.parseBoolean,

@@ -1,6 +1,12 @@
 /** shoal compose stop, start, restart and kill. They act on the deployed services, and apply no change of the files. */
 import type { Command } from 'commander';
-import { dependencyNames, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
+import { isLive } from '../../../proto/objects/task-state.ts';
+import {
+  dependencyNames,
+  namesOfDependency,
+  optionLabel,
+  serviceOption,
+} from '../../../proto/options/service-options.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { type Context, forEach, severalAtOnce } from '../../client/command-context.ts';
@@ -9,6 +15,7 @@ import { print } from '../../output/output.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { startService, stopServices } from '../service/stop-start.ts';
+import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { warnOfChangedFiles } from './changed-files.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { refuseTimeout } from './down.ts';
@@ -64,7 +71,11 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
   );
   add<{ signal: string }>('kill', 'send a signal to the containers of services', ({ named }, { signal }) =>
     kill(context, named, signal),
-  ).option('-s, --signal <signal>', 'the signal; SIGKILL also stops the services', 'SIGKILL');
+  ).option(
+    '-s, --signal <signal>',
+    'the signal; SIGKILL also stops the services, but not their schedules',
+    'SIGKILL',
+  );
 }
 
 function withDependencies({ services }: StackState, named: readonly ServiceState[]): ServiceState[] {
@@ -155,14 +166,25 @@ export async function kill(
   // As with Docker, the restart policy doesn't apply to a container that the user has killed.
   const isFinal = /^(9|(SIG)?KILL)$/i.test(signal);
   const killOne = async (state: ServiceState) => {
+    const { ID, Spec } = state.service;
     const running = replicasOf(state).filter((replica) => replica.state === 'running');
-    if (running.length > 0) print(`Killing service ${state.service.Spec.Name}`);
+    if (running.length > 0) print(`Killing service ${Spec.Name}`);
+    const isScheduled = optionLabel('cron') in Spec.Labels;
+    // This comes first, or the run would get a new task in place of the killed one.
+    if (isFinal && isScheduled && state.tasks.some(isLive))
+      await context.client().post(`/services/${ID}/end-runs`);
     const query = { signal, final: String(isFinal) };
     // A container may have exited meanwhile, and one in a crash loop must be stopped all the same.
     const send = (id: string) =>
       context.client().post(`/containers/${id}/kill`, undefined, query).catch(ignoring('conflict'));
     await Promise.all(running.map(({ task }) => send(task.ID)));
-    if (isFinal) await stopServices(context, [state.service.ID]);
+    if (!isFinal) return;
+    await (isScheduled
+      ? waitUntilStopped(
+          context,
+          running.map(({ task }) => task),
+        )
+      : stopServices(context, [ID]));
   };
   await forEach(services, killOne, severalAtOnce);
 }

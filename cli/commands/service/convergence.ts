@@ -9,10 +9,16 @@ import { printNote } from '../../output/output.ts';
 import { Screen } from '../../output/service-progress.ts';
 import { waitError, waitFor } from '../progress/wait.ts';
 
-export async function waitForConvergence(context: Context, id: string, flags: WaitFlags): Promise<void> {
+/** Nobody waits for a scheduled job, unless the change `startsRun`. */
+export async function waitForConvergence(
+  context: Context,
+  id: string,
+  flags: WaitFlags,
+  { startsRun = false } = {},
+): Promise<void> {
   if (flags.detach) return;
   const { Spec, IsStopped } = await context.client().get<Service>(`/services/${id}`);
-  if (IsStopped || 'shoal.cron' in Spec.Labels)
+  if (IsStopped || ('shoal.cron' in Spec.Labels && !startsRun))
     return noteIdle(Spec.Name, IsStopped ? 'stopped' : 'scheduled');
   const end = await showProgress(context, { services: [id], goal: 'converged' }, flags);
   if (!end)

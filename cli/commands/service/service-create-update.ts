@@ -219,7 +219,7 @@ export function addUpdate(service: Command, context: Context): void {
     });
     if (flags.dryRun) return;
     print(name);
-    await waitForConvergence(context, changed.ID, flags);
+    await waitForConvergence(context, changed.ID, flags, { startsRun: flags.force === true });
     await printNewRoutes(context, routes, flags);
   });
 }

@@ -15,9 +15,12 @@ export function addRuns(service: Command, context: Context): void {
       .argument('<service>'),
   ).action(async (name: string, flags: ListOptions) => {
     const path = `/services/${encodeURIComponent(name)}/runs`;
-    const { Schedule, Timezone, Overlap, NextAt, Runs } = await context.client().get<RunsAnswer>(path);
+    const { Schedule, Timezone, Overlap, IsStopped, NextAt, Runs } = await context
+      .client()
+      .get<RunsAnswer>(path);
     if (!flags.quiet && flags.format === undefined) {
-      print(`schedule: ${Schedule} (${Timezone}), overlap: ${Overlap}, next run: ${NextAt ?? 'never'}`);
+      const next = IsStopped ? 'stopped: no next run' : `next run: ${NextAt ?? 'never'}`;
+      print(`schedule: ${Schedule} (${Timezone}), overlap: ${Overlap}, ${next}`);
     }
     printList(Runs, columns(context.clock.now()), (run) => run.ScheduledAt, flags);
   });
@@ -38,9 +41,7 @@ function took({ StartedAt, EndedAt }: Run): string {
   return `${((Date.parse(EndedAt) - Date.parse(StartedAt)) / 1000).toFixed(1)}s`;
 }
 
-function outcome({ Outcome, EndedAt }: Run, nowMs: number): string {
-  if (Outcome === 'skipped') return 'Skipped: the previous run had not finished';
-  return EndedAt === undefined
-    ? capital(Outcome)
-    : `${capital(Outcome)} ${ago(EndedAt, nowMs).toLowerCase()}`;
+function outcome({ Outcome, EndedAt, Reason }: Run, nowMs: number): string {
+  const when = EndedAt === undefined || Outcome === 'skipped' ? '' : ` ${ago(EndedAt, nowMs).toLowerCase()}`;
+  return `${capital(Outcome)}${when}${Reason ? `: ${Reason}` : ''}`;
 }

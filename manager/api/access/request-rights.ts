@@ -106,6 +106,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /services/:id/lease': 'deploy',
   'POST /services/:id/next-image': 'deploy',
   'POST /services/:id/start': 'deploy',
+  'POST /services/:id/end-runs': 'deploy',
   'POST /services/:id/stop': 'deploy',
   'POST /services/:id/update': 'deploy',
   'DELETE /services/:id': 'deploy',

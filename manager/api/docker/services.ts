@@ -134,25 +134,28 @@ function removal(view: View, request: Request): Change[] {
 }
 
 /** Returns a job's schedule and runs, newest first. Not part of Docker's API. Throws 'failed-precondition' without a schedule. */
-function runsOf(view: View, { ID, Spec, Private }: Service): RunsAnswer {
+function runsOf(view: View, { ID, Spec, IsStopped, Private }: Service): RunsAnswer {
   const options = cronOptions(Spec.Labels);
   if (options === undefined) {
     throw new ShoalError('failed-precondition', `service ${Spec.Name} has no schedule (label shoal.cron)`);
   }
   const time = (at: number) => new Date(at).toISOString();
   const tasks = view.find('task', 'service', ID);
-  const taskOf = ({ Iteration }: CronRun) => {
+  const taskOf = ({ Iteration, Outcome }: CronRun) => {
     const own = tasks.filter(
       ({ JobIteration }) => Iteration !== undefined && JobIteration?.Index === Iteration,
     );
     const task = own.findLast(({ Status }) => ['failed', 'rejected'].includes(Status.State)) ?? own.at(-1);
-    return task && { TaskID: task.ID };
+    return (
+      task && { TaskID: task.ID, ...(Outcome === 'failed' && task.Status.Err && { Reason: task.Status.Err }) }
+    );
   };
   return {
     Schedule: options.schedule,
     Timezone: options.timezone,
     Overlap: options.overlap,
-    ...(Private.Cron?.NextAt !== undefined && { NextAt: time(Private.Cron.NextAt) }),
+    ...(IsStopped && { IsStopped }),
+    ...(!IsStopped && Private.Cron?.NextAt !== undefined && { NextAt: time(Private.Cron.NextAt) }),
     Runs: [...(Private.Cron?.Runs ?? [])].reverse().map((run) => ({
       ScheduledAt: time(run.ScheduledAt),
       ...(run.StartedAt !== undefined && { StartedAt: time(run.StartedAt) }),
@@ -160,6 +163,7 @@ function runsOf(view: View, { ID, Spec, Private }: Service): RunsAnswer {
       ...(run.Iteration !== undefined && { Iteration: run.Iteration }),
       ...taskOf(run),
       Outcome: run.Outcome,
+      ...(run.Reason && { Reason: run.Reason }),
     })),
   };
 }

@@ -4,6 +4,7 @@ import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
+import { endRunsChanges } from '../../model/services/ended-runs.ts';
 import { startChanges, stopChanges } from '../../model/services/stop-start.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
@@ -23,6 +24,7 @@ export function addServiceStateHandlers(router: Router, host: ApiHost): void {
     });
   add('stop', stopChanges);
   add('start', startChanges);
+  add('end-runs', (view, service) => endRunsChanges(view, service, host.clock.now()));
   add(
     'next-image',
 

@@ -27,7 +27,12 @@ import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { checkBackupOptions, checkOptionsForMode } from '../../../proto/options/option-conflicts.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
-import { agentOptionsOf, readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
+import {
+  agentOptionsOf,
+  optionLabel,
+  readServiceOptions,
+  serviceOption,
+} from '../../../proto/options/service-options.ts';
 import { checkSharedNetwork } from '../../../proto/options/shared-network.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isOfProject } from '../../../proto/syntax/host-directory.ts';
@@ -100,12 +105,13 @@ export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
   checkPrivileges(view, spec);
   requirePortAddresses(view, spec);
-  checkAgentOptions(view, spec);
+  checkNewerOptions(view, spec);
 }
 
-/** An older leader would put the tasks on nodes that ignore these labels. */
-function checkAgentOptions(view: View, spec: ServiceSpec): void {
-  const [label] = Object.keys(agentOptionsOf(spec.Labels));
+/** An older leader would put the tasks on nodes that ignore these labels, and would let a job run without its limit. */
+function checkNewerOptions(view: View, spec: ServiceSpec): void {
+  const newer = [...Object.keys(agentOptionsOf(spec.Labels)), optionLabel('job.timeout')];
+  const label = newer.find((label) => label in spec.Labels);
   if (label && !areManagersUpgraded(view))
     throw invalid(`ServiceSpec.Labels: ${label} needs newer managers: upgrade all (docs/upgrade.md)`);
 }
@@ -145,7 +151,7 @@ function checkPrivileges(view: View, spec: ServiceSpec): void {
 export function checkServiceShape(spec: ServiceSpec): void {
   checkName(spec.Name);
   readServiceOptions(spec.Labels);
-  checkOptionsForMode(spec.Labels, Boolean(spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob));
+  checkOptionsForMode(spec);
   checkBackupOptions(spec.Labels);
   checkRouteOptions(spec);
   checkAutoscale(spec);

@@ -15,6 +15,7 @@ import { counted } from '../../../proto/syntax/wording.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import { dependentsOf } from '../services/dependencies.ts';
 import { dirtyTest } from '../services/dirty-task.ts';
+import { earlyEndOf } from '../services/ended-runs.ts';
 import {
   begunAtMs,
   endedByItself,
@@ -185,12 +186,18 @@ export function refusingPolicy(view: View, { task, isFinished }: SlotState): str
   return `its restart policy allows ${counted(MaxAttempts, 'attempt')}`;
 }
 
-/** No replica can change any more, and one is missing. The fault has a task if that has ended by itself since the change. */
+/** No replica can change any more, and one is missing. The fault has a task if that has failed since the change. */
 function staysDown(scene: Scene): Fault | undefined {
   const { view, service, replicas, sinceMs } = scene;
   const missing = replicas.filter((replica) => !isDone(scene, replica));
-  const isFinal = (replica: Replica) => hasExited(replica) && refusingPolicy(view, replica.slot!);
-  if (missing.length === 0 || !missing.every(isFinal)) return undefined;
+  if (missing.length === 0) return undefined;
+  const end = earlyEndOf(service);
+  if (end) {
+    const task = end.At >= sinceMs ? firstOf(missing, ({ slot }) => slot?.task) : undefined;
+    return { reason: end.Reason, task, advice: [logsRemedy(service)] };
+  }
+  if (!missing.every((replica) => hasExited(replica) && refusingPolicy(view, replica.slot!)))
+    return undefined;
   const cause = firstOf(missing, (replica) => whyMissing(scene, replica));
   const count = `${missing.length} of ${replicas.length} tasks`;
   return {

@@ -114,6 +114,8 @@ export function judge(
   awaited: readonly string[] = [],
 ): Judgement[] {
   return scenes.map((scene) => {
+    const overtaken = standard === 'converged' && judgeOvertakenRun(scene);
+    if (overtaken) return overtaken;
     const isAwaited = awaited.includes(scene.service.Spec.Name);
     const rules = rulesFor(scene, standard, isAwaited);
     const missing = scene.replicas.filter((replica) => !rules.isReached(scene, replica));
@@ -131,6 +133,19 @@ export function judge(
     const isOver = missing.length === 0 && faults.length === 0 && !isChanging;
     return { scene, missing, fault: faults[0], state: isOver ? 'ready' : 'waiting' };
   });
+}
+
+/** A scheduled run may begin while a client waits for a forced one. The job's tasks then say nothing about the forced run. */
+function judgeOvertakenRun(scene: Scene): Judgement | undefined {
+  const { JobStatus, Private, Spec } = scene.service;
+  const run = cronOptions(Spec.Labels) && Private.Cron?.Runs.findLast(({ IsForced }) => IsForced);
+  if (!run || run.Iteration === JobStatus?.JobIteration.Index) return undefined;
+  if (run.Outcome === 'complete') return { scene, missing: [], state: 'ready' };
+  const missing = scene.replicas;
+  if (run.Outcome === 'running') return { scene, missing, state: 'waiting' };
+  const reason =
+    run.Outcome === 'replaced' ? 'the next scheduled run has replaced this run' : 'the run has failed';
+  return { scene, missing, state: 'failed', fault: { kind: 'stays-down', reason: run.Reason ?? reason } };
 }
 
 /** `up -d` only starts a new project, as Compose does. But it waits for a release that replaces containers, or that the managers may take back. */

@@ -27,6 +27,7 @@ import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { dirtyTest, outdatedTest } from './dirty-task.ts';
+import { earlyEndOf } from './ended-runs.ts';
 import { sinceLastStart } from './kept-containers.ts';
 import { mayStillWork } from './kept-tasks.ts';
 
@@ -220,7 +221,8 @@ function missingCompletions(view: View, service: Service, tasks: readonly Task[]
   };
   const wanted = byMode[modeName(service.Spec.Mode)];
   if (done.size >= wanted) return undefined;
-  return `${done.size} of ${wanted} completed${lastError(tasks)}`;
+  const end = earlyEndOf(service);
+  return `${done.size} of ${wanted} completed${end ? `; ${end.Reason}` : lastError(tasks)}`;
 }
 
 /** Returns the last error of a dependency's tasks, to show to the services that wait for the dependency. */

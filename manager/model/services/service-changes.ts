@@ -341,6 +341,6 @@ function nextRun(
   const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) !== (service.Spec.TaskTemplate.ForceUpdate ?? 0);
   // A rollback must not start a run, even though it changes ForceUpdate when it undoes a forced run.
   if (!isForced || isRollback) return undefined;
-  const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running' };
+  const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running', IsForced: true };
   return { JobStatus, cron: { Cron: { Schedule: '', ...Cron, Runs: [...(Cron?.Runs ?? []), run] } } };
 }

@@ -13,19 +13,25 @@ describe('shoal compose kill', () => {
   } as unknown as ServiceState;
 
   /** Returns the paths that the command posts to, when the request to kill fails with `code`. */
-  async function postsAfter(code: ErrorCode): Promise<string[]> {
+  async function postsAfter(code: ErrorCode, Labels = {}): Promise<string[]> {
     const paths: string[] = [];
     const post = async (path: string) => {
       paths.push(path);
       if (path.endsWith('/kill')) throw new ShoalError(code, 'the engine has refused');
     };
     const client = { post, get: async () => [] } as unknown as ClusterClient;
-    await kill({ client: () => client, clock: realClock }, [state], 'SIGKILL');
+    const service = { ...state.service, Spec: { ...state.service.Spec, Labels } };
+    await kill({ client: () => client, clock: realClock }, [{ ...state, service }], 'SIGKILL');
     return paths;
   }
 
   it('stops a service whose container has just exited', async () => {
     assert.deepEqual(await postsAfter('conflict'), ['/containers/task/kill', '/services/service/stop']);
+  });
+
+  it('ends the run of a scheduled job, and leaves its schedule on', async () => {
+    const paths = await postsAfter('conflict', { 'shoal.cron': '@daily' });
+    assert.deepEqual(paths, ['/services/service/end-runs', '/containers/task/kill']);
   });
 
   it('fails if the container may still run', () =>

@@ -84,6 +84,35 @@ describe('shoal compose: restarts', function () {
     await out('down');
   });
 
+  it('a scheduled job’s forced run ends with its outcome, and `runs` shows the reason and the stop', async () => {
+    const labels = { 'shoal.cron': '0 4 29 2 *', 'shoal.job.timeout': '1s' };
+    const job = (image: string) => ({ image, labels, deploy: { mode: 'replicated-job' } });
+    project = new HealthyProject('nightly', {
+      'compose.yaml': { services: { hangs: { image: 'web', labels } } },
+    });
+    assert.match(
+      (await compose('up -d')).stderr,
+      /services\.hangs: shoal\.cron is for jobs: set deploy\.mode/,
+    );
+    project.write('compose.yaml', { services: { hangs: job('web'), fails: job('job:exit-3') } });
+    await out('up -d');
+    await manager.out('service', 'update', '--job-timeout', '1h', 'nightly_fails');
+    for (const [name, reason] of [
+      ['nightly_hangs', 'the run has exceeded its time limit of 1s'],
+      ['nightly_fails', 'non-zero exit \\(3\\)'],
+    ] as const) {
+      const { status, stderr } = await manager.shoal('service', 'update', '--force', name);
+      assert.equal(status, 1);
+      assert.match(stderr, new RegExp(reason));
+      await waitFor('the failed run', 30_000, async () =>
+        new RegExp(`next run: 2.*Failed .*${reason}`, 's').test(await manager.out('service', 'runs', name)),
+      );
+    }
+    await out('stop hangs');
+    assert.match(await manager.out('service', 'runs', 'nightly_hangs'), /, stopped: no next run\n/);
+    await out('down');
+  });
+
   it('a crash loop fails the deploy, keeps the first log, and becomes a problem', async () => {
     const app = {
       image: 'fail:exit-1',

@@ -86,6 +86,7 @@ describe('options of services in labels', () => {
     ['shoal.cron.timezone', 'Mars/Olympus', /shoal\.cron\.timezone must be a time zone name/],
     ['shoal.cron.overlap', 'perhaps', /must be one of allow, forbid, replace/],
     ['shoal.cron.history', '-1', /must be a whole number from 0 to 100/],
+    ['shoal.job.timeout', '0', /must be a duration of at most 720h and at least 1s/],
     ['shoal.rotate', 'signal:SIGKILL', /shoal\.rotate must be restart, none, or signal:/],
     ['shoal.docker-socket', 'host', /shoal\.docker-socket must be one of cluster, engine, not "host"/],
     ['shoal.rotate', 'reload', /shoal\.rotate must be restart/],

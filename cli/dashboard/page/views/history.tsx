@@ -79,6 +79,7 @@ export function Runs({ ID, Name, Version }: ServiceRow) {
       columns={[
         timeColumn('Scheduled', ({ ScheduledAt }) => ScheduledAt),
         healthColumn(({ Outcome }) => stateHealth(Outcome), 'Outcome'),
+        { title: 'Reason', value: ({ Reason }) => Reason },
         {
           title: 'Duration',
           value: durationMsOf,

@@ -17,6 +17,7 @@ import { hasRoutes } from '../../../../proto/routes/route.ts';
 import { withOutput } from '../../../../proto/syntax/program-output.ts';
 import { listedRoutesOf } from '../../../model/routes/route-listing.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
+import { earlyEndOf } from '../../../model/services/ended-runs.ts';
 import { runsOf } from '../../../model/services/failures.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
 import { explainTask } from '../../../model/task-reason.ts';
@@ -78,6 +79,8 @@ function serviceRow(service: Service, view: View, now: number) {
   const lacksTasks = status.RunningTasks < status.DesiredTasks && status.CompletedTasks < completions;
   const [waiting] = waitingReasons(view, service, now);
   const missing = waiting === undefined && lacksTasks ? missingTasksReason(view, tasks, now) : {};
+  const end = earlyEndOf(service);
+  const nextAt = service.IsStopped ? undefined : Private.Cron?.NextAt;
   return {
     ID,
     Version: service.Version.Index,
@@ -108,12 +111,12 @@ function serviceRow(service: Service, view: View, now: number) {
     Cron: cron && {
       Schedule: cron.schedule,
       Timezone: cron.timezone,
-      NextAt: Private.Cron?.NextAt === undefined ? undefined : new Date(Private.Cron.NextAt).toISOString(),
+      NextAt: nextAt === undefined ? undefined : new Date(nextAt).toISOString(),
       LastOutcome: Private.Cron?.Runs.at(-1)?.Outcome,
     },
     Autoscale: Private.Autoscale?.Reason,
-    Reason: waiting ?? missing.text,
-    HasFailed: missing.isFailure === true,
+    Reason: end?.Reason ?? waiting ?? missing.text,
+    HasFailed: end !== undefined || missing.isFailure === true,
   };
 }
 

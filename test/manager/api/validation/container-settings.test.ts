@@ -21,11 +21,18 @@ describe('api: a service with container settings', () => {
     assert.equal((await create({ CpuShares: 512 })).status, 201);
   });
 
-  it('is refused while an older manager may become the leader', async () => {
+  it('is refused, as a job’s time limit is, while an older manager may become the leader', async () => {
     const { ID } = api.host.store.cluster()!;
     api.host.apply([
       { op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: previousFeatureVersion } },
     ]);
     assert.match((await create({ CpuShares: 512 })).json.message, /needs newer managers/);
+    const job = {
+      Name: 'job',
+      Labels: { 'shoal.job.timeout': '1h' },
+      Mode: { ReplicatedJob: {} },
+      TaskTemplate: { ContainerSpec: { Image: 'job' } },
+    };
+    assert.match((await api.post('/services/create', job)).json.message, /job.timeout needs newer managers/);
   });
 });
