@@ -78,7 +78,7 @@ export function limitsPage(): string {
     'The work of a template is counted in steps. Each text, action, field, argument and round of a loop is one step, and a long argument is several. For example, `{{.Task.Slot}}` takes two steps.',
     table(columns, rows(ofSpecs)),
     '## Routes',
-    "All stacks share each node's HAProxy, which these limits keep quick to start. A service outside of stacks counts as a stack. A service with autoscaling counts as having `shoal.autoscale.max` replicas. A SHA hash of a password counts once for each 5,000 rounds.",
+    "All stacks share each node's HAProxy, which these limits keep quick to start. A service outside of stacks counts as a stack. For a user with a pattern of stacks, all its stacks count as one. A service with autoscaling counts as having `shoal.autoscale.max` replicas. A SHA hash of a password counts once for each 5,000 rounds.",
     table(
       ['value', 'limit', 'name'],
       Object.values(routeLimits).map(({ what, most, name }) => [what, number(most), code(name)]),

@@ -21,15 +21,11 @@ import { chosenRouteServers, isRouteServer, publishedRoutePorts } from '../model
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';
 import { errorPageOf } from './error-pages.ts';
-import { checkRouteLimits } from './limit-checks.ts';
+import { checkRouteLimits, type LimitScope } from './limit-checks.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
 import { passwordsOf } from './route-passwords.ts';
 
-export function checkRouteChanges(
-  before: View,
-  changes: readonly Change[],
-  raisedLimits?: ReadonlyMap<string, number>,
-): void {
+export function checkRouteChanges(before: View, changes: readonly Change[], limitScope?: LimitScope): void {
   const changed = changes.flatMap((change) =>
     change.kind === 'service' && 'object' in change ? [change.object] : [],
   );
@@ -57,7 +53,7 @@ export function checkRouteChanges(
   // The store will refuse these changes too, with its own message.
   if (!after.apply({ now: 0, changes }).ok) return;
   const services = [...new Set(ids)].flatMap((id) => after.get('service', id) ?? []);
-  checkRouteLimits(before, after, services, raisedLimits);
+  checkRouteLimits(before, after, services, limitScope);
   for (const service of services) {
     const present = before.get('service', service.ID);
     checkNewOptions(after, present, service);

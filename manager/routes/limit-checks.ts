@@ -1,5 +1,6 @@
 /** Checks the limits on routes. Pure. In: the store before and after a change. Out: an error if the change raises a total above its limit. */
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
+import { includesStack, patternsOfStack } from '../../proto/objects/stack-patterns.ts';
 import { raiseAdvice } from '../../proto/options/limits.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { costOf } from '../../proto/routes/passwords.ts';
@@ -36,7 +37,10 @@ const totals: Record<keyof typeof routeLimits, Total> = {
   certificates: (view, services) => {
     // Services that name the same secrets share the work of reading them.
     const lists = new Map(
-      services.map(({ Spec }) => [`${serviceOption(Spec.Labels, 'route.certificate')}`, Spec.Labels]),
+      services.map(({ Spec }) => [
+        `${Spec.Labels[stackLabel]} ${serviceOption(Spec.Labels, 'route.certificate')}`,
+        Spec.Labels,
+      ]),
     );
     const secrets = [...lists.values()].flatMap((labels) => certificateSecrets(view, labels));
     return sum(secrets, ({ secret }) => Buffer.byteLength(secret?.Spec.Data ?? '', 'base64'));
@@ -46,19 +50,41 @@ const totals: Record<keyof typeof routeLimits, Total> = {
   allPasswords: (view) => passwords(view, view.find('service', 'routes', 'true')),
 };
 
-/** A stored total that exceeds its limit may stay or fall. Only an admin's changes have `raised` limits. */
+/** What the limits depend on, of the user who makes a change. */
+export interface LimitScope {
+  /** Only an admin's changes have raised limits. */
+  readonly raised?: ReadonlyMap<string, number> | undefined;
+  /** The user's stacks. Those of one pattern share the limits, because the user can create any number of them. */
+  readonly stacks?: readonly string[];
+}
+
+/** Returns the services that share their limits with `service`. */
+function groupOf({ ID, Spec }: Service, stacks: readonly string[]) {
+  const stack = Spec.Labels[stackLabel];
+  if (stack === undefined)
+    return {
+      subject: `service ${Spec.Name}`,
+      servicesIn: (view: View) => [view.get('service', ID) ?? []].flat(),
+    };
+  const pattern = patternsOfStack(stack).find((pattern) => stacks.includes(pattern));
+  if (!pattern)
+    return { subject: `stack ${stack}`, servicesIn: (view: View) => view.find('service', 'stack', stack) };
+  return {
+    subject: `the stacks ${pattern} count as one`,
+    servicesIn: (view: View) =>
+      view.list('service').filter((other) => includesStack([pattern], other.Spec.Labels[stackLabel])),
+  };
+}
+
+/** A stored total that exceeds its limit may stay or fall. */
 export function checkRouteLimits(
   before: View,
   after: View,
   changed: readonly Service[],
-  raised?: ReadonlyMap<string, number>,
+  { raised, stacks = [] }: LimitScope = {},
 ): void {
-  const byStack = new Map(changed.map((service) => [service.Spec.Labels[stackLabel] ?? service, service]));
-  for (const [stack, { ID, Spec }] of byStack) {
-    const servicesIn = (view: View) =>
-      typeof stack === 'string'
-        ? view.find('service', 'stack', stack)
-        : [view.get('service', ID) ?? []].flat();
+  const groups = changed.map((service) => groupOf(service, stacks));
+  for (const [subject, servicesIn] of new Map(groups.map((group) => [group.subject, group.servicesIn]))) {
     const [present, next] = [servicesIn(before), servicesIn(after)];
     for (const [key, limit] of Object.entries(routeLimits)) {
       // Only a stack with passwords needs the total of the whole cluster.
@@ -68,7 +94,6 @@ export function checkRouteLimits(
       const most = raised?.get(name) ?? limit.most;
       const total = totalOf(after, next);
       if (total <= most || total <= totalOf(before, present)) continue;
-      const subject = typeof stack === 'string' ? `stack ${stack}` : `service ${Spec.Name}`;
       const canRaise = raised && !('highest' in limit && total > limit.highest);
       throw new ShoalError(
         'invalid-argument',

@@ -10,7 +10,7 @@ export type UserRole = (typeof userRoles)[number];
 export interface Caller {
   readonly Name: string;
   readonly Role: UserRole;
-  /** The stacks that the role applies to. An empty list means all stacks, and also objects outside of stacks. */
+  /** The stacks that the role applies to, as names or patterns (stack-patterns.ts). An empty list means all stacks, and also objects outside of stacks. */
   readonly Stacks: readonly string[];
   /** Extra permissions for the role `deploy`, such as `bind-mounts` or `network:proxy`. */
   readonly Grants: readonly string[];

@@ -43,7 +43,10 @@ export function addUserCommands(program: Command, context: Context): void {
     user.command('create').description('create a user, and a file for "shoal context import"'),
   )
     .addOption(roleOption().makeOptionMandatory())
-    .option('--stack <name...>', 'limit the user to these stacks (default: all)')
+    .option(
+      '--stack <name...>',
+      'limit the user to these stacks, or patterns such as "shop-pr-*" (default: all)',
+    )
     .option('--grant <grant>', `extra permission for the deploy role: ${grantForms}`, collect)
     .action(
       (Name: string, flags: CertificateFlags & { role: UserRole; stack?: string[]; grant?: string[] }) => {
@@ -65,7 +68,7 @@ export function addUserCommands(program: Command, context: Context): void {
     .addOption(roleOption())
     .option(
       '--stack-add <name>',
-      'allow a stack; a user who had access to all stacks is then limited to this stack',
+      'allow a stack or a pattern; a user who had access to all stacks is then limited to it',
       collect,
     )
     .option('--stack-rm <name>', 'remove a stack', collect)

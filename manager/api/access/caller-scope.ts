@@ -54,11 +54,10 @@ export class CallerScope implements RequestScope {
     const { store } = cluster;
     const check = (changes: readonly Change[]): void => {
       this.require(refusalOfChanges(store, caller, changes));
-      checkRouteChanges(
-        store,
-        changes,
-        caller.Role === 'admin' ? raisedLimitsOf(store.cluster()) : undefined,
-      );
+      checkRouteChanges(store, changes, {
+        raised: caller.Role === 'admin' ? raisedLimitsOf(store.cluster()) : undefined,
+        stacks: caller.Stacks,
+      });
       checkDnsHookChanges(store, changes);
       checkClusterSecrets(store, changes);
       checkVolumeOptions(store, changes);

@@ -41,7 +41,11 @@ export function filteredStore(store: ApiStore, caller: Caller, purpose: 'reading
     get: (kind, id) => shown(kind, store.get(kind, id)),
     list: (kind) => allShown(kind, store.list(kind)),
     count: (kind) => allShown(kind, store.list(kind)).length,
-    find: (kind, index, key) => allShown(kind, store.find(kind, index, key)),
+    find(kind, index, key) {
+      const found = store.find(kind, index, key);
+      // Only stackOfName and stackOfVolume use this index, to learn whether a stack without services has its names reserved.
+      return kind === 'user' && index === 'stack' ? found : allShown(kind, found);
+    },
     cluster: () => shown('cluster', store.cluster()),
     recentEvents: () => store.recentEvents().filter((event) => isVisibleEvent(caller, event)),
     auditRecords: () => [],

@@ -7,11 +7,13 @@ import { checkStackName } from '../../../proto/api/stacks.ts';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { type Caller, grantForms, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
+import { isStackPattern, isValidPattern, longestStackName } from '../../../proto/objects/stack-patterns.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
 import { isGrant } from '../../model/access/grants.ts';
 import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
+import { areManagersUpgraded } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
@@ -31,7 +33,7 @@ export interface TcpService {
 const maxUsers = 10_000;
 const yearNs = 365 * 24 * 3600e9;
 
-const names = z.array(z.string().max(255)).max(100).default([]);
+const names = z.array(z.string().max(longestStackName)).max(100).default([]);
 const rightsRequest = z.strictObject({ Role: z.enum(userRoles), Stacks: names, Grants: names });
 const renewRequest = z.strictObject({
   /** A certificate request in PEM. */
@@ -115,7 +117,13 @@ export function addUserHandlers(router: Router, host: ApiHost, tcp: TcpService):
 
 function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Caller, 'Name'> {
   const invalid = (message: string) => new ShoalError('invalid-argument', message);
-  for (const stack of Stacks) checkStackName(stack);
+  for (const entry of Stacks) {
+    if (!isStackPattern(entry)) checkStackName(entry);
+    else if (!isValidPattern(entry))
+      throw invalid(
+        `invalid pattern ${JSON.stringify(entry)}: write letters, digits and -, and end with -*, such as "shop-pr-*". A pattern can't have _, because that separates a stack from the names of its objects`,
+      );
+  }
   const unknown = Grants.find((grant) => !isGrant(grant));
   if (unknown !== undefined) {
     const hint = unknown.startsWith('domain:')
@@ -164,6 +172,12 @@ function saveUser(host: ApiHost, request: Request, userOf: (view: View) => User)
   return retryOnConflict(async () => {
     const managed = await managedCluster(host, request);
     const user = userOf(managed.store);
+    // An older manager would take a pattern for a name, and would not reserve the names of its stacks.
+    if (user.Stacks.some(isStackPattern) && !areManagersUpgraded(managed.store))
+      throw new ShoalError(
+        'failed-precondition',
+        'a pattern of stacks needs newer managers: upgrade all (docs/upgrade.md)',
+      );
     await managed.propose([changeOfUser(managed.store, user.Name, user)]);
     return user;
   });

@@ -13,6 +13,7 @@ import {
   stackLabel,
   type Task,
 } from '../../../proto/objects/objects.ts';
+import { exampleStack } from '../../../proto/objects/stack-patterns.ts';
 import { hostAccessOfNetwork, type Need } from '../../../proto/options/host-access.ts';
 import { plainShoal, shoal } from '../../../proto/syntax/recommended-commands.ts';
 import type { Change } from '../change.ts';
@@ -155,7 +156,7 @@ function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): st
   const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name.replace(/^slot:/, ''));
   if (hasStack(caller, stack)) return undefined;
   if (holder || stack !== undefined) return outsideOfStacks(caller, `the name of ${kind} ${name}`, stack);
-  return `user ${caller.Name} may only create objects whose names begin with the name of their stack: rename ${kind} ${name} to ${caller.Stacks[0]}_${name}`;
+  return `user ${caller.Name} may only create objects whose names begin with the name of their stack: rename ${kind} ${name} to ${exampleStack(caller.Stacks[0]!)}_${name}`;
 }
 
 function refusalOfService(
@@ -190,7 +191,7 @@ function refusalOfImage(view: View, caller: Caller, spec: ServiceSpec): string |
   if (!image || images.some((one) => hasStack(caller, stackOf(view, 'image', one)))) return undefined;
   if (revisionsWith(view, image).some((one) => hasStack(caller, stackOf(view, 'revision', one))))
     return undefined;
-  return `image ${image.Spec.Name} is not in a stack of user ${caller.Name}: push it with \`${shoal} image push --stack ${caller.Stacks[0]}\``;
+  return `image ${image.Spec.Name} is not in a stack of user ${caller.Name}: push it with \`${shoal} image push --stack ${exampleStack(caller.Stacks[0]!)}\``;
 }
 
 /** `{}` in base64, which the docker CLI sends when it has no credentials. */

@@ -2,6 +2,13 @@
 
 import type { Caller } from '../../../proto/objects/access.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import {
+  entriesForStack,
+  exampleStack,
+  includesStack,
+  longestStackName,
+  patternsOfStack,
+} from '../../../proto/objects/stack-patterns.ts';
 import { plainShoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
@@ -24,16 +31,13 @@ export function stackOf<K extends Kind>(view: View, kind: K, object: ObjectOf[K]
 
 export function hasStack({ Role, Stacks }: Caller, stack: string | undefined): boolean {
   if (clusterUseOfStack(stack)) return Role === 'admin';
-  return Stacks.length === 0 || (stack !== undefined && Stacks.includes(stack));
+  return includesStack(Stacks, stack);
 }
 
 /** Returns the grant that gives access to all versions of an object. */
 export function grantFor(kind: string, name: string): string {
   return `${kind}:${withoutNumber(name)}`;
 }
-
-/** The API accepts no longer name for a user's stack. */
-const longestStackName = 255;
 
 /**
  * Returns the stack for which a name such as `shop_db` is reserved. Only stacks that exist or are assigned to a user count.
@@ -43,7 +47,8 @@ export function stackOfName(view: View, name: string): string | undefined {
   for (let end = name.lastIndexOf('_', longestStackName); end > 0; end = name.lastIndexOf('_', end - 1)) {
     const stack = name.slice(0, end);
     const isKnown =
-      findUser(view, 'stack', stack) !== undefined || view.find('service', 'stack', stack).length > 0;
+      entriesForStack(stack).some((entry) => findUser(view, 'stack', entry)) ||
+      view.find('service', 'stack', stack).length > 0;
     if (isKnown) return stack;
   }
   return undefined;
@@ -56,9 +61,14 @@ export function stackOfName(view: View, name: string): string | undefined {
 export function stackOfVolume(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name) ?? volumeNamed(view, withoutOldCopySuffix(name));
   if (volume) return stackOf(view, 'volume', volume);
-  const [user] = usersOf(view, name);
   const copy = copyOn(view.find('node', 'volume', name)[0], name);
-  return copy?.Stack ?? stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
+  if (copy?.Stack !== undefined) return copy.Stack;
+  const named = stackOfName(view, name);
+  const mounting = usersOf(view, name).map(({ service }) => stackOf(view, 'service', service));
+  if (named === undefined) return mounting[0];
+  // A pattern reserves names that no admin has chosen, so it must not take a volume from the stack that mounts it.
+  const isOfPattern = patternsOfStack(named).some((pattern) => findUser(view, 'stack', pattern));
+  return isOfPattern && mounting.length > 0 && !mounting.includes(named) ? mounting[0] : named;
 }
 
 /** Returns the error for a caller who accesses `what` in another `stack`. `grant` names a grant that would allow the access. */
@@ -76,6 +86,6 @@ export function outsideOfStacks(
   const flag = grant ? `--grant-add ${grant}` : stack && `--stack-add ${stack}`;
   const remedy = flag
     ? `An admin can allow it: ${plainShoal} user update ${Name} ${flag}`
-    : `Objects belong to a stack by a label: create yours with --label ${stackLabel}=${Stacks[0]}`;
+    : `Objects belong to a stack by a label: create yours with --label ${stackLabel}=${exampleStack(Stacks[0]!)}`;
   return `user ${Name} has no access to ${what}${where}, only to ${own}. ${remedy}`;
 }

@@ -274,6 +274,16 @@ describe('cli: users', function () {
     assert.equal(existsSync(path('x')), false);
   });
 
+  it('a user with a pattern can deploy new stacks that match it', async () => {
+    await issue('previews', 'create', 'previews', '--role', 'deploy', '--stack', 'shop-pr-*');
+    await output(deploy('previews', 'shop-pr-1'));
+    const listed = docker('--context', 'previews', 'stack', 'ls', '--format', '{{.Name}}');
+    assert.equal(await output(listed), 'shop-pr-1');
+    assert.match((await deploy('previews', 'shop')).stderr, /only to stack shop-pr-\*/);
+    await output(docker('--context', 'previews', 'stack', 'rm', 'shop-pr-1'));
+    await m1.out('user', 'rm', 'previews');
+  });
+
   it('a change of rights or the removal of a user takes effect at once on every manager', async () => {
     await m1.out('user', 'update', 'oncall', '--role', 'admin');
     await output(shoalAs('oncall', ports[1], 'user', 'renew', 'oncall', '-o', path('renewed.tar')));

@@ -2,6 +2,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { type Secret, stackLabel } from '../../../../proto/objects/objects.ts';
+import { exampleStack, isStackPattern } from '../../../../proto/objects/stack-patterns.ts';
 import { Dialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
 import { type SecretRow, user } from '../data/cluster.ts';
@@ -16,7 +17,7 @@ const maxFileBytes = 2 * 2 ** 20;
 /** Provides the name and label fields. A user who is limited to certain stacks can create objects only in those stacks. */
 function useNaming() {
   const stacks = user.value?.Stacks ?? [];
-  const [stack, setStack] = useState(stacks[0]);
+  const [stack, setStack] = useState(stacks.map(exampleStack)[0]);
   const [typed, setTyped] = useState('');
   const [text, setText] = useState('');
   const prefix = stack && !typed.trim().startsWith(`${stack}_`) ? `${stack}_` : '';
@@ -35,9 +36,12 @@ function useNaming() {
     },
     nameFields: (
       <div class="fields">
-        {stack && (
-          <Choice label="Stack" value={stack} onInput={setStack} of={stacks.map((one) => [one, one])} />
-        )}
+        {stack !== undefined &&
+          (stacks.some(isStackPattern) ? (
+            <Field label={`Stack (${stacks.join(', ')})`} value={stack} onInput={setStack} />
+          ) : (
+            <Choice label="Stack" value={stack} onInput={setStack} of={stacks.map((one) => [one, one])} />
+          ))}
         <Field label="Name" value={typed} onInput={setTyped} />
       </div>
     ),

@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { ListedSnapshot } from '../../../../proto/api/backups.ts';
 import { copiesText, type InspectedVolume, userName } from '../../../../proto/api/volumes.ts';
 import { shortId } from '../../../../proto/backup/snapshot-tags.ts';
+import { includesStack } from '../../../../proto/objects/stack-patterns.ts';
 import type { VolumeOperation } from '../../../../proto/objects/volume.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
@@ -43,7 +44,7 @@ export function VolumeView({ name }: { name: string }) {
   const { volume, isMissing, error } = useVolume(name);
   const stacks = user.value?.Stacks ?? [];
   // A grant lets a user see the volume of another stack, but not change it.
-  const mayChange = mayDeploy.value && (stacks.length === 0 || !volume?.ID || stacks.includes(volume.Stack));
+  const mayChange = mayDeploy.value && (!volume?.ID || includesStack(stacks, volume.Stack));
   return (
     <>
       {volume ? <Details volume={volume} mayChange={mayChange} /> : <Heading title={name} />}

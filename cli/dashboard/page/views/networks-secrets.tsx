@@ -3,6 +3,7 @@
 import { useState } from 'preact/hooks';
 import type { NetworkRow, ServiceRow } from '../../../../proto/api/overview.ts';
 import type { Config, Service } from '../../../../proto/objects/objects.ts';
+import { includesStack } from '../../../../proto/objects/stack-patterns.ts';
 import { Action, InfoDialog } from '../actions/dialog.tsx';
 import { call, useApi } from '../data/api.ts';
 import { networks, type SecretRow, secrets, services, user } from '../data/cluster.ts';
@@ -50,7 +51,8 @@ function usersColumn(usersOf: UsersOf): Column<{ ID: string }> {
 /** A stack's own objects have names that begin with the stack's name. A user who is limited to stacks also sees objects shared by a grant. */
 function isOwn(name: string): boolean {
   const stacks = user.value?.Stacks ?? [];
-  return stacks.length === 0 || stacks.some((stack) => name.startsWith(`${stack}_`));
+  const prefixes = [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index));
+  return stacks.length === 0 || prefixes.some((stack) => includesStack(stacks, stack));
 }
 
 function optionsText(row: NetworkRow): string {

@@ -16,6 +16,7 @@ import { blobsOf, formatManifest } from '../../../../proto/images/manifest.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { ImageId } from '../../../../proto/objects/ids.ts';
 import { type Image, type ImageBlob, stackLabel } from '../../../../proto/objects/objects.ts';
+import { isStackPattern } from '../../../../proto/objects/stack-patterns.ts';
 import { countDeadBytes } from '../../../../proto/runtime/dead-buffers.ts';
 import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { hasStack } from '../../../model/access/ownership.ts';
@@ -112,7 +113,7 @@ function unpacked(request: Request): Readable {
 }
 
 function labelsOf({ Stack }: ImagePush, { Name, Stacks }: Caller): Record<string, string> {
-  if (Stack === undefined && Stacks.length > 1) {
+  if (Stack === undefined && (Stacks.length > 1 || Stacks.some(isStackPattern))) {
     throw new ShoalError(
       'invalid-argument',
       `user ${Name} has several stacks: use --stack to specify which of ${Stacks.join(', ')} the image belongs to`,
