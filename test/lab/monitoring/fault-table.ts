@@ -116,7 +116,7 @@ export function faultsOfServices(lab: Lab): Fault[] {
       'dump',
       'job-failed',
       /scheduled runs? failed: .*non-zero exit \(1\)/,
-      '--mode replicated-job --restart-condition none --cron',
+      '--mode replicated-job --restart-condition none --cron-overlap allow --cron',
       '--args true',
       '*/10 * * * * *',
       ...dump.split(' '),
