@@ -44,6 +44,7 @@ import { withPort } from './daemon/host-addresses.ts';
 import { serveMonitoring } from './daemon/http/monitoring-server.ts';
 import { realLog } from './daemon/log.ts';
 import { formatFailure } from './daemon/log-lines.ts';
+import { openRouteLogOutput } from './daemon/log-targets/route-log-output.ts';
 import { probeHostNetwork } from './daemon/network-capabilities.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
 import {
@@ -153,7 +154,10 @@ async function run(flags: Flags): Promise<void> {
     // Check the sockets before the agent starts, so that a mistake in a flag doesn't cause tasks to move.
     await removeStaleSocket(path);
   }
-  const hostNetwork = await probeHostNetwork(flags, log);
+  const writeRequests = flags.routeLog
+    ? openRouteLogOutput(flags.routeLog, flags.name ?? hostname(), { clock: realClock, log })
+    : undefined;
+  const hostNetwork = await probeHostNetwork(flags, log, writeRequests);
   const daemon = new Daemon({
     dataDir,
     runDir,

@@ -24,7 +24,7 @@ import {
 } from './haproxy-routes.ts';
 import { refusedFor } from './load-cost.ts';
 import { downloadsTable, memoryLimits, memorySettings, noLoad } from './memory-bound.ts';
-import { ringSection } from './request-log.ts';
+import { ringSections } from './request-log.ts';
 import type { Backend } from './route-table.ts';
 import type { CertificateEntry, ServedState } from './served-state.ts';
 
@@ -176,7 +176,7 @@ export function backendAtError(config: string, errors: string): string | undefin
 function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string): string[] {
   return [
     globalSection(host, fingerprint),
-    ringSection,
+    ...ringSections,
     frontendSection(host, plan.backends),
     ...userLists(plan.passwords),
     backendDefaults(host),

@@ -17,6 +17,7 @@ export const files = {
   /** This map gets an entry when HAProxy is shutting down, as opposed to reloading. */
   ending: 'ending.map',
   memoryLimits: 'memory.map',
+  keptErrors: 'errors.json',
   /** This file exists once HAProxy has had traffic with a task that is far away. */
   distantTasks: 'distant-tasks',
 } as const;

@@ -99,10 +99,10 @@ export class HaproxyProcess {
     return (await this.#processes())?.workers ?? [];
   }
 
-  /** Opens an idle connection to the worker. After a reload, the worker does not exit before that connection closes. */
-  async holdWorker(): Promise<Socket | undefined> {
+  /** Sends the worker a command whose response doesn't end. After a reload, the worker does not exit before that connection closes. */
+  async askEndless(command: string): Promise<Socket | undefined> {
     const socket = await connected(this.#path(files.workerSocket));
-    socket?.resume().write('prompt\nset timeout cli 1000000\n');
+    socket?.write(`set timeout cli 1000000;${command}\n`);
     return socket;
   }
 

@@ -90,7 +90,7 @@ export class HaproxySync {
   constructor(options: HaproxySyncOptions) {
     this.#options = options;
     this.#process = new HaproxyProcess(options.folder, options.clock);
-    this.requests = new RecentRequests(this.#process, options.clock);
+    this.requests = new RecentRequests(this.#process, options);
     this.sessions = new OpenSessions(this.#process);
     this.stalled = new StalledServers(this.#process, options.clock);
     this.#memory = new MemoryWatch(this.#process, options.clock);
@@ -123,6 +123,7 @@ export class HaproxySync {
   async look(): Promise<Worker | undefined> {
     try {
       this.#worker = await this.#process.worker();
+      if (this.#worker) await this.requests.follow(this.#worker.pid);
       return this.#worker;
     } catch (error) {
       this.#worker = undefined;
@@ -260,7 +261,7 @@ export class HaproxySync {
     if (this.#worker !== undefined) this.#options.log.info({}, 'stopping HAProxy');
     this.#worker = undefined;
     this.#refused.clear();
-    this.requests.release();
+    await this.requests.release();
     await this.#process.end(mayWait);
   }
 
@@ -357,7 +358,7 @@ export class HaproxySync {
   async #reload(worker: Worker, { boundBytes }: HostSettings): Promise<void> {
     this.#frozenCounters = await this.counters();
     try {
-      await this.requests.keepDuring(worker.pid, () => this.#process.reload(worker, boundBytes));
+      await this.requests.pauseDuring(() => this.#process.reload(worker, boundBytes));
       this.#replacedCode.markHandled();
       await writeJsonFile(this.#countersFile, this.#frozenCounters, { flush: false });
     } finally {

@@ -2,6 +2,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
+import type { NodeRouteRequest } from '../../proto/api/routes.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -21,6 +22,8 @@ export interface HaproxyOptions extends Listeners {
   readonly programs: readonly string[];
   /** The node's memory. By default it is the host's, or the limit of the daemon's container. */
   readonly nodeBytes?: number | undefined;
+  /** Gets every request, for --route-log. */
+  readonly writeRequests?: ((requests: readonly NodeRouteRequest[]) => void) | undefined;
 }
 
 /** An error that explains why this node can't serve routes, and suggests a remedy. */

@@ -1,13 +1,16 @@
 /**
- * Keeps this node's most recent requests. In: the rings of HAProxy's workers, and the names of tasks. Out: answers to the leader's queries. The rings
- * are read only for a query, and before a replaced worker exits.
+ * Answers the leader's queries about this node's requests. In: the rings of HAProxy's workers, the kept errors, and the names of tasks. Out: the
+ * matching requests, and how far back the log reaches. The rings of all requests are read only for a query, and before a replaced worker exits.
  */
-import type { Socket } from 'node:net';
+
+import { passesFilter } from '../../proto/api/route-log-filter.ts';
 import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts';
 import { wildcardOf } from '../../proto/routes/route.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { HaproxyProcess } from './haproxy-process.ts';
-import { type LoggedRequest, linesAfter, parseLine, showRing } from './request-log.ts';
+import type { KeptRequest } from './kept-errors.ts';
+import { RequestFeed, type RequestFeedOptions } from './request-feed.ts';
+import { hasOverwritten, type LoggedRequest, linesAfter, parseLine, showRing } from './request-log.ts';
 import { addressOfServer, type DesiredRoutes } from './route-table.ts';
 import { StepQueue } from './step-queue.ts';
 
@@ -19,22 +22,31 @@ export class RecentRequests {
   readonly #process: HaproxyProcess;
   readonly #clock: Clock;
   readonly #reads: StepQueue;
-  #requests: { position: number; request: NodeRouteLog['requests'][number] }[] = [];
+  readonly #feed: RequestFeed;
+  readonly #startMicros: number;
+  #requests: (KeptRequest & { readonly position: number })[] = [];
+  /** Requests before this time were dropped. */
+  #droppedUntilMicros = 0;
   /** A worker's pid → the last line that was read from its ring. */
   #lastLines = new Map<number, string | undefined>();
-  /** A replaced worker's pid → the connection that keeps the worker from exiting with an unread ring. */
-  readonly #held = new Map<number, Socket | undefined>();
+  #currentPid: number | undefined;
+  /** The host names and wildcards of the routes. */
+  #sites = new Set<string>();
   /** `SERVICE/ADDRESS` → a task's name. An address may be reused, so the name before is kept too. */
   readonly #names = new Map<string, { name: string; sinceMs: number; before: string | undefined }>();
 
-  constructor(process: HaproxyProcess, clock: Clock) {
+  constructor(process: HaproxyProcess, options: RequestFeedOptions) {
     this.#process = process;
-    this.#clock = clock;
-    this.#reads = new StepQueue(clock);
+    this.#clock = options.clock;
+    this.#reads = new StepQueue(options.clock);
+    this.#startMicros = 1000 * options.clock.now();
+    const names = { siteOf: this.#siteOf.bind(this), withTask: this.#withTask.bind(this) };
+    this.#feed = new RequestFeed(process, names, options);
   }
 
   /** To be called with each new table, because a request may be read after its task is gone. */
-  remember({ services }: DesiredRoutes): void {
+  remember({ services, table }: DesiredRoutes): void {
+    this.#sites = new Set(table.backends.map(({ definition }) => definition.host));
     const current = new Map<string, string>();
     for (const { id, endpoints } of services)
       for (const { name, addresses } of endpoints)
@@ -54,43 +66,68 @@ export class RecentRequests {
     }
   }
 
-  async read({ host, serviceIds, tail, after }: NodeRouteLogQuery): Promise<NodeRouteLog> {
+  async read({ host, serviceIds, tail, after, ...filter }: NodeRouteLogQuery): Promise<NodeRouteLog> {
+    const errors = await this.#feed.errors();
+    // An error that arrives after the rings were read must wait for the next query, or the cursor would skip the requests before it.
+    const keptErrors = errors.all;
     await this.#reads.addOnce(() => this.#readRings());
+    const recentIds = new Set(this.#requests.map(({ id }) => id));
+    const olderErrors = keptErrors
+      .filter(({ id, endMicros }) => endMicros > after && !recentIds.has(id))
+      .map((error) => ({ ...error, position: error.endMicros }));
     const services = serviceIds && new Set(serviceIds);
-    const found = this.#requests.filter(
-      ({ position, request: { Host, ServiceID } }) =>
-        position > after &&
-        [undefined, Host, wildcardOf(Host)].includes(host) &&
-        (services?.has(ServiceID) ?? true),
+    const isVisible = (serviceId: string) => services?.has(serviceId) ?? true;
+    const isAskedFor = (name: string) => [undefined, name, wildcardOf(name)].includes(host);
+    const found = [...olderErrors, ...this.#requests]
+      .filter(({ position, request }) => position > after && isAskedFor(request.Host))
+      .filter(
+        ({ request, isError }) => isVisible(request.ServiceID) && passesFilter(filter, request, isError),
+      )
+      .sort((a, b) => a.position - b.position);
+    // After a restart of shoald, the ring has requests from before it.
+    const firstMicros = Math.min(this.#startMicros, this.#requests[0]?.endMicros ?? Infinity);
+    const requestsMicros = Math.max(firstMicros, this.#droppedUntilMicros);
+    const askedSite = host && this.#siteOf(host);
+    const errorsMicros = errors.completeSinceMicros(
+      ({ site, serviceId }) => isVisible(serviceId) && (isAskedFor(site) || site === askedSite),
     );
-    const requests = found.slice(Math.max(0, found.length - tail)).map(({ request }) => request);
-    return { requests, position: found.at(-1)?.position ?? after };
+    return {
+      requests: found.slice(Math.max(0, found.length - tail)).map(({ request }) => request),
+      position: found.at(-1)?.position ?? after,
+      reach: { Requests: timeOf(requestsMicros), Errors: timeOf(Math.min(errorsMicros, requestsMicros)) },
+    };
   }
 
-  /** Runs `reload`, which replaces the worker `pid`. Reads wait for it, because HAProxy 3.2 never answers a command that its master relays meanwhile. */
-  async keepDuring(pid: number, reload: () => Promise<void>): Promise<void> {
+  /** To be called with the worker that accepts connections. After a reload, that worker waits for `releaseFinished` before it exits. */
+  follow(pid: number): Promise<void> {
+    this.#currentPid = pid;
+    return this.#feed.follow(pid);
+  }
+
+  /** Reads wait for `reload`, because HAProxy 3.2 never answers a command that its master relays meanwhile. */
+  async pauseDuring(reload: () => Promise<void>): Promise<void> {
     await this.releaseFinished();
-    if (!this.#held.has(pid)) this.#held.set(pid, await this.#process.holdWorker());
     await this.#reads.add(reload);
   }
 
   /** Reads the rings of the replaced workers that have no clients left, and lets those workers exit. It never fails, because routes matter more. */
   async releaseFinished(): Promise<void> {
+    await this.#feed.saveIfDue();
     const finished: number[] = [];
-    for (const pid of this.#held.keys()) {
+    for (const pid of this.#feed.pids.filter((pid) => pid !== this.#currentPid)) {
       const info = await this.#process.askReplaced(pid, 'show info');
       if (!/^CurrConns: [1-9]/m.test(info)) finished.push(pid);
     }
     if (finished.length === 0) return;
     await this.#reads.add(() => this.#readRings(finished)).catch(() => {});
-    this.release(finished);
+    await this.#feed.release(finished);
   }
 
-  release(pids = [...this.#held.keys()]): void {
-    for (const pid of pids) {
-      this.#held.get(pid)?.destroy();
-      this.#held.delete(pid);
-    }
+  /** Lets all workers exit, and saves the errors for the next shoald. */
+  async release(): Promise<void> {
+    if (this.#feed.pids.length === 0) return;
+    await this.#feed.release(this.#feed.pids);
+    await this.#feed.save();
   }
 
   async #readRings(only?: readonly number[]): Promise<void> {
@@ -103,26 +140,40 @@ export class RecentRequests {
         ? this.#process.ask(showRing)
         : this.#process.askReplaced(pid, showRing));
       const lines = linesAfter(ring, lastLines.get(pid));
+      if (hasOverwritten(ring, lastLines.get(pid))) this.#noteDropped(Number.parseInt(lines[0] ?? '0', 10));
       if (lines.length > 0) lastLines.set(pid, lines.at(-1));
       logged = logged.concat(lines.flatMap(parseLine));
     }
     this.#lastLines = lastLines;
     // Positions follow the time where they can, so that a cursor is still right after shoald restarts.
     let position = this.#requests.at(-1)?.position ?? 0;
+    const total = this.#requests.length + logged.length;
     const added = logged
       .sort((a, b) => a.endMicros - b.endMicros)
       .slice(-maxRequests)
       .map((one) => {
         position = Math.max(position + 1, one.endMicros);
-        return { position, request: this.#withTask(one) };
+        return { ...this.#withTask(one), position };
       });
     this.#requests = [...this.#requests, ...added].slice(-maxRequests);
+    if (total > maxRequests) this.#noteDropped(this.#requests[0]!.endMicros);
   }
 
-  #withTask({ endMicros, server, ...request }: LoggedRequest) {
-    const endMs = endMicros / 1000;
-    const task = this.#names.get(`${request.ServiceID}/${addressOfServer(server)}`);
-    const name = task && (endMs < task.sinceMs ? (task.before ?? task.name) : task.name);
-    return { Time: new Date(endMs).toISOString(), ...request, Task: name || server };
+  #noteDropped(untilMicros: number): void {
+    this.#droppedUntilMicros = Math.max(this.#droppedUntilMicros, untilMicros);
   }
+
+  #siteOf(host: string): string {
+    return [host, wildcardOf(host)].find((site) => this.#sites.has(site)) ?? '';
+  }
+
+  #withTask({ id, endMicros, isError, server, ...request }: LoggedRequest): KeptRequest {
+    const task = this.#names.get(`${request.ServiceID}/${addressOfServer(server)}`);
+    const name = task && (endMicros / 1000 < task.sinceMs ? (task.before ?? task.name) : task.name);
+    return { id, endMicros, isError, request: { Time: timeOf(endMicros), ...request, Task: name || server } };
+  }
+}
+
+function timeOf(micros: number): string {
+  return new Date(micros / 1000).toISOString();
 }

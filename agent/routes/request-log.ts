@@ -1,6 +1,6 @@
 /**
  * The log of requests in HAProxy. Pure. In: lines of HAProxy's ring. Out: the settings that write the lines, and the requests with their errors in
- * plain words. HAProxy overwrites the ring by itself, so a request costs shoald nothing.
+ * plain words. HAProxy overwrites the ring by itself, so a successful request costs shoald nothing.
  */
 
 import type { RouteRequest } from '../../proto/api/routes.ts';
@@ -8,13 +8,19 @@ import { healthPath } from '../../proto/routes/settings.ts';
 import { routeLookUp } from './route-look-up.ts';
 
 export const showRing = 'show events requests';
+export const followRing = (name: 'requests' | 'errors') => `show events ${name} -w`;
 
-/** The ring holds about 3,000 usual lines. The longest line fits into `maxlen`, even if each of its characters is escaped. */
-export const ringSection = `ring requests
+/** A ring holds about 3,000 usual lines. */
+const ringBytes = 524_288;
+
+/** The longest line fits into `maxlen`, even if each of its characters is escaped. */
+export const ringSections = ['requests', 'errors'].map(
+  (name) => `ring ${name}
   format raw
   maxlen 4096
-  size 524288
-`;
+  size ${ringBytes}
+`,
+);
 
 /** `json` escapes tabs, so a client can't add fields. */
 const clientText = (sample: string, bytes: number) => `%[${sample},bytes(0,${bytes}),json]`;
@@ -38,6 +44,8 @@ function formatOf(cause: string): string {
 export function logSettings(folder: string): string {
   const hasFailed = 'is_relayed { status 502 }';
   return `  log ring@requests len 4096 format raw local0
+  log ring@errors len 4096 format raw local0 err
+  option log-separate-errors
   log-format "${formatOf('var(txn.reason)')}"
   error-log-format "${formatOf('fc_err_str')}"
   option dontlognull
@@ -56,7 +64,10 @@ export function serviceRule(folder: string): string {
 }
 
 export interface LoggedRequest extends Omit<RouteRequest, 'Node' | 'Time' | 'Task'> {
+  readonly id: string;
   readonly endMicros: number;
+  /** Whether the status is 5xx, or the request broke off. HAProxy writes all such lines to the ring of errors too. */
+  readonly isError: boolean;
   /** ADDRESS:PORT, or '' when HAProxy chose no task. */
   readonly server: string;
 }
@@ -70,10 +81,20 @@ export function linesAfter(ring: string, last = ''): string[] {
   return lines.filter((line) => Number.parseInt(line, 10) > (Number.parseInt(last, 10) || 0));
 }
 
+/** Whether `ring` may have overwritten lines that followed the line `last`. HAProxy needs a few bytes of its own for each line. */
+export function hasOverwritten(ring: string, last: string | undefined): boolean {
+  return ring.length > 0.95 * ringBytes && (last === undefined || !ring.includes(last));
+}
+
+/** Returns how many lines HAProxy says it has dropped because the reader was too slow. */
+export function droppedLines(lines: readonly string[]): number {
+  return lines.reduce((sum, line) => sum + Number(/^(\d+) events? dropped/.exec(line)?.[1] ?? 0), 0);
+}
+
 /** Returns nothing for a line of the first pass when the second pass has logged the request too. */
 export function parseLine(line: string): LoggedRequest[] {
   const fields = line.split('\t');
-  const [time, , status, ms, connectMs, state = '', backend = '', name = '', cause = ''] = fields;
+  const [time, number, status, ms, connectMs, state = '', backend = '', name = '', cause = ''] = fields;
   if (backend === 'successor' && connectMs !== '-1' && state !== 'SH') return [];
   const [ServiceID = '', peer = '', client, Method = '', host = '', path = ''] = fields
     .slice(9)
@@ -81,7 +102,9 @@ export function parseLine(line: string): LoggedRequest[] {
   const Status = Math.max(0, Number(status) || 0);
   const server = /:\d+$/.test(name) ? name : '';
   const request = {
+    id: `${time}/${number}`,
     endMicros: Number(time),
+    isError: Status >= 500 || !hasEndedNormally(state),
     Client: client || peer,
     Method,
     Host: /^[\w.-]+$/.test(host) ? host : '',
@@ -145,9 +168,14 @@ function causeOf(cause: string, status: number): string | undefined {
   return ruleReasons.get(cause);
 }
 
+/** `L` means that a rule has answered the request. */
+function hasEndedNormally(state: string): boolean {
+  return state === '--' || state.startsWith('L');
+}
+
 function reasonOf(state: string, status: number, backend: string, server: string): string {
   if (backend === 'unknown' && status === 404) return 'no service has a route for this host name and path';
   if (state === 'SC' && server === '') return 'the service has no task that is ready';
-  if (state === '--' || state.startsWith('L')) return '';
+  if (hasEndedNormally(state)) return '';
   return stateReasons.get(state) ?? stateReasons.get(state[0]!) ?? `the proxy ended the request (${state})`;
 }

@@ -167,7 +167,7 @@ export class RouteServer {
   /** Stops managing HAProxy, but leaves it running. */
   async stop(): Promise<void> {
     await this.#steps.stop();
-    this.#haproxy.requests.release();
+    await this.#haproxy.requests.release();
     this.#probe();
     await this.#save();
   }

@@ -14,9 +14,9 @@ import { collect } from '../client/command-context.ts';
 import { parseGenericResource } from '../flags/value-parsers.ts';
 import { proxyAdvice, proxyFlags, proxyKeys } from '../proxy-settings.ts';
 import { UsageError } from '../usage-error.ts';
-import { parseAuditTarget } from './audit/audit-output.ts';
 import { type LogLevel, logLevels } from './log.ts';
 import { type LogFormat, logFormats } from './log-lines.ts';
+import { parseLogTarget } from './log-targets/log-target.ts';
 
 const defaultSettingsPath = '/etc/shoal/shoald.json';
 /** Flags that make no sense in the settings file. */
@@ -42,6 +42,7 @@ export interface Flags {
   tlscert?: string;
   tlskey?: string;
   auditLog?: string;
+  routeLog?: string;
   configFile: string;
   checkConfig?: boolean;
 }
@@ -106,6 +107,10 @@ export function makeProgram(): Command {
     .option(
       '--audit-log <target>',
       'also write the audit log of this daemon to /PATH, syslog, syslog+udp://HOST:PORT or syslog+tcp://HOST:PORT',
+    )
+    .option(
+      '--route-log <target>',
+      "also write the requests of this node's routes to a target, as for --audit-log",
     )
     .option('--config-file <path>', 'JSON configuration file with flag names as keys', defaultSettingsPath)
     .option('--check-config', 'validate the configuration and exit')
@@ -227,7 +232,8 @@ function checkFlags(flags: Flags): void {
       `--name "${flags.name}": use up to 63 letters, digits, dots, dashes and underscores, starting with a letter or digit`,
     );
   parseGenericResources(flags);
-  if (flags.auditLog) parseAuditTarget(flags.auditLog);
+  if (flags.auditLog) parseLogTarget(flags.auditLog, '--audit-log');
+  if (flags.routeLog) parseLogTarget(flags.routeLog, '--route-log');
   if (flags.dataDir === '') throw new UsageError('--data-dir is empty');
 }
 

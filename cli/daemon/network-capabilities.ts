@@ -5,6 +5,7 @@ import type { AgentOptions } from '../../agent/agent.ts';
 import { type NetworkLack, probeDataPlane } from '../../agent/network/capability-probe.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import { probeEncryption } from '../../agent/network/overlay/wireguard-keys.ts';
+import type { HaproxyOptions } from '../../agent/routes/host-checks.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { parseDuration } from '../flags/value-parsers.ts';
@@ -24,7 +25,11 @@ const proxyLimits =
   "ports published in ingress mode are served by a TCP proxy in shoald: UDP is not supported, tasks see a node's address instead of the client's, connections close when shoald exits, and networks do not reach other hosts";
 
 /** Tests the kernel, and logs the reason for each missing feature. */
-export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetwork> {
+export async function probeHostNetwork(
+  flags: Flags,
+  log: Log,
+  writeRequests: HaproxyOptions['writeRequests'],
+): Promise<HostNetwork> {
   if (flags.engine === 'simulated') return {};
   if (flags.dataPlane === 'off' || flags.dataPlane === 'proxy') {
     const reason = `shoald runs with --data-plane ${flags.dataPlane}`;
@@ -49,7 +54,8 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   if (limits !== undefined) log.warn({ reason: limits }, 'this node’s overlay networks have limits');
   const encryption = await probeEncryption(kernel);
   const cause = probe.limits[0]?.cause;
-  const haproxy = { programs: pathsOf('haproxy'), httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
+  const addresses = ['0.0.0.0', '::'];
+  const haproxy = { programs: pathsOf('haproxy'), httpPort, httpsPort, addresses, writeRequests };
   const keepalived = { programs: pathsOf('keepalived'), isInContainer: process.env.container === 'docker' };
   const plane = { kernel, limits, rules, namesProgram, haproxy, keepalived };
   if ('kind' in encryption) {

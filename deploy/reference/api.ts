@@ -112,7 +112,7 @@ export const extensions: Record<string, Record<string, string>> = {
   'Routes and networks': {
     'GET /swarm/routes': 'Lists the routes and their certificates.',
     'GET /swarm/routes/logs':
-      'Lists recent requests, by `host` and `tail`. `cursor` continues after a response.',
+      'Lists recent requests, by `host`, `status`, `since`, `until` and `tail`. `cursor` continues after a response.',
     'POST /services/:id/routes/retry': 'Repeats the failed order of a certificate for `?host=HOST`.',
     'POST /swarm/routes/renew': 'Orders new certificates for `?hosts=HOST,…` or `?all=true`.',
     'GET /networks/:id/endpoints': 'Lists the endpoints of a network.',

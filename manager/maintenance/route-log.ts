@@ -1,6 +1,13 @@
 /** Collects the log of routes. In: a query, and a way to send requests to agents. Out: the requests of all serving nodes, ordered by time. */
 import pLimit from 'p-limit';
-import type { NodeRouteLog, RouteLog, RouteLogQuery, RouteRequest } from '../../proto/api/routes.ts';
+import { isFiltered } from '../../proto/api/route-log-filter.ts';
+import type {
+  NodeRouteLog,
+  RouteLog,
+  RouteLogQuery,
+  RouteLogReach,
+  RouteRequest,
+} from '../../proto/api/routes.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
@@ -22,6 +29,7 @@ export async function readRouteLog(
   // The cursor has a position for each node, because the nodes' clocks differ. It travels in a URL, so its parts are short.
   const positions = new Map(cursor.match(/\w+-\w+/g)?.map((part) => part.split('-') as [string, string]));
   const Missing: RouteLog['Missing'][number][] = [];
+  const Reach: (RouteLogReach & { Node: string })[] = [];
   const read = async (node: ClusterNode): Promise<RouteRequest[]> => {
     const [key, Node] = [node.ID.slice(0, 8), nodeName(node)];
     const json = JSON.stringify({
@@ -33,9 +41,13 @@ export async function readRouteLog(
     try {
       if (Reason === undefined) {
         const response = await ask(node.ID, { read_route_log: { json } });
-        const { requests, position }: NodeRouteLog = JSON.parse(response.route_log_json ?? '');
-        if (position > 0) positions.set(key, position.toString(36));
-        return requests.map((request) => ({ ...request, Node }));
+        const { requests, position, reach }: NodeRouteLog = JSON.parse(response.route_log_json ?? '');
+        if (reach) Reach.push({ ...reach, Node });
+        if (reach || !isFiltered(query)) {
+          if (position > 0) positions.set(key, position.toString(36));
+          return requests.map((request) => ({ ...request, Node }));
+        }
+        Reason = 'it must be upgraded before it can filter by status or time';
       }
     } catch (error) {
       Reason = messageOf(error);
@@ -49,6 +61,7 @@ export async function readRouteLog(
   return {
     Requests: requests.slice(Math.max(0, requests.length - query.tail)),
     Missing,
+    Reach,
     Cursor: [...positions].map((entry) => entry.join('-')).join('.'),
   };
 }

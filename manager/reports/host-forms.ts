@@ -99,7 +99,11 @@ const routeRequest = z.object({
   Task: z.string(),
   Reason: z.string(),
 });
-const routeLog = z.object({ requests: routeRequest.array(), position: z.int() });
+const routeLog = z.object({
+  requests: routeRequest.array(),
+  position: z.int(),
+  reach: z.strictObject({ Requests: z.iso.datetime(), Errors: z.iso.datetime() }).optional(),
+});
 const entry = z.object({ Held: strings, HasKeepalived: z.boolean(), Failure: z.string().optional() });
 
 const disk = message<HostDisk>({

@@ -83,16 +83,33 @@ export interface RouteRequest {
   readonly Reason: string;
 }
 
+export type NodeRouteRequest = Omit<RouteRequest, 'Node'>;
+
+/** The times since which a node has all requests, and all errors of the host name that was asked for. */
+export interface RouteLogReach {
+  readonly Requests: string;
+  readonly Errors: string;
+}
+
 export interface RouteLog {
   /** The oldest request comes first. */
   readonly Requests: readonly RouteRequest[];
   /** The nodes whose requests are missing. */
   readonly Missing: readonly { Node: string; Reason: string }[];
+  /** Absent if the leader runs the previous release, which also ignores filters. */
+  readonly Reach?: readonly (RouteLogReach & { Node: string })[];
   /** A query with this cursor returns only later requests. */
   readonly Cursor: string;
 }
 
-export interface RouteLogQuery {
+export interface RouteLogFilter {
+  /** Codes such as 404, classes such as 5xx, or `error` for 5xx and for requests that broke off. */
+  readonly statuses?: readonly string[] | undefined;
+  readonly sinceMs?: number | undefined;
+  readonly untilMs?: number | undefined;
+}
+
+export interface RouteLogQuery extends RouteLogFilter {
   readonly host?: string;
   /** When absent, the requests of all services and those without a route are returned. */
   readonly serviceIds?: readonly string[];
@@ -104,7 +121,9 @@ export interface RouteLogQuery {
 export type NodeRouteLogQuery = Omit<RouteLogQuery, 'cursor'> & { readonly after: number };
 
 export interface NodeRouteLog {
-  readonly requests: readonly Omit<RouteRequest, 'Node'>[];
+  readonly requests: readonly NodeRouteRequest[];
+  /** Absent if the node runs the previous release, which also ignores filters. */
+  readonly reach?: RouteLogReach;
   /** The value of `after` for the next query. */
   readonly position: number;
 }

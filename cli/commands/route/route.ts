@@ -24,10 +24,15 @@ export function addRouteCommands(program: Command, context: Context): void {
   }).action((flags: ListOptions & { filter?: string[] }) => list(context, flags));
   route
     .command('logs')
-    .description('show recent requests from all nodes, and the reasons for errors of the proxy')
+    .description('show recent requests and older errors from all nodes')
     .argument('[host]', 'show only this host name, with all its paths')
     .option('-f, --follow', 'follow log output')
     .option('--since <time>', 'show requests since a timestamp or relative time (e.g. 10m)')
+    .option('--until <time>', 'show requests before a timestamp or relative time (e.g. 10m)')
+    .option(
+      '--status <list>',
+      'show only these statuses (e.g. 404,5xx); "error" is 5xx and requests that broke off',
+    )
     .option('-n, --tail <number>', 'number of most recent requests to show, or all', '100')
     .option('--format <format>', 'output format: json, or a Go template such as "{{.Status}} {{.Path}}"')
     .action((host: string | undefined, flags: LogFlags) =>

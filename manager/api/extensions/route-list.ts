@@ -2,8 +2,9 @@
  * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve routes. Also handles the requests
  * to read the log of routes, to retry a failed order and to renew certificates. Not part of Docker's API.
  */
-import type { Router } from 'express';
-import type { RouteList } from '../../../proto/api/routes.ts';
+import type { Request, Router } from 'express';
+import { parseStatuses } from '../../../proto/api/route-log-filter.ts';
+import type { RouteList, RouteLogFilter } from '../../../proto/api/routes.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { renewalChanges, retryChanges } from '../../model/routes/certificate-retry.ts';
@@ -40,11 +41,13 @@ export function addRouteListHandlers(router: Router, host: ApiHost): void {
     const [name, tail] = [query(request, 'host'), query(request, 'tail') || 'all'];
     if (!/^(\d{1,15}|all)$/.test(tail))
       throw new ShoalError('invalid-argument', `tail ${JSON.stringify(tail)} is neither a number nor all`);
+    const filter = logFilterOf(request);
     const { store, maintenance } = await managedCluster(host, request);
     const isLimited = scopeOf(request).caller.Stacks.length > 0;
     const log = await maintenance.readRouteLog({
       ...(name && { host: name.toLowerCase() }),
       ...(isLimited && { serviceIds: store.list('service').map(({ ID }) => ID) }),
+      ...filter,
       tail: tail === 'all' ? Number.MAX_SAFE_INTEGER : Number(tail),
       cursor: query(request, 'cursor'),
     });
@@ -72,4 +75,19 @@ export function addRouteListHandlers(router: Router, host: ApiHost): void {
     if (changes.length > 0) await cluster.propose(changes);
     response.json({ Hosts: changes.map(({ id }) => id) });
   });
+}
+
+function logFilterOf(request: Request): RouteLogFilter {
+  const timeMs = (name: string) => {
+    const text = query(request, name);
+    if (text === '') return undefined;
+    if (/^-?\d{1,12}(\.\d{1,9})?$/.test(text)) return Math.round(1000 * Number(text));
+    throw new ShoalError('invalid-argument', `${name} ${JSON.stringify(text)} is not a Unix time in seconds`);
+  };
+  const status = query(request, 'status');
+  return {
+    statuses: status ? parseStatuses(status) : undefined,
+    sinceMs: timeMs('since'),
+    untilMs: timeMs('until'),
+  };
 }

@@ -14,6 +14,7 @@ import { WebSocketServer } from 'ws';
 import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
 import { parseServers } from '../../../agent/routes/haproxy-commands.ts';
 import { HaproxyProcess } from '../../../agent/routes/haproxy-process.ts';
+import type { HaproxyOptions } from '../../../agent/routes/host-checks.ts';
 import { RouteServer } from '../../../agent/routes/route-server.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
@@ -168,6 +169,7 @@ export class RoutingNode {
   /** The addresses to listen on. The last address does not exist on any host. */
   addresses = ['127.0.0.1', '::1', '2001:db8::1'];
   nodeBytes: number | undefined;
+  writeRequests: HaproxyOptions['writeRequests'];
   key = newNodeKey();
   httpPort = 0;
   httpsPort = 0;
@@ -182,11 +184,11 @@ export class RoutingNode {
   async start(): Promise<void> {
     this.httpPort ||= await freePort();
     while (this.httpsPort === 0 || this.httpsPort === this.httpPort) this.httpsPort = await freePort();
-    const { dataDir, runDir, programs, addresses, httpPort, httpsPort, nodeBytes } = this;
+    const { dataDir, runDir, programs, addresses, httpPort, httpsPort, nodeBytes, writeRequests } = this;
     const clock = { ...realClock, monotonicMs: () => realClock.monotonicMs() + this.skippedMs };
     this.server = new RouteServer({
       ...{ dataDir, runDir, clock, random: realRandom, log: silentLog },
-      haproxy: { programs, addresses, httpPort, httpsPort, nodeBytes },
+      haproxy: { programs, addresses, httpPort, httpsPort, nodeBytes, writeRequests },
       nodeKey: () => this.key,
     });
     await this.server.restore(this.desired);

@@ -91,7 +91,7 @@ describeWithEachHaproxy('another stack’s route', (started, isNewer) => {
     );
     const served = withRoutesUpdate(undefined, { serves: true });
     await sync.apply(backends, served, []);
-    sync.requests.release();
+    await sync.requests.release();
     assert.deepEqual([await answerOf('hr.test'), await answerOf('bad.test')], ['hr', 503]);
     assert.match(
       sync.refusals(served)[0]!.message,

@@ -60,6 +60,7 @@ describeWithEachHaproxy('the log of requests', (started) => {
     after = (await read({ after: 0 })).position;
   });
   describe('lines', lineTests).timeout(60_000);
+  describe('older requests', keepingTests).timeout(60_000);
   describe('the buffer', bufferTests).timeout(60_000);
 });
 
@@ -91,6 +92,7 @@ function lineTests(): void {
       /GET a.test\/ 503 (web.1: the task refused the connection|: the service has no task)/,
     );
     assert.ok(Math.abs(Date.parse((await logged(1))[0]!.Time) - Date.now()) < 60_000);
+    assert.equal((await read({ statuses: ['error'] })).requests.length, 6);
     assert.equal((await read({ host: 'b.test' })).requests.length, 1);
     assert.equal((await read({ serviceIds: ['id-web'] })).requests.length, 5);
   });
@@ -131,6 +133,79 @@ function lineTests(): void {
     assert.equal(requests.length, heads.length);
     assert.doesNotMatch(await node.haproxy.ask(showRing), /hidden/);
     for (const { Method, Host, Path } of requests) assert.match(Method + Host + Path, /^[!-~]{0,1000}$/);
+  });
+}
+
+/** HAProxy 3.2 can stall when pipelined requests exceed its buffer. */
+async function sendMany(hostOf: (index: number) => string, hundreds: number): Promise<void> {
+  for (let turn = 0; turn < hundreds; turn++) {
+    const head = (index: number) => `GET /${'x'.repeat(40)} HTTP/1.1\r\nHost: ${hostOf(100 * turn + index)}`;
+    await sendRaw(Array.from({ length: 100 }, (_, index) => head(index)).join('\r\n\r\n'));
+  }
+}
+
+async function restart(writeRequests?: RoutingNode['writeRequests']): Promise<void> {
+  await node.server.stop();
+  node.writeRequests = writeRequests;
+  await node.start();
+  await node.follow(web());
+  await node.apply({ complete: true });
+}
+
+function keepingTests(): void {
+  it("keeps a host's errors through other hosts' requests and errors, a reload and a restart", async () => {
+    await node.followUntilUsed(
+      [task.port],
+      web(),
+      service('down', '*.b.test=80 passwords=missing', task.at('*.b.test')),
+    );
+    await node.request('a.test', { path: '/forgotten' });
+    await node.request('a.test', { path: '/reset', method: 'PUT' });
+    await sendMany((index) => `n${index}.b.test`, 12);
+    await sendMany((index) => `n${index}.test`, 45);
+    const { requests, reach } = await read({ host: 'a.test' });
+    assert.deepEqual(
+      requests.map(({ Path, Status }) => `${Path} ${Status}`),
+      ['/reset 502'],
+    );
+    const { Time } = requests[0]!;
+    assert.ok(reach!.Errors < Time && Time < reach!.Requests, JSON.stringify(reach));
+    await until(async () => (await read({ host: '*.b.test' })).reach!.Errors > Time);
+    await node.follow(web());
+    await restart();
+    const timeMs = Date.parse(Time);
+    const found = (query: Partial<NodeRouteLogQuery>) => read({ host: 'a.test', ...query });
+    const restored = await found({ statuses: ['5xx'], sinceMs: timeMs, untilMs: timeMs });
+    assert.deepEqual([restored.requests, restored.reach!.Errors], [requests, reach!.Errors]);
+    for (const query of [{ statuses: ['500', '2xx'] }, { sinceMs: timeMs + 1 }, { untilMs: timeMs - 1 }])
+      assert.deepEqual((await found(query)).requests, []);
+    assert.deepEqual((await found({ serviceIds: ['id-down'] })).requests, []);
+  });
+
+  it('writes each request once for --route-log, also around a reload and a restart', async () => {
+    const written: string[] = [];
+    const write: RoutingNode['writeRequests'] = (requests) => {
+      for (const { Host, Path } of requests) if (Host === 'w.test') written.push(Path);
+    };
+    await restart(write);
+    try {
+      await sendMany(() => 'w.test', 40);
+      await node.request('w.test', { path: '/before', method: 'POST' });
+      await node.follow(web(), service('other', 'b.test=80'));
+      await node.request('w.test', { path: '/reloaded' });
+      await node.server.stop();
+      await node.request('w.test', { path: '/meanwhile' });
+      await restart(write);
+      await until(() => written.includes('/meanwhile'));
+      assert.deepEqual(written.filter((path) => !path.startsWith('/x')).sort(), [
+        '/before',
+        '/meanwhile',
+        '/reloaded',
+      ]);
+      assert.equal(written.length, 4_003);
+    } finally {
+      await restart();
+    }
   });
 }
 
@@ -194,9 +269,7 @@ function bufferTests(): void {
   });
 
   it('is bounded, and continues after a position, also when shoald has restarted', async () => {
-    // HAProxy 3.2 can stall when pipelined requests exceed its buffer.
-    const head = `GET /${'x'.repeat(40)} HTTP/1.1\r\nHost: b.test`;
-    for (let turn = 0; turn < 12; turn++) await sendRaw(Array(500).fill(head).join('\r\n\r\n'));
+    await sendMany(() => 'b.test', 60);
     await node.request('b.test', { path: '/last' });
     await until(async () => (await read({ tail: 10 })).requests.some(({ Path }) => Path === '/last'));
     const { requests, position } = await read();

@@ -9,8 +9,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openAuditOutput } from '../../../cli/daemon/audit/audit-output.ts';
 import { localClientNames } from '../../../cli/daemon/audit/local-client.ts';
+import { openRouteLogOutput } from '../../../cli/daemon/log-targets/route-log-output.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { freePort, waitFor } from '../../../deploy/demo/local-daemon.ts';
+import type { NodeRouteRequest } from '../../../proto/api/routes.ts';
 import type { AuditRecord } from '../../../proto/objects/access.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 
@@ -142,6 +144,19 @@ describe('audit log: output to a syslog server', () => {
       assert.deepEqual([ids(), logged], [['e3'], ['e1', 'e2']]);
     });
   }
+
+  it('also takes the requests of routes, and logs a failure only once', async () => {
+    const log = { ...silentLog, error: (_: object, message: string) => void logged.push(message) };
+    const write = openRouteLogOutput(`syslog+tcp://127.0.0.1:${port}`, 'h1', { clock: realClock, log });
+    const requests = [{ Path: '/a' }, { Path: '/b' }] as NodeRouteRequest[];
+    write(requests);
+    await waitFor('the error', 10_000, () => logged.length > 0);
+    await servers.tcp();
+    write(requests);
+    await waitFor('the requests', 10_000, () => received.includes('/b'));
+    assert.match(received, /^<134>1 \S+ \S+ shoal-routes - - - \{"Path":"\/a","Node":"h1"\}\n<134>/);
+    assert.equal(logged.length, 1);
+  });
 
   it('falls back to the daemon’s log when the server resets the connection', async () => {
     await servers.tcp((connection) => connection.once('data', () => connection.resetAndDestroy()));

@@ -55,17 +55,37 @@ describe('cli: route logs', function () {
     ]);
     assert.match(stderr, /node h1 are missing: it is down\n.*node h4 are missing: it is down\n$/);
     assert.deepEqual([status, queries], [0, [{ host: 'a.test', tail: 2, after: 0 }]]);
-    const since = await cluster.shoal(
-      'route',
-      'logs',
-      '--since=2026-01-01T00:00:02Z',
-      '--format={{.Status}}',
-    );
-    assert.equal(since.stdout, '200\n502\n');
     const json = await cluster.shoal('route', 'logs', '-n1', '--format=json');
     assert.deepEqual(JSON.parse(json.stdout), { ...failed, Node: 'h2' });
     assert.match((await cluster.shoal('route', 'logs', '-n0', 'b.test')).stderr, /No service has a route/);
     assert.equal((await cluster.stacks.local.get('/swarm/routes/logs?tail=-1')).status, 400);
+  });
+
+  it('has the nodes filter, and says how far back their logs reach', async () => {
+    const reach = { Requests: requestAt(5).Time, Errors: requestAt(2).Time };
+    const queries = connect('h1', () => ({ requests: [requestAt(6)], position: 6, reach }));
+    const logs = (...flags: string[]) => cluster.shoal('route', 'logs', '--format={{.Path}}', ...flags);
+    const all = await logs();
+    assert.equal(
+      all.stderr,
+      `Node h1 has all requests since ${reach.Requests}, and all errors since ${reach.Errors}.\n`,
+    );
+    assert.equal((await logs('-n1')).stderr, '');
+    assert.equal((await logs('--status=error', `--since=${requestAt(3).Time}`)).stderr, '');
+    connect('old', () => ({ requests: [requestAt(7)], position: 7 }));
+    const [since, until] = [requestAt(1).Time, requestAt(8).Time];
+    const { stdout, stderr } = await logs('-f', '--status=502,5XX', `--since=${since}`, `--until=${until}`);
+    assert.equal(stdout, '/6\n');
+    assert.match(
+      stderr,
+      /node old are missing: it must be upgraded.*\nNode h1 has all errors since .*02.000Z.\n$/,
+    );
+    const filter = { statuses: ['502', '5xx'], sinceMs: Date.parse(since), untilMs: Date.parse(until) };
+    assert.deepEqual(queries.at(-1), { ...filter, tail: 100, after: 0 });
+    assert.match((await logs('--status=50x')).stderr, /"50x" is not a status/);
+    assert.match((await logs('--since=1h', '--until=2h')).stderr, /--since is later than --until/);
+    for (const query of ['status=6xx', 'until=soon'])
+      assert.equal((await cluster.stacks.local.get(`/swarm/routes/logs?${query}`)).status, 400);
   });
 
   it('follows each node from its own position, and prints each request and note once', async () => {

@@ -15,11 +15,16 @@ export interface SyslogServer {
   readonly port: number;
 }
 
+export interface SyslogSender {
+  readonly tag: string;
+  readonly facility: keyof typeof priorities;
+}
+
 /** Longer lines are split, because a datagram can't carry them. */
 export const maxMessageBytes = 60_000;
 export const maxQueuedBytes = 4 * 2 ** 20;
-/** The syslog priority for facility authpriv and severity info. */
-const priority = 86;
+/** The syslog priority of each facility with the severity info. */
+const priorities = { authpriv: 86, local0: 134 };
 const timeoutMs = 10_000;
 /** How long to wait for a host to report that nothing listens on the UDP port. */
 const refusalMs = 100;
@@ -27,15 +32,16 @@ const refusalMs = 100;
 /** `report` receives each line that may not have arrived, including lines that are still queued when the process exits. */
 export function remoteSyslog(
   server: SyslogServer,
+  sender: SyslogSender,
   clock: Clock,
   report: (error: unknown, line: string) => void,
-): (line: string) => void {
+): (lines: readonly string[]) => void {
   const queue: { line: string; timeMs: number }[] = [];
   let queuedBytes = 0;
   const sendQueue = async (): Promise<void> => {
     while (queue.length > 0) {
       const batch = [...queue];
-      const messages = batch.flatMap(({ line, timeMs }) => messagesOf(line, timeMs));
+      const messages = batch.flatMap(({ line, timeMs }) => messagesOf(line, timeMs, sender));
       await (server.protocol === 'tcp' ? sendTcp : sendUdp)(server, messages, clock).catch((error) => {
         for (const { line } of batch) report(error, line);
       });
@@ -46,16 +52,20 @@ export function remoteSyslog(
   process.prependListener('exit', () => {
     for (const { line } of queue) report('the daemon exited before the server received the record', line);
   });
-  return (line) => {
+  return (lines) => {
     if (queuedBytes > maxQueuedBytes) throw new Error('too many records are waiting for the server');
-    queuedBytes += line.length;
-    if (queue.push({ line, timeMs: clock.now() }) === 1) void sendQueue();
+    const isIdle = queue.length === 0;
+    for (const line of lines) {
+      queuedBytes += line.length;
+      queue.push({ line, timeMs: clock.now() });
+    }
+    if (isIdle) void sendQueue();
   };
 }
 
-function messagesOf(line: string, timeMs: number): Buffer[] {
+function messagesOf(line: string, timeMs: number, { tag, facility }: SyslogSender): Buffer[] {
   const head = Buffer.from(
-    `<${priority}>1 ${new Date(timeMs).toISOString()} ${hostname()} shoal-audit - - - `,
+    `<${priorities[facility]}>1 ${new Date(timeMs).toISOString()} ${hostname()} ${tag} - - - `,
   );
   const text = Buffer.from(line);
   return Array.from({ length: Math.ceil(text.length / maxMessageBytes) }, (_, at) =>
