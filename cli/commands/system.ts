@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { Info } from '../../proto/api/docker.ts';
 import type { Labels } from '../../proto/objects/objects.ts';
-import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
+import { encryptLabel, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import {
   acmeAgreedLabel,
   acmeDirectoryLabel,
@@ -12,6 +12,7 @@ import {
   agreedAcmeSettings,
   dnsHookLabels,
   entryAddressesOf,
+  entryAddressLabel,
   trustedProxiesLabel,
 } from '../../proto/routes/settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -52,7 +53,7 @@ export function addSystemCommands(program: Command, context: Context): void {
     });
   program
     .command('info')
-    .description('display information about this node and its cluster')
+    .description('display information about this node, its cluster and its settings')
     .option('-f, --format <format>', formatHelp)
     .action(async (flags: Flags) => {
       const info = await context.client().get<Info>('/info');
@@ -143,6 +144,7 @@ function infoLines(info: Info): string[] {
     ...(encryptsTraffic(Swarm.Cluster) ? [' Traffic Between Nodes: encrypted'] : []),
     ...entryAddressesOf(Swarm.Cluster).map((address) => ` Entry Address: ${address}`),
     ...routeLines(Swarm.Cluster?.Spec.Labels ?? {}),
+    ...settingLines(Swarm.Cluster?.Spec.Labels ?? {}),
   ];
 }
 
@@ -161,6 +163,15 @@ function routeLines(labels: Labels): string[] {
     'Trusted Proxies': labels[trustedProxiesLabel],
   }).flatMap(([heading, value]) => (value === undefined ? [] : [`  ${heading}: ${value}`]));
   return lines.length > 0 ? [' Routes:', ...lines] : [];
+}
+
+/** Lists the settings of `swarm update` that have no line of their own. */
+function settingLines(labels: Labels): string[] {
+  const shown = [encryptLabel, entryAddressLabel, trustedProxiesLabel];
+  const lines = Object.entries(labels)
+    .filter(([label]) => /^shoal\.(?!acme\.)/.test(label) && !shown.includes(label))
+    .map(([label, value]) => `  ${label}=${value}`);
+  return lines.length > 0 ? [' Settings:', ...lines.sort()] : [];
 }
 
 function managerLines(managers: readonly { Addr: string }[]): string[] {

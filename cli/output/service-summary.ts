@@ -21,7 +21,7 @@ export function prettyService(service: Service, nowMs: number): string {
   return [
     `ID:\t\t${service.ID}`,
     `Name:\t\t${Spec.Name}`,
-    ...(labels.length > 0 ? ['Labels:', ...labels.map(([key, value]) => ` ${key}=${value}`)] : []),
+    ...(labels.length > 0 ? ['Labels:', ...labels.map(labelLine)] : []),
     ...modeLines(Spec.Mode),
     ...(UpdateStatus
       ? [
@@ -165,4 +165,10 @@ function health({ Healthcheck }: ContainerSpec): string[] {
     ...(Timeout ? [` Timeout =\t${durationText(Timeout)}`] : []),
     ...(Test && Test.length > 0 ? [' Tests:', ...Test.map((word) => `\t Test = ${word}`)] : []),
   ];
+}
+
+/** A value with several lines, as from a block in YAML, continues below its first line. */
+function labelLine([key, value]: [string, string]): string {
+  const start = ` ${key}=`;
+  return start + value.replace(/\n+$/, '').replaceAll('\n', `\n${' '.repeat(start.length)}`);
 }

@@ -106,7 +106,7 @@ export function labelsPage(): string {
     'Set these labels under `labels` or `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples and limits.',
     table(['label', 'flag', 'default', 'description'], services),
     '## Cluster',
-    'The flags of `shoal swarm update` set these labels. The value of `shoal.acme.agreed` is the URL of the directory whose terms you have accepted.',
+    'The flags of `shoal swarm update` set these labels, and `shoal info` shows those that are set. The value of `shoal.acme.agreed` is the URL of the directory whose terms you have accepted.',
     table(['label', 'flag', 'description of the flag'], cluster),
     '## Nodes',
     'Set these labels with `shoal node update --label-add`.',

@@ -138,7 +138,13 @@ export class Transaction {
     if (claim === 'ingress') {
       return refuse('already-exists', `ingress network (${holder.id}) is already present`);
     }
-    if (claim.startsWith('route ')) return refuse('invalid-argument', describeTakenRoute(claim, name));
+    if (claim.startsWith('route ')) {
+      const { Spec } = this.#current('service', holder.id as never) as ObjectOf['service'];
+      return refuse(
+        'invalid-argument',
+        describeTakenRoute(claim, Spec, (claimer as ObjectOf['service']).Spec),
+      );
+    }
     if (claim.startsWith('port ') && isAskedFor(claim, claimer as ObjectOf['service'])) {
       const port = claim.slice(claim.indexOf('/') + 1);
       return refuse(

@@ -1,5 +1,6 @@
 /** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
 
+import { durationText } from './duration-text.ts';
 import type { ServiceSpec } from './objects.ts';
 import { routeLabel, routeTexts } from './route-label.ts';
 import { hidden, serviceWithoutSecrets, variableWithoutValue } from './secret-values.ts';
@@ -35,7 +36,26 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
   if (IsReordered) return `${Field}: another order`;
   if (Removed)
     return `${Field}: ${[...Removed.map((one) => short(`-${one}`)), ...Added.map((one) => short(`+${one}`))].join(' ')}`;
-  return `${Field}: ${From === undefined && To === undefined ? hidden : shortTexts(From, To).join(' → ')}`;
+  if (From === undefined && To === undefined) return `${Field}: ${hidden}`;
+  const [from, to] = [readable(Field, From), readable(Field, To)];
+  const texts = text(from) === text(to) ? shortTexts(From, To) : shortTexts(from, to);
+  return `${Field}: ${texts.join(' → ')}`;
+}
+
+/** The API has these fields in nanoseconds. */
+const durationFields =
+  /(^|\.)(Interval|StartInterval|Timeout|StartPeriod|StopGracePeriod|Delay|Window|Monitor)$/;
+
+/** Writes a value as people do: durations with a unit, an image's digest as `image ls` shows it, and routes on one line. */
+function readable(field: string, value: unknown): unknown {
+  if (isMap(value))
+    return Object.fromEntries(
+      Object.entries(value).map(([key, inner]) => [key, readable(`${field}.${key}`, inner)]),
+    );
+  if (typeof value === 'number') return durationFields.test(field) ? durationText(value) : value;
+  if (typeof value !== 'string') return value;
+  if (field === 'ContainerSpec.Image') return value.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]{52}$/, '$1');
+  return field === `Labels.${routeLabel}` && value.includes('\n') ? routeTexts(value).join(',') : value;
 }
 
 /** Removes the values that may contain a password, because output often ends up in the logs of a CI system. The names of variables stay. */
@@ -186,5 +206,6 @@ function text(value: unknown): string {
 
 function short(value: string, leftOut = 0): string {
   const start = leftOut > 0 ? '…' : '';
-  return start + (value.length > longestValue ? `${value.slice(0, longestValue - 1)}…` : value);
+  const line = value.replaceAll('\n', '\\n');
+  return start + (line.length > longestValue ? `${line.slice(0, longestValue - 1)}…` : line);
 }

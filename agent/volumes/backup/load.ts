@@ -85,7 +85,7 @@ async function load(context: Context, request: Request): Promise<void> {
       // If the server has exited, report that, because it is the cause of any other error.
       if (!signal.aborted) await runningServer(context, id);
     }
-    progress({ text: 'stopping the server' });
+    progress({ text: 'the dump is loaded; stopping the server' });
     await engine.stop(id, stopGraceMs(task));
   });
   await requireWritten(context, request.volumes, unloaded);

@@ -56,11 +56,14 @@ export async function waitUntil(
   if (end?.State === 'failed') throw failedWait(end, 'NameInStack');
 }
 
-function stateText(service: ServiceProgress, goal: ProjectGoal): string {
+export function stateText(service: ServiceProgress, goal: ProjectGoal): string {
   const { State, Idle, Fault, Reason, Done, Exited, Total, IsJob, Replicas } = service;
   if (Idle) return Idle === 'stopped' ? 'stopped' : 'runs on its schedule';
   if (State === 'ready' && Total > 0 && Exited === Total) return 'exited';
-  if (State === 'ready') return goal === 'healthy' ? 'running' : 'started';
+  if (State === 'ready' && goal === 'healthy') return 'running';
+  // As with Compose, `up -d` doesn't wait for the health checks of a new project.
+  const isStarting = !IsJob && Replicas.some((replica) => replica.State === 'starting');
+  if (State === 'ready') return isStarting ? 'started, but not healthy yet' : 'started';
   if (Fault && Reason) return Fault === 'closed-port' ? `waiting, because ${Reason}` : Reason;
   const isWatched = !Reason && Replicas.some((replica) => replica.State === 'running' && !replica.IsDone);
   const count = `${Done} of ${Total} ${IsJob ? 'completed' : isWatched ? 'ready' : 'started'}`;

@@ -17,6 +17,7 @@ import { type Column, type ListOptions, print, printExact, printList } from '../
 import { showValuesOption } from '../../output/plan-summary.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
 import { refuseFlags } from '../../usage-error.ts';
+import { addHints } from '../docker-command-hints.ts';
 import { fetchServices, serviceColumns } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
@@ -43,6 +44,10 @@ export function addStackCommands(program: Command, context: Context): void {
   const stack = program.command('stack').description('manage stacks');
   addDeploy(stack, context);
   addPlan(stack, context);
+  addHints(stack, {
+    rename:
+      'a stack keeps its name. A deploy under a new name starts with empty volumes, so see "Renaming" in docs/compose.md first',
+  });
   listCommand(stack, 'list stacks', { quiet: 'names' }).action(async (flags: ListOptions) => {
     const stacks = await context.client().get<ListedStack[]>('/stacks');
     stacks.sort((a, b) => naturalOrder(a.Name, b.Name));

@@ -143,6 +143,8 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
   const what = `${Volumes.join(', ')} on node ${Node} from snapshot ${shortId(Snapshot.ID)} of ${timeOf(Snapshot)}`;
   if (!flags.detach) await followOperation(context, Volumes[0] ?? name, ID, progressLine(context, flags));
   print(`${flags.detach ? 'Restoring' : 'Restored'} ${what}.`);
+  // A short load may begin and end between two lines of progress.
+  if (IsLoaded && !flags.detach) printNote("The service's load command has loaded the dump.");
   if (Snapshot.Mode === 'dump' && flags.as && flags.as !== name && !IsLoaded)
     printNote(`The output of the dump command is the file "${dumpFile}" in that volume.`);
   else if (LeftOut.length > 0) {

@@ -30,4 +30,7 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addRemove(volume, context);
   addVolumeBackup(volume, context);
   addHints(volume, dockerVerbs, (verb) => `"docker volume ${verb}" is for this node's engine`);
+  addHints(volume, {
+    rename: `a volume keeps its name. "${shoal} volume export OLD | ${shoal} volume import NEW -" copies its data to a new name`,
+  });
 }

@@ -63,7 +63,7 @@ export function withImageVolumes(
   const earlier = deployed ? keptMountsOf(deployed.spec) : [];
   const mounts = [...mountsOf(spec)];
   const isGlobal = spec.Mode.Global !== undefined;
-  const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
+  const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(change, answer)];
   const refusals: string[] = [];
   const hadVolume = (path: string) => deployed?.declared?.map(cleanPath).includes(path) ?? true;
   for (const path of unmountedPaths(spec, answer.Volumes ?? earlier.map(({ Target }) => Target))) {
@@ -87,11 +87,12 @@ export function withImageVolumes(
   return { spec: mounts.length === mountsOf(spec).length ? spec : withMounts(spec, mounts), notes, refusals };
 }
 
-function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnswer): string {
+/** The note is the same for all services that share the image, so that it can be printed once. */
+function unknownNote(change: ServiceChange, { Problem }: ImageAnswer): string {
   const image = withoutDigest(imageToRun(change));
   if (Problem === undefined)
-    return `${name}: no node has ${image} yet, so the plan lacks the volumes that this image may declare. The deploy adds them, and --plan-version then asks for a new plan`;
-  return `${name}: the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the service's volumes`;
+    return `no node has ${image} yet, so the plan lacks the volumes that this image may declare. The deploy adds them, and --plan-version then asks for a new plan`;
+  return `the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the volumes of each service with that image`;
 }
 
 /** Reports the service's anonymous volumes that would stay unmounted. After `down`, only their names remain, which don't reveal the exact paths. */

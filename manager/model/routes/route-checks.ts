@@ -1,10 +1,13 @@
 /** Explains why a service can't have the routes that it requests. Pure. */
+
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { routeDetailLabels } from '../../../proto/options/route-options.ts';
 import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
 import { routeMistakes } from './route-mistakes.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
@@ -38,8 +41,15 @@ export function routeClaim(name: string): string {
   return `route ${name}`;
 }
 
-export function describeTakenRoute(claim: string, holder: string): string {
-  return `${claim} already belongs to service ${holder}: remove it there, or choose another host name or path. If you renamed that service, deploy with --remove-orphans (compose up) or --prune (stack deploy)`;
+/** `holder` has the route that `claimer` asks for. A deploy can remove only the services of its own stack. */
+export function describeTakenRoute(claim: string, holder: ServiceSpec, claimer: ServiceSpec): string {
+  const taken = `${claim} already belongs to service ${holder.Name}`;
+  const stack = stackByLabel({ Spec: holder });
+  const choice = `${taken}: remove it there, or choose another host name or path`;
+  if (stack === undefined) return choice;
+  if (stack === stackByLabel({ Spec: claimer }))
+    return `${choice}. If you renamed that service, deploy with --remove-orphans (compose up) or --prune (stack deploy)`;
+  return `${taken} of stack ${stack}: give ${claimer.Name} its own host name or path. To move the route instead, first run "${shoal} service update --route-rm ${claim.slice(routeClaim('').length)} ${holder.Name}"`;
 }
 
 /** Describes a route of `spec` that a service other than `self` already has. */
@@ -55,7 +65,7 @@ export function describeRouteConflict(
   };
   const claim = routeClaims(spec).find(isOther);
   const holder = claim && view.get('service', view.claims.holder(claim)!.id as never);
-  return holder ? describeTakenRoute(claim, holder.Spec.Name) : undefined;
+  return holder ? describeTakenRoute(claim, holder.Spec, spec) : undefined;
 }
 
 /** Returns warnings about the routes of `spec` before it is stored. The docker CLI shows these warnings too. */

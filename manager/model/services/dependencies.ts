@@ -227,7 +227,17 @@ function missingCompletions(view: View, service: Service, tasks: readonly Task[]
 
 /** Returns the last error of a dependency's tasks, to show to the services that wait for the dependency. */
 function lastError(tasks: readonly Task[]): string {
-  const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
+  // An error from before a task that has run in its place no longer explains anything.
+  const failed = [...Map.groupBy(tasks, slotKey).values()]
+    .flatMap((slot) =>
+      slot.slice(
+        Math.max(
+          0,
+          slot.findLastIndex(({ Private }) => Private.RunningSince),
+        ),
+      ),
+    )
+    .findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   const waiting = tasks.findLast(({ Status }) => Status.State === 'pending' && Status.Err);
   const restarting = tasks.findLast(({ Status }) => Status.State === 'starting' && Status.LastExit);
   const words = waiting?.Status.Err ?? restarting?.Status.LastExit?.Err ?? failed?.Status.Err;

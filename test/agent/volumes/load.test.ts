@@ -22,6 +22,7 @@ import { DirectoryEngine } from './transfer/directory-engine.ts';
 
 describe('loading a dump', () => {
   let volumes: DirectoryEngine;
+  let lastProgress = '';
   let started: TaskAssignment | undefined;
   let server: object;
   /** The results of the next probes. All later probes pass. */
@@ -94,7 +95,9 @@ describe('loading a dump', () => {
     };
     return loadHandlers(context)['load-dump'](request, {
       signal: new AbortController().signal,
-      progress() {},
+      progress({ text }) {
+        lastProgress = text;
+      },
     });
   }
 
@@ -117,6 +120,7 @@ describe('loading a dump', () => {
     writeFileSync(volumes.path('new-data', 'table'), 'ro');
     await load('cat >>table');
     assert.equal(readFileSync(volumes.path('new-data', 'table'), 'utf8'), 'rows');
+    assert.match(lastProgress, /the dump is loaded/);
   });
 
   it('waits for the server’s port when a temporary server already passes the health check', async () => {

@@ -66,7 +66,7 @@ describe('images without a registry', function () {
     );
     assert.match(
       (await succeeded(shoal('image ls'))).stdout,
-      /^NAME .*\napp:1 +\w{12} +yes +linux\/amd64 .* 1\/1 +plain$/,
+      /^NAME .*\napp:1 +\w{12} +until removed +linux\/amd64 .* 1\/1 +plain$/,
     );
     assert.match(await failure(shoal('image rm app:1')), /plain/);
     await client.delete('/services/plain');

@@ -41,4 +41,12 @@ describe('shoal swarm: settings for routes', function () {
     await daemon.out('swarm', 'update', '--acme-agree=false', '--acme-directory=', '--acme-email=');
     assert.deepEqual(await labels(), { 'shoal.encrypt': 'true' });
   });
+
+  it('shows the other settings in `shoal info` too', async () => {
+    await daemon.out('swarm', 'update', '--backup-keep', 'last=3', '--restart-grace', '2m');
+    assert.match(
+      await daemon.out('info'),
+      / Settings:\n {2}shoal.backup.keep=last=3\n {2}shoal.restart-grace=2m\S*$/,
+    );
+  });
 });

@@ -16,13 +16,14 @@ describe('the restore of a directory', function () {
   let manager: Server;
   let copies: object[];
   let setAside: object[];
+  let IsLoaded = false;
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'shoal-restore-'));
     manager = createServer(({ method, url = '' }, response) => {
       if (method === 'POST') copies = [...copies, ...setAside];
       const Snapshot = { ID: 'a1', Time: '2026-01-01T00:00:00Z' };
-      const started = { ID: 'op', Volumes: [name], Node: 'h1', Snapshot, LeftOut: [] };
+      const started = { ID: 'op', Volumes: [name], Node: 'h1', Snapshot, LeftOut: [], IsLoaded };
       const volume = { Path: '/srv/data', Users: [], Outcome: { ID: 'op' } };
       response.end(JSON.stringify(method === 'POST' ? started : url.includes('-copies') ? copies : volume));
     });
@@ -47,6 +48,11 @@ describe('the restore of a directory', function () {
 
   it('says where replaced files are kept when it does not wait for the restore', async () => {
     assert.match(await notesWith([], '--detach'), /kept in PATH\.old-DATE-TIME until you delete them/);
+  });
+
+  it('says that a dump was loaded, however short the load was', async () => {
+    IsLoaded = true;
+    assert.match(await notesWith([]).finally(() => (IsLoaded = false)), /has loaded the dump/);
   });
 
   it('names only the old copy that this restore created', async () => {

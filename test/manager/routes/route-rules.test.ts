@@ -147,7 +147,11 @@ describe('api: routes of services', () => {
     await succeeds(deploy('blog', [of('c', 'a.example.com=80')]));
     await refused(
       deploy('blog', [of('c', 'a.example.com=80'), of('d', 'a.example.com=80')]),
-      /already belongs to service blog_c/,
+      /already belongs to service blog_c: .*--remove-orphans/,
+    );
+    await refused(
+      deploy('news', [routed('news_c', 'a.example.com=80', { stack: 'news' })]),
+      /blog_c of stack blog: give news_c its own host name .* service update --route-rm a.example.com blog_c"$/,
     );
   });
 

@@ -1,6 +1,8 @@
 /** What a waiting client is told, and that the history agrees, with the real orchestrator and tasks that the test controls. */
 
 import assert from 'node:assert/strict';
+import { stateText } from '../../../cli/commands/compose/waiting.ts';
+import { unmetDependencies } from '../../../manager/model/services/dependencies.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { reportOf } from '../../../manager/stack/progress.ts';
@@ -283,6 +285,22 @@ describe('manager/stack: the progress of a service', () => {
     assert.equal(app.deploy(job, 'web:2').count, '0/2');
   });
 
+  it('a dependent service quotes an error of its dependency only until a later task has run', () => {
+    const app = new App().deploy().become(rejected);
+    const Labels = { 'shoal.depends-on': 'app_web:service_healthy' };
+    const unmet = () => {
+      const web = app.store.get('service', app.idOf('web') as never)!;
+      return unmetDependencies(
+        app.store,
+        { ...web, Spec: { ...web.Spec, Name: 'other', Labels } },
+        'update',
+      ).join();
+    };
+    assert.ok(unmet().endsWith(`; ${rejected.Err}`), unmet());
+    app.run().deploy({}, 'web:2');
+    assert.match(unmet(), /is running and healthy$/);
+  });
+
   it('replicas that nothing restarts fail the service only once no other one is starting', () => {
     const app = new App().deploy({ replicas: 2, ...noRestart }).crash();
     assert.equal(app.web('converged').State, 'waiting');
@@ -317,6 +335,14 @@ describe('manager/stack: the progress of a service', () => {
     assert.equal(new App().deploy().crash().web('started').State, 'ready');
     assert.equal(new App().deploy().crash().deploy({}, 'web:2').web('started').State, 'waiting');
     assert.equal(new App().deploy().become(rejected).become(rejected).web('started').State, 'failed');
+  });
+
+  it('`compose up -d` says that a started container of a new project is not healthy yet', () => {
+    const app = new App()
+      .deploy()
+      .become({ State: 'starting', ContainerStatus: { ContainerID: 'c', PID: 1, ExitCode: 0 } });
+    assert.equal(stateText(app.web('started'), 'started'), 'started, but not healthy yet');
+    assert.equal(stateText(app.run().web('started'), 'started'), 'started');
   });
 
   it('`compose up -d` fails for an unhealthy update, unless the file tolerates failures', () => {

@@ -32,6 +32,23 @@ describe('the difference between two specs', () => {
     assert.deepEqual(differences, ['ContainerSpec.Env: -V=1 +V=2 +W=3']);
   });
 
+  it('is one line for each field, with the values as people write them', () => {
+    const routed = (label: string) => ({ ...spec({}), Labels: { 'shoal.route': label } });
+    const built = (digits: string) => spec({ Image: `app@sha256:${digits.padEnd(64, '0')}` });
+    const checked = (StartPeriod: number) => spec({ Healthcheck: { StartPeriod, Retries: 3 } });
+    const table: [ServiceSpec, ServiceSpec, RegExp][] = [
+      [routed('a.test=80\n'), routed('b.test=80\n'), /^Labels.shoal.route: a.test=80 → b.test=80$/],
+      [spec({}), routed('a.test=80\nb.test=80\n'), /: \(not set\) → .*a.test=80,b.test=80/],
+      [routed('a.test=80'), routed('a.test=80\n'), /: a.test=80 → a.test=80\\n$/],
+      [spec({ Env: ['A=1'] }), spec({ Env: ['A=1\n2'] }), /: -A=1 \+A=1\\n2$/],
+      [checked(60e9), checked(180e9), /StartPeriod: 1m0s → 3m0s$/],
+      [spec({}), checked(5e8), /"StartPeriod":"500ms"/],
+      [built('a'), built('b'), /: app@sha256:a0{11} → app@sha256:b0{11}$/],
+    ];
+    for (const [before, after, expected] of table)
+      assert.match(differencesOf(before, after).join('\n'), expected);
+  });
+
   it('shows only the differing part of a long text', () => {
     const start = 'x'.repeat(200);
     const [line] = differencesOf(spec({ User: `${start}old` }), spec({ User: `${start}new` }));

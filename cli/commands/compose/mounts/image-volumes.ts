@@ -74,7 +74,7 @@ export function imageVolumeStep(
       (given) => results.find(({ spec }) => spec.Name === given.Name)?.spec ?? given,
     );
     if (isQuiet) return complete;
-    printWarnings(results.flatMap(({ notes }) => notes));
+    printWarnings([...new Set(results.flatMap(({ notes }) => notes))]);
     const deployed = before.services.map(({ service }) => service.Spec);
     for (const { name, note } of newVolumeNotes(before.name, complete, deployed, known)) {
       const found = await findVolume(client, name);
