@@ -2,7 +2,7 @@
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
 import { includesStack, patternsOfStack } from '../../proto/objects/stack-patterns.ts';
 import { raiseAdvice } from '../../proto/options/limits.ts';
-import { serviceOption } from '../../proto/options/service-options.ts';
+import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { costOf } from '../../proto/routes/passwords.ts';
 import { routesOf } from '../../proto/routes/route.ts';
 import { routeLimits } from '../../proto/routes/route-limits.ts';
@@ -45,6 +45,11 @@ const totals: Record<keyof typeof routeLimits, Total> = {
     const secrets = [...lists.values()].flatMap((labels) => certificateSecrets(view, labels));
     return sum(secrets, ({ secret }) => Buffer.byteLength(secret?.Spec.Data ?? '', 'base64'));
   },
+  headers: (_, services) =>
+    sum(
+      services,
+      ({ Spec: { Labels } }) => (Labels[optionLabel('route.headers')] ?? '').length * routesOf(Labels).length,
+    ),
   pages: (view, services) => sum(errorPages(view, services), ({ html }) => Buffer.byteLength(html)),
   passwords,
   allPasswords: (view) => passwords(view, view.find('service', 'routes', 'true')),

@@ -33,6 +33,12 @@ export const routeLimits = {
     most: 500_000,
     remedy: 'let the cluster order the certificates, or use a wildcard',
   },
+  headers: {
+    name: 'route-headers',
+    what: 'characters of response headers times routes in a stack',
+    most: 500_000,
+    remedy: 'use a wildcard such as *.example.com, or let the application set long headers',
+  },
   pages: {
     name: 'route-pages',
     what: 'bytes in the error pages of the services of a stack',

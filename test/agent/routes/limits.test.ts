@@ -29,14 +29,14 @@ describeWithEachHaproxy('another stack’s route', (started, isNewer) => {
   if (!isNewer)
     it('answers while a stack has every option at its limit, and first after a restart of HAProxy', async function () {
       this.timeout(120_000);
-      const { routes, servers, addresses, passwords } = routeLimits;
+      const { routes, servers, addresses, headers, passwords } = routeLimits;
       const tasks = Array.from({ length: servers.most / routes.most / 10 }, (_, at) =>
         endpoint(`127.0.1.${at + 1}`),
       );
       const label = largestRoutes(routes.most, addresses.most / routes.most);
       const [host, path] = label.split(',')[2]!.split('=')[0]!.split('/') as [string, string];
-      const headers = { 'x-forwarded-for': 'fd00::a' };
-      const isLoaded = async () => (await answerOf(host, { path: `/${path}/`, headers })) === 401;
+      const sent = { path: `/${path}/`, headers: { 'x-forwarded-for': 'fd00::a' } };
+      const isLoaded = async () => (await answerOf(host, sent)) === 401;
       const answers = new Set<unknown>();
       const isOtherServed = async () => (await answerOf('hr.test')) === 'hr';
       const waitUntilLoaded = () =>
@@ -47,7 +47,7 @@ describeWithEachHaproxy('another stack’s route', (started, isNewer) => {
         error_pages: [{ service_id: 'id-shop', html: 'x'.repeat(mostErrorPageBytes) }],
       });
       const shop = waiting('0', service('shop', label, ...tasks));
-      shop.options!['shoal.route.headers'] = largestHeaders;
+      shop.options!['shoal.route.headers'] = largestHeaders(headers.most / routes.most);
       void node.follow(other, shop);
       await waitUntilLoaded();
       assert.deepEqual([...answers], ['hr']);

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { createGunzip, gunzipSync } from 'node:zlib';
 import { WebSocket } from 'ws';
+import { headerLimits } from '../../../proto/routes/response-headers.ts';
 import { mostErrorPageBytes } from '../../../proto/routes/route-limits.ts';
 import { largestHeaders } from '../../manager/routes/largest-routes.ts';
 import {
@@ -31,7 +32,7 @@ const headerLines = [
   'X-Powered-By:',
   'Cache-Control: max-age=600',
 ];
-const longestHeaders = largestHeaders.split('\n');
+const longestHeaders = largestHeaders(headerLimits.characters).split('\n');
 const page = `<h1>Gleich zurück</h1>\r\n\r\n${awkward}\n`.padEnd(mostErrorPageBytes - 1, '.');
 const gzip = { 'accept-encoding': 'gzip, deflate, br' };
 

@@ -15,9 +15,11 @@ export const allowed = (count: number, from = 0) =>
     (_, at) => `allow=fd00::${((from + at) >> 16).toString(16)}:${((from + at) & 0xffff).toString(16)}`,
   ).join(' ');
 
-export const largestHeaders = Array.from({ length: headerLimits.headers }, (_, at) =>
-  `X-${at}: `.padEnd(headerLimits.characters / headerLimits.headers - 1, "'%"),
-).join('\n');
+/** Returns a label with the most headers. Each percent sign costs HAProxy memory. */
+export const largestHeaders = (characters: number) =>
+  Array.from({ length: headerLimits.headers }, (_, at) =>
+    `X-${at}: `.padEnd(characters / headerLimits.headers - 1, "'%"),
+  ).join('\n');
 
 /** The costliest form of each option. A new option needs a line here. */
 const options: Record<keyof typeof routeOptions, (at: number, addresses: number) => string> = {

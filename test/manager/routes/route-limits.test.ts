@@ -74,6 +74,10 @@ describe('api: limits and rights of routes', function () {
       const names = Array(Math.ceil(amount / 50_000)).fill(`tls${amount}`);
       return routed('blog_site', hosts(2_000), 1, { 'shoal.route.certificate': names.join() });
     },
+    headers: async (amount) =>
+      routed('blog_site', hosts(1_000), 1, {
+        'shoal.route.headers': 'X-A: '.padEnd(Math.ceil(amount / 1_000), 'a'),
+      }),
     async pages(amount) {
       // The other services leave room for a page of 25,000 bytes.
       const { most } = routeLimits.pages;
