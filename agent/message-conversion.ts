@@ -65,6 +65,12 @@ export interface AgentStatus {
   readonly restartCount?: number;
   /** The exit that the last restart has followed. */
   readonly lastExit?: Exit;
+  /** The first exit since the container last ran steadily. */
+  readonly firstExit?: Exit;
+  /** Whether the container has exited after a kill for memory. */
+  readonly isOutOfMemory?: boolean;
+  /** When the container last survived a kill for memory in this run, in ms since the epoch. */
+  readonly processKilledAtMs?: number;
   /** Set while the container's exit is dealt with, and its next start is due. Only the node stores this field. */
   readonly awaitsStart?: true;
   /** Absent once the `post_start` hooks have succeeded. Only the node stores this field. */
@@ -89,9 +95,12 @@ interface HookProgress {
 }
 
 /** The status with which a task would have ended, had its container not been started again. */
-export interface Exit extends Pick<AgentStatus, 'state' | 'err' | 'isCleanExit'> {
+export interface Exit extends Pick<AgentStatus, 'state' | 'err' | 'isCleanExit' | 'isOutOfMemory'> {
   /** How long the task had been running. */
   readonly ranMs: number;
+  /** Absent in what the previous release has stored, as is `atMs`. */
+  readonly exitCode?: number;
+  readonly atMs?: number;
 }
 
 export function awaitsPostStart({ hooks }: AgentStatus): boolean {
@@ -160,12 +169,22 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
 /** The largest number that the message's field holds. */
 const longestRunMs = 2 ** 32 - 1;
 
-function exitToWire({ state, err, isCleanExit, ranMs }: Exit): NonNullable<WireStatus['last_exit']> {
+function exitToWire({
+  state,
+  err,
+  isCleanExit,
+  isOutOfMemory,
+  ranMs,
+  exitCode,
+  atMs,
+}: Exit): NonNullable<WireStatus['last_exit']> {
   return {
     state: wireTaskState(state),
     err,
     ...(isCleanExit && { is_clean_exit: true }),
     ran_ms: Math.min(Math.round(ranMs), longestRunMs),
+    ...(isOutOfMemory && { is_out_of_memory: true }),
+    ...(atMs !== undefined && { ended_at: wireTime(atMs), exit_code: exitCode }),
   };
 }
 
@@ -197,6 +216,9 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.setbacks) wire.setbacks = status.setbacks;
   if (status.restartCount) wire.restart_count = status.restartCount;
   if (status.lastExit) wire.last_exit = exitToWire(status.lastExit);
+  if (status.firstExit) wire.first_exit = exitToWire(status.firstExit);
+  if (status.isOutOfMemory && status.state === 'failed') wire.is_out_of_memory = true;
+  if (status.processKilledAtMs) wire.process_killed_at = wireTime(status.processKilledAtMs);
   if (status.listening !== undefined) {
     const { ports, loopbackPorts } = status.listening;
     wire.listening = { ports: [...ports], loopback_ports: [...loopbackPorts] };

@@ -1,6 +1,7 @@
-/** Metrics of services: their task counts and update status. They are read from the store at each scrape. */
-import { Gauge, type Registry } from 'prom-client';
+/** Metrics of services: their task counts, failures and update status. They are read from the store at each scrape. */
+import { Counter, Gauge, type Registry } from 'prom-client';
 import type { ServiceStatus } from '../proto/api/docker.ts';
+import type { Failure } from '../proto/objects/failure.ts';
 import type { Service } from '../proto/objects/objects.ts';
 import { isTerminal } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
@@ -33,6 +34,33 @@ export function addServiceGauges(registry: Registry, readStore: () => Store | un
     'shoal_service_tasks_running',
     'Tasks of a service that run on nodes that are up and whose engine answers',
     (s) => s.RunningTasks,
+  );
+  const counter = (name: string, help: string, read: (last: Failure) => number): void => {
+    new Counter({
+      name,
+      help,
+      labelNames: ['service'],
+      registers: [registry],
+      collect() {
+        this.reset();
+        const store = readStore();
+        // A series that began only with the first failure would hide that failure from `increase`.
+        for (const { ID, Spec } of store?.list('service') ?? []) {
+          const last = store?.find('failure', 'service', ID).at(-1);
+          this.inc({ service: Spec.Name }, last ? read(last) : 0);
+        }
+      },
+    });
+  };
+  counter(
+    'shoal_service_failures_total',
+    'Crashes and kills for memory in a service’s containers',
+    (last) => last.Number,
+  );
+  counter(
+    'shoal_service_memory_kills_total',
+    'Failures of a service that were kills for memory',
+    (last) => last.MemoryKills,
   );
   new Gauge({
     name: 'shoal_service_updates',

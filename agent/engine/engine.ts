@@ -22,6 +22,9 @@ export interface ContainerRequest {
   readonly config: Readonly<Record<string, unknown>>;
 }
 
+/** The exit code after SIGKILL. */
+export const killedExitCode = 137;
+
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
 /**
  * `ended` means that the container exited without failing its health check. `paused` means that the container is paused, or that its health check has
@@ -55,6 +58,8 @@ export interface ContainerState {
   readonly oomKilled: boolean;
   /** Set when the kernel has killed a process of the last run because the whole node had no memory left. */
   readonly isKilledByNode?: true;
+  /** When the kernel last killed a process of the last run, for the node's or the container's memory. Absent if the kernel's log doesn't say. */
+  readonly memoryKillAtMs?: number | undefined;
   /** The time of the last exit. Absent on engines without real containers. */
   readonly finishedAt?: string;
   /** The result of Engine.endedWithEngine. Absent until that method has been called. */

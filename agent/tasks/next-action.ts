@@ -5,7 +5,7 @@
 import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/task-state.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { quotedOutput } from '../../proto/syntax/program-output.ts';
-import type { ContainerState } from '../engine/engine.ts';
+import { type ContainerState, killedExitCode } from '../engine/engine.ts';
 import type { AgentStatus, Desired, Exit } from '../message-conversion.ts';
 
 /** `unknown` means that the engine does not answer. `absent` means that it has no container for this task. */
@@ -159,6 +159,17 @@ function ended(container: ContainerState): Action {
 
 export const nodeKillReason =
   'OOM: the node ran out of memory, and the kernel killed a process of the container';
+
+/** The engine's flag alone is not enough: it outlasts a kill that the container has survived, and with cgroup v1 the victim's neighbours get it too. */
+export function hasEndedForMemory(
+  container: ContainerState,
+  { processKilledAtMs = 0 }: AgentStatus,
+): boolean {
+  const { phase, exitCode, oomKilled, memoryKillAtMs = 0 } = container;
+  return (
+    phase !== 'running' && (memoryKillAtMs > processKilledAtMs || (oomKilled && exitCode === killedExitCode))
+  );
+}
 
 /** Returns Docker's error message for a failed container, with the reason if there is one. */
 function reasonOf(container: ContainerState): string {

@@ -2,7 +2,7 @@
  * Applies the restart policy of a task that keeps its container, as Docker does. In: the task's status and container. Out: the next action, and the
  * delay before a restart. None of this needs the managers.
  */
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isTerminal, stableRunMs } from '../../proto/objects/task-state.ts';
 import { millisecondsOf } from '../../proto/rpc/wire-values.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -99,10 +99,18 @@ export class Restarts {
       ? millisecondsOf(delay)
       : backoffMs(this.#shortRuns++, firstDelayMs, longestDelayMs);
     this.#recent = [...this.#withinWindow(task), nowMs];
+    const lastExit: Exit = {
+      ...exit,
+      ranMs,
+      exitCode: status.container?.exitCode ?? 0,
+      atMs: this.#clock.now(),
+      ...(status.isOutOfMemory && { isOutOfMemory: true }),
+    };
     return {
       message: `restarting after ${exit.err.replace(/^task: /, '') || 'exit (0)'}`,
       restartCount: (status.restartCount ?? 0) + 1,
-      lastExit: { ...exit, ranMs },
+      lastExit,
+      firstExit: ranMs < stableRunMs ? (status.firstExit ?? lastExit) : lastExit,
       awaitsStart: true,
     };
   }

@@ -220,6 +220,7 @@ export class TaskController {
     this.#retry?.cancel();
     this.#health.stop();
     this.#ports.stop();
+    this.#status.cancelKillReport();
     this.#hooks.cancelPostStart();
     this.#options.sharedNetworks.delete(this);
     this.#starter.cancel('the daemon is stopping');
@@ -426,6 +427,7 @@ export class TaskController {
     await this.#options.files.remove(this.id);
     this.#options.networks.release(this.id);
     this.#health.stop();
+    this.#status.cancelKillReport();
     this.#isForgotten = true;
     this.#options.sharedNetworks.delete(this);
     this.#listener.onForgotten();

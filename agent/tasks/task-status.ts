@@ -1,14 +1,20 @@
 /** Tracks the status of one task. The state moves backwards only through `goBack`. The error field is also used to say what the task is waiting for. */
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
-import type { Clock } from '../../proto/runtime/runtime.ts';
+import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 import type { ContainerState, Listening } from '../engine/engine.ts';
 import type { AgentStatus } from '../message-conversion.ts';
-import { type ContainerView, nodeKillReason } from './next-action.ts';
+import { type ContainerView, hasEndedForMemory, nodeKillReason } from './next-action.ts';
+
+/** If a kill ends the container, the engine reports that within this time. */
+const survivalMs = 2_000;
+/** A server may lose one worker after another, and each report is a log entry. */
+const betweenKillReportsMs = 60_000;
 
 export class TaskStatus {
   #current: AgentStatus;
   /** The kind of the last error. Undefined for an error that was stored before a restart. */
   #errorKind: 'engine' | 'network' | 'problem' | undefined;
+  #survival: Timer | undefined;
   readonly #clock: Clock;
   readonly #onChange: (status: AgentStatus) => void;
 
@@ -38,7 +44,13 @@ export class TaskStatus {
 
   /** Returns to `starting`. Each run has its own ports. */
   goBack(fields: Partial<AgentStatus>): void {
-    const { listening: _ports, listeningReports: _reports, isUnhealthy: _health, ...kept } = this.#current;
+    const {
+      listening: _ports,
+      listeningReports: _reports,
+      isUnhealthy: _health,
+      processKilledAtMs: _kill,
+      ...kept
+    } = this.#current;
     this.#current = kept;
     this.update({ state: 'starting', err: '', setbacks: (kept.setbacks ?? 0) + 1, ...fields });
   }
@@ -57,13 +69,17 @@ export class TaskStatus {
   }
 
   /** Records the container without sending a report. The next status change includes it. */
-  setContainer({ id, pid, exitCode, ports, phase, healthCheck }: ContainerState): void {
+  setContainer(container: ContainerState): void {
+    const { id, pid, exitCode, ports, phase, healthCheck } = container;
     if (phase === 'running') this.clearAwaitedStart();
+    else this.cancelKillReport();
+    const { isOutOfMemory: _, ...kept } = this.#current;
     // Adding the field to a task that already runs would cause a log entry for each task after an upgrade.
     const isStarting = taskStateRank[this.#current.state] < taskStateRank.running;
     this.#current = {
-      ...this.#current,
+      ...kept,
       container: { id, pid, exitCode },
+      ...(hasEndedForMemory(container, kept) && !kept.awaitsStart && { isOutOfMemory: true }),
       ...(ports.length > 0 && { ports }),
       ...(healthCheck && isStarting && { hasHealthCheck: true }),
     };
@@ -123,9 +139,20 @@ export class TaskStatus {
 
   /** The container may survive the loss of a child process, so that no exit reports the kill. */
   reportKill(view: ContainerView): void {
-    const { state, err } = this.#current;
-    const hasSurvived = typeof view === 'object' && view.isKilledByNode && view.phase === 'running';
-    if (hasSurvived && state === 'running' && err === '') this.setProblem(nodeKillReason);
+    if (typeof view !== 'object' || view.phase !== 'running') return;
+    const { state, err, processKilledAtMs = Number.NEGATIVE_INFINITY } = this.#current;
+    if (view.isKilledByNode && state === 'running' && err === '') this.setProblem(nodeKillReason);
+    const { memoryKillAtMs } = view;
+    if (memoryKillAtMs === undefined || memoryKillAtMs - processKilledAtMs < betweenKillReportsMs) return;
+    this.#survival ??= this.#clock.after(survivalMs, () => {
+      this.#survival = undefined;
+      this.update({ processKilledAtMs: memoryKillAtMs });
+    });
+  }
+
+  cancelKillReport(): void {
+    this.#survival?.cancel();
+    this.#survival = undefined;
   }
 
   /** Reports only the first failed health check, because a check whose output varies would cause a log entry each time. */

@@ -1,6 +1,12 @@
 /** The form in which clients print a problem, as text and as the JSON of `shoal doctor`. */
 
-import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
+import {
+  isPastEvent,
+  objectText,
+  type Problem,
+  type ProblemKind,
+  type Remedy,
+} from '../../proto/api/problems.ts';
 import { remedyLine } from '../../proto/problems/remedies.ts';
 import { spanOf } from '../../proto/syntax/duration.ts';
 
@@ -37,7 +43,7 @@ export function findingOf(problem: Problem): Finding {
     kind: Kind,
     ...(!IsNote && { since: Since }),
     ...(IsPlanned && { planned: true }),
-    ...((IsNote || Kind === 'repair') && { note: true }),
+    ...((IsNote || isPastEvent(Kind)) && { note: true }),
     ...(Fix && { fix: Fix }),
   };
 }
@@ -50,7 +56,7 @@ export function needsAttention({ planned, where, note }: Finding): boolean {
 export function findingText({ where, what, advice, since, note, kind }: Finding, nowMs: number): string {
   const lastedMs = since === undefined ? 0 : nowMs - Date.parse(since);
   const [span, time] = [spanOf(lastedMs), since?.replace(/\.\d+Z$/, 'Z')];
-  const when = kind === 'repair' ? `${span} ago, at ${time}` : `for ${span}, since ${time}`;
+  const when = isPastEvent(kind) ? `${span} ago, at ${time}` : `for ${span}, since ${time}`;
   return [
     `${note ? 'note: ' : ''}${where}: ${what}`,
     ...advice.map((one) => `→ ${remedyLine(one, nowMs)}`),

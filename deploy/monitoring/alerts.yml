@@ -60,7 +60,7 @@ groups:
           action: Run "shoal doctor" to see when the last backup was made.
       # The kinds of problems that no other rule covers.
       - alert: ShoalProblem
-        expr: max by (kind, type, name) (shoal_problems{job="shoal",kind=~"crash-loop|job-failed|disk-full|memory-full|processes-full|engine|self-test|silent-task|volume|replication|certificate|route|connection|entry-address|image|manager|unchecked"}) > 0
+        expr: max by (kind, type, name) (shoal_problems{job="shoal",kind=~"crash-loop|repeated-failures|out-of-memory|job-failed|disk-full|memory-full|processes-full|engine|self-test|silent-task|volume|replication|certificate|route|connection|entry-address|image|manager|unchecked"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -124,12 +124,13 @@ export function changeForReport(
 /** An engine's errors may quote the task's variables and arguments. */
 function withoutValues(view: View, task: Task, status: WireTaskStatus): WireTaskStatus {
   const spec = view.get('revision', task.RevisionID)?.Spec;
-  const { err, last_exit: exit } = status;
+  const { err, last_exit: last, first_exit: first } = status;
   if (!spec) return status;
   return {
     ...status,
     ...(err && { err: withoutValuesOf(spec, err) }),
-    ...(exit?.err && { last_exit: { ...exit, err: withoutValuesOf(spec, exit.err) } }),
+    ...(last?.err && { last_exit: { ...last, err: withoutValuesOf(spec, last.err) } }),
+    ...(first?.err && { first_exit: { ...first, err: withoutValuesOf(spec, first.err) } }),
   };
 }
 

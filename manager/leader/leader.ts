@@ -52,13 +52,14 @@ import { pairReconciler } from '../volumes/replication/pair-reconciler.ts';
 import { runners } from '../volumes/runners.ts';
 import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
+import { FailureRecorder } from './failure-recorder.ts';
 import { HostChecker, type HostCheckerOptions } from './host-checker.ts';
 import { ImageChecker, type ImageCheckerOptions } from './image-checker.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
 
 const rolePeriodMs = 500;
-const lastLines = { serviceIds: [], stdout: true, stderr: true, follow: false, tail: 20 };
+const lastLines = { serviceIds: [], stdout: true, stderr: true, follow: false };
 
 export interface LeaderOptions extends Runtime {
   readonly store: Store;
@@ -159,8 +160,14 @@ export class Leader {
     this.volumeHosts = this.#add(new VolumeHosts(options));
     this.routes = this.#add(new RoutePublisher(options));
     const progress = (token: string) => this.routes.progress(token);
-    const outputOf = (taskId: string, signal: AbortSignal) =>
-      readLogs((...args) => this.logs.subscribe(...args), { ...lastLines, taskIds: [taskId] }, signal, clock);
+    const outputOf = (taskId: string, signal: AbortSignal, tail = 20) =>
+      readLogs(
+        (...args) => this.logs.subscribe(...args),
+        { ...lastLines, taskIds: [taskId], tail },
+        signal,
+        clock,
+      );
+    this.#add(new FailureRecorder({ ...options, outputOf }));
     if (options.ordering)
       this.#add(new CertificateOrders({ ...options, ...options.ordering, progress, outputOf }));
     this.#add(new ClusterBackups(options));

@@ -4,7 +4,7 @@ import { acmeAccount, certificate } from './kinds/certificates.ts';
 import { cluster, node, user } from './kinds/cluster.ts';
 import { image } from './kinds/images.ts';
 import type { StoredKind, TableIndex } from './kinds/kind.ts';
-import { revision, service, task } from './kinds/services.ts';
+import { failure, revision, service, task } from './kinds/services.ts';
 import { config, network, secret, stack } from './kinds/stacks.ts';
 import { removedVolume, volume } from './kinds/volumes.ts';
 import { webhook } from './kinds/webhooks.ts';
@@ -30,6 +30,7 @@ const declared = {
   certificate,
   acmeAccount,
   removedVolume,
+  failure,
 };
 
 export type Kind = keyof typeof declared;

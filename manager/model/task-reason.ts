@@ -17,6 +17,7 @@ import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { finishesOnDrain } from './services/drained-jobs.ts';
+import { memoryKillNote } from './services/failures.ts';
 import { taskToResume } from './services/kept-containers.ts';
 import { worksUnobserved } from './services/kept-tasks.ts';
 import { whyAwaited } from './services/never-twice.ts';
@@ -135,7 +136,7 @@ export function reasonForList(view: View, task: Task, now: number): string {
   const isSlowStart = task.Status.State === 'starting' && !stepWords.has(task.Status.Message);
   const waits = task.DesiredState === 'ready' || isSlowStart;
   const isSteady = task.Status.State === 'running' && task.DesiredState === 'running';
-  return isQuick && !waits && !isSteady ? '' : explainTask(view, task, now);
+  return isQuick && !waits && !isSteady ? '' : explainTask(view, task, now) || memoryKillNote(task, now);
 }
 
 const quickStepMs = 1_000;

@@ -1,5 +1,5 @@
 /**
- * Removes objects that are no longer needed: tasks of removed services, stopped tasks that are marked for removal, task history
+ * Removes objects that are no longer needed: tasks and failures of removed services, stopped tasks that are marked for removal, task history
  * beyond the limit, tasks on nodes that will not return, unused revisions, and empty stacks. Keys say what to check: `slot:…`,
  * `service:…`, `node:…` or `stack:…`.
  */
@@ -13,6 +13,7 @@ import { currentTask, isActive, isAssigned, isStopping, isTerminal } from '../..
 import type { Change } from '../model/change.ts';
 import { deployedStack, stackRemoval } from '../model/images/project-images.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
+import { failureRemoval } from '../model/services/failure-records.ts';
 import { keptTask } from '../model/services/kept-containers.ts';
 import { isFenced } from '../model/services/kept-tasks.ts';
 import { mayRunUnseen } from '../model/services/never-twice.ts';
@@ -61,6 +62,8 @@ function keysFor(event: StoreEvent, view: View): string[] {
       return event.op === 'remove' ? revisionKeys(event.object, view) : [`slot:${slotKey(event.object)}`];
     case 'service':
       return [`service:${event.object.ID}`, ...keysForUpdate(event, view), ...stackKeys(event)];
+    case 'failure':
+      return view.get('service', event.object.ServiceID) ? [] : [`service:${event.object.ServiceID}`];
     case 'stack':
       return servicesOfRevisions(event, view);
     case 'network':
@@ -124,7 +127,9 @@ function slotKeys(tasks: readonly Task[]): string[] {
 }
 
 function serviceKeys(view: View): string[] {
-  const owners = [...view.list('task'), ...view.list('revision')].map((object) => object.ServiceID);
+  const owners = [...view.list('task'), ...view.list('revision'), ...view.list('failure')].map(
+    (object) => object.ServiceID,
+  );
   const ids = new Set([...view.list('service').map((service) => service.ID), ...owners]);
   return [...ids].map((id) => `service:${id}`);
 }
@@ -250,7 +255,10 @@ function cleanService(view: View, id: ServiceId): Change[] {
   const tasks = view.find('task', 'service', id);
   if (tasks.length === 0) {
     const revisions = view.find('revision', 'service', id);
-    return revisions.filter((revision) => !isOfStack(view, revision)).map(dropRevision);
+    return [
+      ...revisions.filter((revision) => !isOfStack(view, revision)).map(dropRevision),
+      ...view.find('failure', 'service', id).map(failureRemoval),
+    ];
   }
   return tasks
     .filter((task) => task.DesiredState !== 'remove')

@@ -29,6 +29,7 @@ import { storedProblems } from './checks/check-record.ts';
 import { candidateProblems } from './checks/entry-problems.ts';
 import { managerProblems } from './checks/manager-problems.ts';
 import { clusterProblems } from './cluster-problems.ts';
+import { failureProblems } from './failure-problems.ts';
 import { splitFileProblems } from './file-problems.ts';
 import { missedRunProblems } from './job-problems.ts';
 import { nodeProblems } from './node-problems.ts';
@@ -63,6 +64,9 @@ export function problemsOf(
   );
   const nodes = namedNodes(view.list('node'));
   const hasAutolock = view.cluster()?.Spec.EncryptionConfig.AutoLockManagers;
+  const ofServices = unsettled.flatMap((service) =>
+    serviceProblems(view, service, now, lacking.has(service.ID)),
+  );
   const all = [
     ...nodes.flatMap((node) => managerProblems(node, now)),
     ...clusterProblems(nodes, now),
@@ -76,7 +80,8 @@ export function problemsOf(
     ...view.list('volume').flatMap((volume) => splitFileProblems(view, volume)),
     ...optionProblems(view, now),
     ...(ofReplication?.(view, now) ?? []),
-    ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
+    ...ofServices,
+    ...failureProblems(view, now, ofServices),
     ...view.list('service').flatMap(missedRunProblems),
     ...view.list('stack').flatMap((stack) => stackProblems(view, stack, now)),
     ...routeProblems(view, now),

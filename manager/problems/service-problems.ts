@@ -5,6 +5,7 @@ import { clusterHost, takeoverCopyName } from '../../proto/images/cluster-images
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import type { TaskState } from '../../proto/objects/task-state.ts';
+import { stableRunMs } from '../../proto/objects/task-state.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly, restartRemedy } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
@@ -22,13 +23,7 @@ import {
 import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { dirtyTest } from '../model/services/dirty-task.ts';
-import {
-  endedByItself,
-  failuresWith,
-  lostSince,
-  runsPeriodically,
-  stableRunMs,
-} from '../model/services/failures.ts';
+import { endedByItself, failuresWith, lostSince, runsPeriodically } from '../model/services/failures.ts';
 import { keepsContainer } from '../model/services/kept-containers.ts';
 import { worksUnobserved } from '../model/services/kept-tasks.ts';
 import {

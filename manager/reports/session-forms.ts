@@ -100,6 +100,16 @@ const boundPort = message<PortConfig>({
   publish_mode: knownName,
 });
 
+const containerExit = message<ContainerExit>({
+  state: knownName,
+  err: text(1_024),
+  is_clean_exit: anyValue,
+  ran_ms: anyValue,
+  exit_code: anyValue,
+  is_out_of_memory: anyValue,
+  ended_at: time,
+});
+
 const taskStatus = message<TaskStatus>({
   timestamp: time,
   state: knownName,
@@ -127,12 +137,10 @@ const taskStatus = message<TaskStatus>({
   round: anyValue,
   setbacks: anyValue,
   restart_count: anyValue,
-  last_exit: message<ContainerExit>({
-    state: knownName,
-    err: text(1_024),
-    is_clean_exit: anyValue,
-    ran_ms: anyValue,
-  }),
+  last_exit: containerExit,
+  first_exit: containerExit,
+  is_out_of_memory: anyValue,
+  process_killed_at: time,
 });
 
 export const updateTaskStatusRequest = message<UpdateTaskStatusRequest>({

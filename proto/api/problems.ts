@@ -1,5 +1,5 @@
 /** The response of /swarm/problems: what is wrong in the cluster, and what to do about it. */
-import type { Problem, ProblemObject } from '../objects/problem.ts';
+import type { Problem, ProblemKind, ProblemObject } from '../objects/problem.ts';
 
 export type * from '../objects/problem.ts';
 
@@ -30,4 +30,9 @@ export function isImpairment({ Kind }: Problem): boolean {
   return ['self-test', 'engine', 'disk-full', 'memory-full', 'connections-full', 'processes-full'].includes(
     Kind,
   );
+}
+
+/** Whether such a problem tells of something that is over. It is announced, but says nothing about the present health of its object. */
+export function isPastEvent(kind: ProblemKind | undefined): boolean {
+  return kind === 'repair' || kind === 'out-of-memory' || kind === 'repeated-failures';
 }

@@ -1,5 +1,6 @@
 /** Responses about services and tasks that are not part of Docker's API. */
 
+import type { FailureReport } from '../objects/failure.ts';
 import type { ContainerSpec, CronRun } from '../objects/objects.ts';
 import type { DescribedUpdate, FieldChange } from '../objects/service.ts';
 import type { DeployBackup, DeploymentOutcome, DeployOrigin } from '../objects/stack.ts';
@@ -56,6 +57,8 @@ export interface ServiceWhy {
   /** Absent when the service has no routes. */
   readonly Routes?: readonly ListedRoute[];
   readonly Tasks: readonly TaskWhy[];
+  /** The failures that the service keeps, oldest first. Absent from managers of the previous release. */
+  readonly Failures?: readonly FailureReport[];
 }
 
 /** The preview of one task: the node it would be placed on, or why there is none. */

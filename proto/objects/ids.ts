@@ -14,6 +14,7 @@ export type NodeId = Id<'node'>;
 export type ServiceId = Id<'service'>;
 export type RevisionId = Id<'revision'>;
 export type TaskId = Id<'task'>;
+export type FailureId = Id<'failure'>;
 export type StackId = Id<'stack'>;
 export type NetworkId = Id<'network'>;
 export type SecretId = Id<'secret'>;

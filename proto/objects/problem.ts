@@ -4,6 +4,8 @@ import type { NodeId, TaskId } from './ids.ts';
 export type ProblemKind =
   | 'missing-replicas'
   | 'crash-loop'
+  | 'repeated-failures'
+  | 'out-of-memory'
   | 'restarts-exhausted'
   | 'addresses-exhausted'
   | 'update-stuck'

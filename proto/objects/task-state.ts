@@ -129,3 +129,6 @@ export function taskStateOfWire(name: string | undefined): TaskState {
   const state = String(name ?? 'NEW').toLowerCase();
   return Object.hasOwn(taskStateRank, state) ? (state as TaskState) : 'new';
 }
+
+/** A task that runs this long resets its slot's series of failures. */
+export const stableRunMs = 10 * 60_000;

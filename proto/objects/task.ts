@@ -60,14 +60,24 @@ export interface TaskStatus {
   RestartCount?: number;
   /** The exit before the last of those restarts. The API does not return it. */
   LastExit?: ContainerExit;
+  /** The first exit since the container last ran steadily. A node reports only its latest status, which may be several exits later. The API does not return it. */
+  FirstExit?: ContainerExit;
+  /** Set if the task has failed after a kill for memory. The API does not return it. */
+  IsOutOfMemory?: true;
+  /** When the running container last survived a kill for memory. The API does not return it. */
+  ProcessKilledAt?: string;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
 
 /** The status with which a task would have ended, had its container not been started again. */
-export interface ContainerExit extends Pick<TaskStatus, 'State' | 'Err' | 'IsCleanExit'> {
+export interface ContainerExit extends Pick<TaskStatus, 'State' | 'Err' | 'IsCleanExit' | 'IsOutOfMemory'> {
   /** How long the task had been running. */
   RanMs: number;
+  /** The previous release reports neither this field nor the next. */
+  ExitCode?: number;
+  /** By the node's clock. */
+  EndedAt?: string;
 }
 
 export interface NetworkAttachment {

@@ -319,6 +319,7 @@ describe('agent: the life cycle of a task', () => {
     node.engine.runOutOfMemory((await only(node)).id);
     await node.untilState('t1', 'FAILED');
     assert.match(node.managers.last('t1')!.err!, /^task: non-zero exit \(137\): OOM/);
+    assert.equal(node.managers.last('t1')!.is_out_of_memory, true);
   });
 
   it('prepares a task whose desired state is "ready", and starts the task when the desired state becomes "running"', async () => {

@@ -268,7 +268,12 @@ export class DockerEngine implements Engine {
     }
     if (isUnhealthyAfterTimeout(answer)) await this.#probeContainerd();
     const state = parseContainerState(answer, this.#containerdHungAtMs);
-    return this.nodeKills.hasHit(answer) ? { ...state, isKilledByNode: true } : state;
+    const memoryKillAtMs = this.nodeKills.lastKillAt(answer);
+    return {
+      ...state,
+      ...(memoryKillAtMs && { memoryKillAtMs }),
+      ...(this.nodeKills.hasHit(answer) && { isKilledByNode: true }),
+    };
   }
 
   /** The engine asks containerd for its version. */

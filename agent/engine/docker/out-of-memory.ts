@@ -1,17 +1,16 @@
 /**
- * Tells why the kernel has killed a container's process. In: the kernel's log, and the engine's answers. Out: the kills that the whole node has caused.
+ * Tells why the kernel has killed a container's process. In: the kernel's log, and the engine's answers. Out: each container's last kill, and those that the whole node has caused.
  * The engine has one flag for those and for a container's own limit, and with cgroup v1 it sets that flag for the victim's neighbours too.
  */
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { killedExitCode } from '../engine.ts';
 import type { InspectAnswer } from './container-state.ts';
 
 /** A busy engine may take up to a second after a container exits to record that the container ran out of memory. */
 export const outOfMemoryRetryMs = [50, 250, 700];
 /** Within this time after a container exits, the engine has recorded the container's final state. */
 const recentEndMs = 2_000;
-/** The exit code after SIGKILL. */
-const killedExitCode = 137;
 /** The kernel refuses to return a record in parts. */
 const longestRecordBytes = 8_192;
 const rememberedContainers = 1_000;
@@ -25,17 +24,24 @@ export function mayBeOutOfMemory({ State, HostConfig }: InspectAnswer, now: numb
 
 /** Returns the id of the container whose process a record of /dev/kmsg names as killed, unless the container's own limit was the cause. */
 export function victimOf(record: string): string | undefined {
+  const { fullGroup, containerIds } = killIn(record);
+  return containerIds.find((id) => !fullGroup.includes(id));
+}
+
+function killIn(record: string): { fullGroup: string; containerIds: string[] } {
   // Only the kernel can write a record with a priority below 8.
   const [, fullGroup = '', victimGroup = ''] =
     /^[0-7],[^;]*;oom-kill:.*?(?:,oom_memcg=([^,]*))?,task_memcg=([^,]*)/.exec(record) ?? [];
   // A container's cgroup has its id in the path. The node itself may be a container too.
-  return victimGroup.match(/[0-9a-f]{64}/g)?.find((id) => !fullGroup.includes(id));
+  return { fullGroup, containerIds: victimGroup.match(/[0-9a-f]{64}/g) ?? [] };
 }
 
 export class NodeKills {
   readonly #clock: Clock;
   /** The time of each container's last kill, in ms since the epoch. The records' own times drift, so it is the time of reading. */
   readonly #killedAt = new Map<string, number>();
+  /** The same, but with the kills at a container's own limit. */
+  readonly #anyKillAt = new Map<string, number>();
   readonly #buffer = Buffer.alloc(longestRecordBytes);
   #log: number | undefined;
 
@@ -59,9 +65,23 @@ export class NodeKills {
   }
 
   all(): ReadonlyMap<string, number> {
-    for (const id of this.#newRecords().flatMap((record) => victimOf(record) ?? []))
-      this.#remember(id, this.#clock.now());
+    this.#readKills();
     return this.#killedAt;
+  }
+
+  /** When a process of the container's last run was last killed, for whichever limit. */
+  lastKillAt({ Id, State }: InspectAnswer): number | undefined {
+    this.#readKills();
+    const at = this.#anyKillAt.get(Id);
+    return at !== undefined && at >= Date.parse(State.StartedAt ?? '') ? at : undefined;
+  }
+
+  #readKills(): void {
+    for (const record of this.#newRecords()) {
+      const victim = victimOf(record);
+      if (victim) remember(this.#killedAt, victim, this.#clock.now());
+      for (const id of killIn(record).containerIds) remember(this.#anyKillAt, id, this.#clock.now());
+    }
   }
 
   /** Whether a process of the container's last run was killed. */
@@ -70,15 +90,8 @@ export class NodeKills {
     if ((this.all().get(Id) ?? Number.NEGATIVE_INFINITY) >= Date.parse(StartedAt)) return true;
     // The log lacks the kills before this process began, and the kernel leaves out some when there are many.
     const hasNoOtherCause = OOMKilled === true && ExitCode === killedExitCode && !HostConfig?.Memory;
-    if (hasNoOtherCause) this.#remember(Id, Date.parse(FinishedAt));
+    if (hasNoOtherCause) remember(this.#killedAt, Id, Date.parse(FinishedAt));
     return hasNoOtherCause;
-  }
-
-  #remember(id: string, at: number): void {
-    this.#killedAt.delete(id);
-    this.#killedAt.set(id, at);
-    if (this.#killedAt.size > rememberedContainers)
-      this.#killedAt.delete(this.#killedAt.keys().next().value!);
   }
 
   #newRecords(): string[] {
@@ -95,4 +108,10 @@ export class NodeKills {
     }
     return records;
   }
+}
+
+function remember(times: Map<string, number>, id: string, at: number): void {
+  times.delete(id);
+  times.set(id, at);
+  if (times.size > rememberedContainers) times.delete(times.keys().next().value!);
 }

@@ -232,6 +232,7 @@ export class SimulatedEngine implements Engine {
       exitCode: 0,
       error: '',
       oomKilled: false,
+      memoryKillAtMs: undefined,
       health: hasHealthCheck(container.request) ? 'starting' : 'none',
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
       ports: assignPorts(container.request, () => this.#nextPort++),

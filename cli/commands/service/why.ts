@@ -1,7 +1,7 @@
 /** shoal task why and shoal service why: the history of tasks, and the reasons for their states. */
 
 import type { Command } from 'commander';
-import type { Problem } from '../../../proto/api/problems.ts';
+import { isPastEvent, type Problem } from '../../../proto/api/problems.ts';
 import type { ListedRoute } from '../../../proto/api/routes.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -22,6 +22,7 @@ import { routeColumns } from '../route/route.ts';
 import { certificateNotes } from '../route/route-notes.ts';
 import { printChoices } from '../volume/volume-notes.ts';
 import { getVolumes } from '../volume/volume-requests.ts';
+import { printFailures } from './failures.ts';
 import { lastLogLines } from './logs.ts';
 import { addTaskExec } from './task-exec.ts';
 
@@ -56,7 +57,10 @@ export function addTaskCommands(program: Command, context: Context): void {
 
 export function addServiceWhy(service: Command, context: Context): void {
   whyOptions(
-    service.command('why').description("explain the states of a service's tasks").argument('<service>'),
+    service
+      .command('why')
+      .description("explain the states of a service's tasks, and show its last failures")
+      .argument('<service>'),
   ).action(async (name: string, flags: WhyFlags) => {
     const why = await context.client().get<ServiceWhy>(`/services/${encodeURIComponent(name)}/why`);
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
@@ -67,11 +71,18 @@ export function addServiceWhy(service: Command, context: Context): void {
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
     if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
-    if (Problems.length === 0 && why.Reasons.length === 0 && !why.Tasks.some(isOpen))
+    if (
+      Problems.every(({ Kind }) => isPastEvent(Kind)) &&
+      why.Reasons.length === 0 &&
+      !why.Tasks.some(isOpen)
+    )
       print(`${why.Name}: all tasks are in their desired state`);
     if (why.Routes) printRoutes(why.Routes, Problems, context.clock.now());
     const failed = Problems.find(({ TaskID }) => TaskID)?.TaskID;
-    if (failed) await printLastLines(context, failed);
+    const { Failures = [] } = why;
+    if (failed && !Failures.some(({ TaskID, Lines }) => TaskID === failed && Lines.length > 0))
+      await printLastLines(context, failed);
+    printFailures(Failures, { withAllLines: flags.tail === Number.POSITIVE_INFINITY });
     process.stdout.write('\n');
     printTimeline(why.Tasks, flags.tail);
   });

@@ -3,6 +3,7 @@
 import type { Router } from 'express';
 import { isImpairment, objectText, type Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
+import type { Failure, FailureReport } from '../../../proto/objects/failure.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isLive, isStopping } from '../../../proto/objects/task-state.ts';
@@ -41,8 +42,27 @@ export function addWhyHandlers(router: Router, host: ApiHost): void {
       Problems: listed.filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
+      Failures: store.find('failure', 'service', service.ID).map(failureReport),
     } satisfies ServiceWhy);
   });
+}
+
+function failureReport(failure: Failure): FailureReport {
+  const { At, TaskID, Slot, Node, Revision, ExitCode, IsOutOfMemory, IsFirst, Lines } = failure;
+  const Reason = withOutput(failure.Reason, failure.Output);
+  return {
+    Number: failure.Number,
+    At,
+    TaskID,
+    Slot,
+    Node,
+    Revision,
+    ExitCode,
+    IsOutOfMemory,
+    IsFirst,
+    Reason,
+    Lines,
+  };
 }
 
 function serviceReasons(view: View, service: Service, now: number): string[] {

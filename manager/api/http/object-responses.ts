@@ -211,6 +211,9 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
       Round: _round,
       Setbacks: _setbacks,
       LastExit: _lastExit,
+      FirstExit: _firstExit,
+      IsOutOfMemory: _isOutOfMemory,
+      ProcessKilledAt: _killedAt,
       ...Status
     },
     Slot,

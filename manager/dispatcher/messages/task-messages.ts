@@ -228,6 +228,7 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
   const { container, listening, port_status: ports } = status;
   const [message, error] = [splitOutput(status.message ?? ''), splitOutput(status.err ?? '')];
   const Output = error.output || message.output;
+  const ProcessKilledAt = status.process_killed_at && dockerTime(status.process_killed_at);
   return {
     Timestamp: (status.timestamp && dockerTime(status.timestamp)) ?? new Date(now).toISOString(),
     State: taskStateOfWire(status.state),
@@ -259,16 +260,22 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.setbacks && { Setbacks: status.setbacks }),
     ...(status.restart_count && { RestartCount: status.restart_count }),
     ...(status.last_exit && { LastExit: dockerExit(status.last_exit) }),
+    ...(status.first_exit && { FirstExit: dockerExit(status.first_exit) }),
+    ...(status.is_out_of_memory && { IsOutOfMemory: true }),
+    ...(ProcessKilledAt && { ProcessKilledAt }),
   };
 }
 
 /** Leaves out what a health check has printed, because problems and deployments quote an exit. */
 function dockerExit(exit: NonNullable<WireTaskStatus['last_exit']>): NonNullable<TaskStatus['LastExit']> {
   const { sentence } = splitOutput(exit.err ?? '');
+  const EndedAt = exit.ended_at && dockerTime(exit.ended_at);
   return {
     State: exit.state === 'COMPLETE' ? 'complete' : 'failed',
     ...(sentence && { Err: sentence }),
     ...(exit.is_clean_exit && { IsCleanExit: true }),
+    ...(exit.is_out_of_memory && { IsOutOfMemory: true }),
     RanMs: exit.ran_ms ?? 0,
+    ...(EndedAt && { EndedAt, ExitCode: exit.exit_code ?? 0 }),
   };
 }

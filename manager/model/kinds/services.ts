@@ -1,8 +1,9 @@
-/** Declares how the store handles services, their revisions and their tasks. */
+/** Declares how the store handles services, their revisions, tasks and failures. */
 
 import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
+import type { Failure } from '../../../proto/objects/failure.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
 import { errorPageNames, routeSecretNames } from '../../../proto/options/route-options.ts';
 import { dependencyNames, isOneOff } from '../../../proto/options/service-options.ts';
@@ -139,6 +140,21 @@ export const task: StoredKind<Task> = {
       // Uses the revision if the service is gone, because tasks remain briefly after their service is removed.
       const labelled = services.get('service', ServiceID) ?? services.get('revision', RevisionID);
       return labelled && stackByLabel(labelled);
+    },
+  },
+  events: false,
+  audit: false,
+};
+
+export const failure: StoredKind<Failure> = {
+  since: 5,
+  indexes: { service: by(['ServiceID'], ({ ServiceID }) => [ServiceID]) },
+  uniqueName: false,
+  access: {
+    seenBy: 'view',
+    stackOf({ ServiceID }, services) {
+      const owner = services.get('service', ServiceID);
+      return owner && stackByLabel(owner);
     },
   },
   events: false,

@@ -52,7 +52,10 @@ interface Comparison {
 }
 
 /** Returns a function that reports how `spec` differs from a task's revision. The function compares each revision only once. */
-export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => Difference {
+export function differenceTest(
+  view: View,
+  spec: ServiceSpec,
+): (task: Pick<Task, 'RevisionID'> & { Status: Pick<Task['Status'], 'ImageDigests'> }) => Difference {
   const known = new Map<RevisionId, Comparison>();
   const compare = (own: ServiceSpec | undefined): Comparison => {
     if (!own) return { difference: 'container' };

@@ -4,15 +4,18 @@ import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Service, Task } from '../../../proto/objects/objects.ts';
 import type { ContainerExit } from '../../../proto/objects/task.ts';
+import { stableRunMs } from '../../../proto/objects/task-state.ts';
+import { isRecent } from '../stored-time.ts';
 import type { View } from '../view.ts';
 import { steadyMs } from './readiness.ts';
 
-/** A task that runs this long resets its slot's series of failures. */
-export const stableRunMs = 10 * 60_000;
+/** How long a failure is pointed out after its service has recovered. */
+export const failureShownMs = 24 * 3_600_000;
 const periodicDelayNs = 30e9;
 const longestText = 1_000;
 /** A deploy takes notice of the second exit. */
 const keptExits = 2;
+export const survivedKillReason = 'OOM: the kernel killed a process of the container, which kept running';
 
 /** Whether a task ended by itself: it was not stopped, and its node was not lost. */
 export function endedByItself(task: Task): boolean {
@@ -23,15 +26,17 @@ export function endedByItself(task: Task): boolean {
 
 /** Returns the task, after a stand-in for each of its last runs that a restart has followed. Rules about ended tasks then hold for those runs too. */
 export function runsOf(task: Task): Task[] {
-  const earlier = (task.Private.Exits ?? []).map(
-    ({ At, RanMs, ...ending }): Task => ({
-      ...task,
-      DesiredState: 'shutdown',
-      Status: { ...ending, Timestamp: new Date(At).toISOString(), Message: '' },
-      Private: { EndedAt: At, ...(RanMs > 0 && { RunningSince: At - RanMs }) },
-    }),
-  );
-  return [...earlier, task];
+  return [...(task.Private.Exits ?? []).map(({ At, ...exit }) => runOf(task, exit, At)), task];
+}
+
+/** Returns the task as it would be, had `exit` ended it at `atMs`. */
+export function runOf(task: Task, { RanMs, ...ending }: ContainerExit, atMs: number): Task {
+  return {
+    ...task,
+    DesiredState: 'shutdown',
+    Status: { ...ending, Timestamp: new Date(atMs).toISOString(), Message: '' },
+    Private: { EndedAt: atMs, ...(RanMs > 0 && { RunningSince: atMs - RanMs }) },
+  };
 }
 
 /** Returns the task's private fields after `count` more restarts, of which the last has followed `exit`. They are those that a successor would have. */
@@ -47,6 +52,16 @@ export function afterRestarts(task: Task, exit: ContainerExit, count: number, no
     Failures: { ...failures, Count: failures.Count + (exit.RanMs < stableRunMs ? count - 1 : 0) },
     Exits: [...Exits, ...added].slice(-keptExits),
   };
+}
+
+/** Says that a running task's container has recently lost a process for lack of memory. Its status shows no error after a restart in place. */
+export function memoryKillNote({ Status }: Task, now: number): string {
+  const { State, LastExit, ProcessKilledAt } = Status;
+  const isShown = (at = '') => State === 'running' && isRecent(Date.parse(at), failureShownMs, now);
+  if (isShown(ProcessKilledAt)) return survivedKillReason;
+  return LastExit?.IsOutOfMemory && LastExit.Err && isShown(LastExit.EndedAt)
+    ? `restarted after ${LastExit.Err}`
+    : '';
 }
 
 /** When the task was created or last resumed, in ms since the epoch. */

@@ -23,6 +23,13 @@ export class ControlledEngine extends SimulatedEngine {
     this.emit({ kind: 'container', containerId: container.state.id, action: 'oom' });
   }
 
+  /** Simulates the kernel killing one of the container's processes at the container's own limit. */
+  killProcessAtLimit(containerId: string): void {
+    const container = this.container(containerId);
+    container.state = { ...container.state, oomKilled: true, memoryKillAtMs: this.clock.now() };
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'oom' });
+  }
+
   /** Makes the container write a log line. */
   write(containerId: string, text: string, stream: 'stdout' | 'stderr' = 'stdout'): void {
     this.container(containerId).lines.push({

@@ -90,6 +90,10 @@ describe('Docker Engine: the cause of a kill', () => {
       kills.follow(stop.signal, log);
       assert.equal(kills.hasHit(run), false, 'a record of unknown age');
       assert.equal(kills.hasHit(answer({ StartedAt: '0001-01-01T00:00:00Z' })), false, 'not started yet');
+      assert.equal(kills.lastKillAt(run), undefined);
+      appendFileSync(log, record('MEMCG', `oom_memcg=/docker/${id},task_memcg=/docker/${id}`));
+      assert.deepEqual([kills.hasHit(run), typeof kills.lastKillAt(run)], [false, 'number'], 'its own limit');
+      assert.equal(kills.lastKillAt(answer({ StartedAt: at(60_000) })), undefined, 'the next run');
       appendFileSync(log, record('NONE', ofHost));
       assert.equal(kills.hasHit(run), true);
       assert.equal(kills.hasHit(answer({ StartedAt: at(60_000) })), false, 'the next run');

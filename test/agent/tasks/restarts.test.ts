@@ -78,7 +78,35 @@ describe('agent: a container that restarts in place', () => {
     );
   });
 
-  it('runs again within 5 s of each crash without managers, and then reports the count and the last exit', async () => {
+  it('reports a kill for memory as an exit if the container ends, and apart from later exits if it survives', async () => {
+    const { node, id } = await running(kept({ condition: 'ANY' }));
+    const reported = async () => {
+      await node.clock.run(5_000);
+      const { last_exit: exit, process_killed_at: killedAt } = node.managers.last('t1')!;
+      return [exit?.exit_code, exit?.is_out_of_memory, killedAt !== undefined];
+    };
+    node.engine.killProcessAtLimit(id);
+    await node.clock.run(500);
+    node.engine.exit(id, 137);
+    assert.deepEqual(await reported(), [137, true, false]);
+    node.engine.killProcessAtLimit(id);
+    assert.deepEqual(await reported(), [137, true, true]);
+    node.engine.exit(id, 1);
+    assert.deepEqual(await reported(), [1, undefined, false]);
+  });
+
+  it('reports the kills that a container survives at most once a minute', async () => {
+    const { node, id } = await running(kept({}));
+    const reported = new Set<unknown>();
+    for (let kill = 0; kill < 20; kill += 1) {
+      node.engine.killProcessAtLimit(id);
+      await node.clock.run(5_000);
+      reported.add(node.managers.last('t1')!.process_killed_at!.seconds);
+    }
+    assert.equal(reported.size, 2);
+  });
+
+  it('runs again within 5 s of each crash without managers, and then reports the count and the first and last exit', async () => {
     const { node, id } = await running(kept({ condition: 'ANY' }));
     node.managers.kill('m1:2377');
     for (let crash = 1; crash <= 10; crash += 1) {
@@ -88,8 +116,8 @@ describe('agent: a container that restarts in place', () => {
     }
     const [stored] = (await node.taskStore.load()).tasks;
     assert.deepEqual(
-      [stored!.status.restartCount, stored!.status.lastExit?.err],
-      [10, 'task: non-zero exit (10)'],
+      [stored!.status.restartCount, stored!.status.firstExit?.exitCode, stored!.status.lastExit?.err],
+      [10, 1, 'task: non-zero exit (10)'],
     );
   });
 

@@ -275,6 +275,7 @@ describe('a marked value in a project', function () {
     const reason = new RegExp(`unhealthy container.*checked ${mark}`);
     for (const line of ['service ps --no-trunc app_api', 'service why app_api', 'service why pw_web'])
       assert.match(await asViewer(line), reason, line);
+    assert.match(await asViewer('service why app_api'), new RegExp(`lines of failure .*\\n +logged ${mark}`));
     for (const output of [deploys.failed, deploys.updated]) {
       assert.match(output, reason);
       assert.deepEqual(leaksIn('a deploy', output.replace(printed, '')), []);

@@ -113,7 +113,7 @@ describe('shoal compose: restarts', function () {
     await out('down');
   });
 
-  it('a crash loop fails the deploy, keeps the first log, and becomes a problem', async () => {
+  it('a crash loop fails the deploy, keeps its first failure, and becomes a problem', async () => {
     const app = {
       image: 'fail:exit-1',
       command: 'echo up',
@@ -131,6 +131,12 @@ describe('shoal compose: restarts', function () {
     const [restarts] = await out('ps --format {{.RestartCount}} app');
     assert.ok(Number(restarts) > 5 && (await out('logs app')).length >= Number(restarts));
     assert.equal((await manager.out('service', 'ps', '-q', 'loops_app')).split('\n').length, 1);
+    const why = await manager.out('service', 'why', 'loops_app');
+    assert.match(why, /^1 \(first\) +\S+ +1 +(manager|worker) +1 +task: non-zero exit \(1\)$/m);
+    assert.match(why, /^The last log lines of failure 1, the first of its series:\n {4}up\n\n/m);
+    const metrics = await (await fetch(`http://127.0.0.1:${manager.metricsPort}/metrics`)).text();
+    assert.ok(Number(/^shoal_service_failures_total\{service="loops_app"\} (\d+)/m.exec(metrics)?.[1]) > 5);
+    assert.match(metrics, /^shoal_service_memory_kills_total\{service="loops_app"\} 0$/m);
     await out('down');
   });
 });

@@ -118,7 +118,7 @@ describe('lab: the cluster’s list of problems', function () {
   it('`why` prints the problem first, and shows the last log lines', async () => {
     const { stdout: db } = await h1.shoal('service', 'why', 'db');
     assert.match(db, /^service db: crash loop/);
-    assert.match(db, /The last log lines of task .*unrecognized configuration parameter "shared_bufers"/s);
+    assert.match(db, /The last log lines of failure .*unrecognized configuration parameter "shared_bufers"/s);
     const { stdout: cache } = await h1.shoal('service', 'why', 'cache');
     assert.match(
       cache,

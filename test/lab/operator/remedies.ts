@@ -74,7 +74,8 @@ function textOf(findings: readonly Finding[]): string {
 async function askDoctor(operator: Operator): Promise<Finding[]> {
   const { stdout, output } = await operator.shell('shoal doctor --format json');
   assert.ok(stdout.startsWith('[') && !/^Error: /m.test(output), `doctor has failed:\n${output}`);
-  return JSON.parse(stdout);
+  // An application fails repeatedly while its database is away, and that stays listed for a day.
+  return (JSON.parse(stdout) as Finding[]).filter(({ kind }) => kind !== 'repeated-failures');
 }
 
 /** Waits until doctor reports the node that is down and the services that can't run. No other node or service may be reported. */

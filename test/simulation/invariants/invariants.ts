@@ -54,6 +54,7 @@ export type InvariantName =
   | 'reason-told'
   | 'no-wait-for-waiting'
   | 'problems-listed'
+  | 'failures-kept'
   | 'completed-once'
   | 'jobs-at-a-time'
   | 'retried-as-asked'

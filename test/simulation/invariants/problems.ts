@@ -8,6 +8,7 @@ import type { Service, Task } from '../../../proto/objects/objects.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 
 const checkEveryMs = 500;
+const keptFailures = 20;
 const listedAfterMs = 30_000;
 /** A crash loop stays listed until a task has run for twice as long as the previous task, plus this margin. */
 const loopEndMs = 11_000;
@@ -58,7 +59,10 @@ export class Problems {
     for (const service of store.list('service'))
       if (isBelow(store, service) && !this.#belowSince.has(service.ID))
         this.#belowSince.set(service.ID, nowMs);
-    const listed = problems.list();
+    // These kinds tell of the past, so they neither explain missing replicas nor contradict a healthy cluster.
+    const listed = problems
+      .list()
+      .filter(({ Kind }) => Kind !== 'out-of-memory' && Kind !== 'repeated-failures');
     for (const [id, sinceMs] of this.#belowSince) {
       if (nowMs - sinceMs < listedAfterMs) continue;
       this.counts.lacking += 1;
@@ -68,10 +72,20 @@ export class Problems {
           listed,
         );
     }
+    this.#checkFailures(store);
     if (!isHealthy(store, leader.process.now())) return;
     this.counts.healthy += 1;
     // Configuration problems are expected, because a run may have any number of managers, and its mounts may spread data over nodes.
     if (listed.some(({ Kind }) => Kind !== 'configuration')) this.#violate('the cluster is healthy', listed);
+  }
+
+  #checkFailures(store: View): void {
+    for (const [id, failures] of Map.groupBy(store.list('failure'), ({ ServiceID }) => ServiceID)) {
+      const numbers = failures.map((failure) => failure.Number);
+      const isRising = numbers.every((number, at) => number > (numbers[at - 1] ?? 0));
+      if (numbers.length > keptFailures || !isRising || !failures.some(({ IsFirst }) => IsFirst))
+        this.#cluster.invariants.violate('failures-kept', `service ${id} has the failures ${numbers}`);
+    }
   }
 
   #forgetComplete(store: View): void {

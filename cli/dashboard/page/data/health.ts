@@ -1,7 +1,7 @@
 /** Summarizes an object's state as one word and a level of urgency. A problem that the managers report takes precedence. */
 
 import type { Rows } from '../../../../proto/api/overview.ts';
-import type { Problem, ProblemKind } from '../../../../proto/api/problems.ts';
+import { isPastEvent, type Problem, type ProblemKind } from '../../../../proto/api/problems.ts';
 import { type ListedVolume, stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { problemsOf } from './problems.ts';
@@ -34,14 +34,14 @@ const problemWords: Partial<Record<ProblemKind, string>> = {
 
 export function problemHealth({ Kind, IsPlanned }: Problem): Health {
   return {
-    tone: IsPlanned || Kind === 'configuration' ? 'busy' : 'bad',
+    tone: IsPlanned || Kind === 'configuration' || isPastEvent(Kind) ? 'busy' : 'bad',
     word: problemWords[Kind] ?? Kind.replaceAll('-', ' '),
   };
 }
 
-/** Returns an object's most urgent problem. Planned problems are skipped, so that a normal update is still shown as an update. */
+/** Returns an object's most urgent problem. Planned problems and past events are skipped, so that a normal update is still shown as an update. */
 export function mainProblem(id: string): Problem | undefined {
-  return problemsOf(id).find(({ IsPlanned }) => !IsPlanned);
+  return problemsOf(id).find(({ IsPlanned, Kind }) => !IsPlanned && !isPastEvent(Kind));
 }
 
 export function serviceReason({ ID, Reason }: Rows['service']): string | undefined {
@@ -96,7 +96,7 @@ export function serviceHealth(service: Rows['service']): Health {
   if (Update?.State.endsWith('paused')) return { tone: 'bad', word: 'update paused' };
   if (Update?.State === 'updating') return { tone: 'busy', word: 'updating' };
   if (Update?.State === 'rollback_started') return { tone: 'busy', word: 'rolling back' };
-  const [planned] = problemsOf(service.ID);
+  const planned = problemsOf(service.ID).find(({ Kind }) => !isPastEvent(Kind));
   if (planned) return problemHealth(planned);
   if (Desired === 0) return { tone: 'idle', word: 'stopped' };
   if (Running === 0) return notRunning;

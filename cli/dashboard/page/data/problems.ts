@@ -1,7 +1,7 @@
 /** The managers' list of problems, kept current by the overview's stream. */
 
 import { computed, signal } from '@preact/signals';
-import type { Problem } from '../../../../proto/api/problems.ts';
+import { isPastEvent, type Problem } from '../../../../proto/api/problems.ts';
 
 export const problems = signal<readonly Problem[]>([]);
 
@@ -15,7 +15,7 @@ export function problemsOf(id: string): readonly Problem[] {
 export function byUrgency(all: readonly Problem[]): Problem[] {
   const rankOf = ({ Kind, IsPlanned }: Problem) => {
     if (IsPlanned) return 4;
-    if (Kind === 'configuration') return 3;
+    if (Kind === 'configuration' || isPastEvent(Kind)) return 3;
     if (Kind === 'missing-replicas') return 2;
     return Kind === 'no-quorum' || Kind === 'quorum-at-risk' ? 0 : 1;
   };

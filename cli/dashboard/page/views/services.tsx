@@ -15,6 +15,7 @@ import { Logs } from '../parts/logs.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { type Column, healthColumn, idOf, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 import { resources, UsageOf, useUsage } from '../parts/usage.tsx';
+import { Failures } from './failures.tsx';
 import { History, Runs } from './history.tsx';
 import { RoutesOf } from './routes.tsx';
 import { EndedTasks, TaskTable } from './tasks.tsx';
@@ -128,6 +129,7 @@ export function ServiceView({ name }: { name: string }) {
               <UsageOf selection={{ service: ID }} />
             </>
           ),
+          Failures: <Failures serviceId={ID} />,
           'Ended tasks': <EndedTasks serviceId={ID} />,
           Logs: <Logs path={`/services/${ID}`} name={name} taskCount={service.Desired} />,
           History: <History kind="service" name={name} version={service.Version} />,
