@@ -1,5 +1,9 @@
 /** Writes the durations of objects, which the API has in nanoseconds. Pure. */
 
+export function isDurationField(field: string): boolean {
+  return /(Delay|Monitor|Window|Interval|Timeout|Period)$/.test(field);
+}
+
 /** Formats nanoseconds as Go formats a duration, such as `1m30s`, `500ms` or `1.5µs`. */
 export function durationText(nanoseconds: number): string {
   if (nanoseconds === 0) return '0s';

@@ -1,6 +1,6 @@
 /** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
 
-import { durationText } from './duration-text.ts';
+import { durationText, isDurationField } from './duration-text.ts';
 import type { ServiceSpec } from './objects.ts';
 import { routeLabel, routeTexts } from './route-label.ts';
 import { hidden, serviceWithoutSecrets, variableWithoutValue } from './secret-values.ts';
@@ -42,17 +42,13 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
   return `${Field}: ${texts.join(' → ')}`;
 }
 
-/** The API has these fields in nanoseconds. */
-const durationFields =
-  /(^|\.)(Interval|StartInterval|Timeout|StartPeriod|StopGracePeriod|Delay|Window|Monitor)$/;
-
 /** Writes a value as people do: durations with a unit, an image's digest as `image ls` shows it, and routes on one line. */
 function readable(field: string, value: unknown): unknown {
   if (isMap(value))
     return Object.fromEntries(
       Object.entries(value).map(([key, inner]) => [key, readable(`${field}.${key}`, inner)]),
     );
-  if (typeof value === 'number') return durationFields.test(field) ? durationText(value) : value;
+  if (typeof value === 'number') return isDurationField(field) ? durationText(value) : value;
   if (typeof value !== 'string') return value;
   if (field === 'ContainerSpec.Image') return value.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]{52}$/, '$1');
   return field === `Labels.${routeLabel}` && value.includes('\n') ? routeTexts(value).join(',') : value;

@@ -1,12 +1,13 @@
 /** Formats the differences between specs for people, with units and without JSON. Pure. */
 import type { HistoryEntry } from '../../../../proto/api/services.ts';
+import { isDurationField } from '../../../../proto/objects/duration-text.ts';
 import type { FieldChange } from '../../../../proto/objects/service.ts';
 import { lineWithoutSecrets } from '../../../../proto/objects/spec-diff.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { formatBytes, formatCpus } from './text.ts';
 
 function amountText(field: string, amount: number): string {
-  if (/(Delay|Monitor|Window|Interval|Timeout|Period)$/.test(field)) return formatDurationMs(amount / 1e6);
+  if (isDurationField(field)) return formatDurationMs(amount / 1e6);
   if (field.endsWith('Bytes')) return formatBytes(amount);
   return field.endsWith('NanoCPUs') ? `${formatCpus(amount)} CPUs` : String(amount);
 }
