@@ -431,11 +431,7 @@ describe('shoal compose', function () {
     };
     project = new HealthyProject('declared', { 'compose.yaml': { services } });
     for (const _ of [1, 2])
-      assert.equal(
-        (await compose('up --dry-run')).stderr.match(/no node has stateful:1 yet, so the plan lacks/g)
-          ?.length,
-        1,
-      );
+      assert.equal((await compose('up --dry-run')).stderr.match(/no node has stateful:1 yet/g)?.length, 1);
     assert.match(
       (await compose('up -d')).stderr,
       /db: its image declares \/data as a volume.* declared_db.data.N/,
