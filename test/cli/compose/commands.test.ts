@@ -94,9 +94,7 @@ describe('shoal compose', function () {
       },
     });
     const plan = await out('up --dry-run');
-    assert.match(plan, /site_tls/);
-    assert.match(plan, /site_sorry/);
-    assert.doesNotMatch(plan, /site_unused/);
+    assert.deepEqual(new Set(plan.match(/site_(tls|sorry|unused)/g)), new Set(['site_tls', 'site_sorry']));
   });
 
   it('reads variables and finds the project directory as Compose does', async () => {
