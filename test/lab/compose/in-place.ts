@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { needsCompose } from '../../cli/compose/plugin.ts';
 import { ProjectFolder, shoalCompose } from '../../cli/compose/project-folder.ts';
 import { speedLimit } from '../../speed.ts';
-import { waitForNodes } from '../cluster.ts';
+import { tasksOf, waitForNodes } from '../cluster.ts';
 import { type Lab, type LabHost, waitClosely, waitFor } from '../lab.ts';
 import { safety } from '../safety.ts';
 
@@ -95,6 +95,34 @@ export function inPlaceTests(labOf: () => Lab): void {
     );
     assert.equal(await inside('app', 'cat /run/secrets/key; wget -qO- plain/starts'), 'quietx\n');
     await waitFor('the published port', 30_000, async () => (await published(manager)) === 5);
+  });
+
+  it('`kill` fails the run of a scheduled job at once, and its schedule continues', async () => {
+    const deploy = { mode: 'replicated-job', labels: { 'shoal.cron': '0 4 29 2 *' } };
+    const job = {
+      image: 'busybox:lab',
+      command: 'sleep 9999',
+      stop_grace_period: '1h',
+      network_mode: 'none',
+      deploy,
+    };
+    const nightly = new ProjectFolder('nightly', { 'compose.yaml': { services: { job } } });
+    const run = (...words: string[]) => shoalCompose(manager.shoalSocket, nightly.path, words);
+    try {
+      assert.equal((await run('up', '-d', '--no-resolve-image')).status, 0);
+      const forced = manager.shoal('service', 'update', '--force', 'nightly_job');
+      const failure = assert.rejects(forced, /a user has killed the run/);
+      await waitFor('the run', 60_000, async () =>
+        (await tasksOf(manager, 'nightly_job')).some(({ Status }) => Status.State === 'running'),
+      );
+      assert.equal((await run('kill', 'job')).status, 0);
+      await failure;
+      const { stdout } = await manager.shoal('service', 'runs', 'nightly_job');
+      assert.match(stdout, /next run: 2.*Failed .*: a user has killed the run/s);
+    } finally {
+      await run('down');
+      nightly.remove();
+    }
   });
 
   it('a program that has exited without a restart policy stays down, and `up` starts its container again', async () => {
