@@ -86,7 +86,7 @@ describe('lab: outdated images', () => {
     assert.equal(await shoal('image outdated'), '');
     for (const name of ['blog_app', 'plain', 'shop_app'])
       await waitFor(`${name} to run the new image`, 30_000, async () =>
-        (await shoal(`service exec -T ${name} env`)).includes(`VERSION=${version}`),
+        (await shoal(`task exec ${name}.1 env`)).includes(`VERSION=${version}`),
       );
   });
 
