@@ -104,6 +104,18 @@ export const allowed: readonly Allowed[] = [
     },
   },
   {
+    // A program that is meant to exit is an ordinary service while no other service waits for its end.
+    reason: "`up` waits until a changed service's new containers are ready",
+    needsDown: true,
+    explains: (_, { world, shoal }) => {
+      const [, name] = /^Error: service (\S+): .* tasks exited and will not/m.exec(shoal.result.stderr) ?? [];
+      const isChanged = new RegExp(`^Updating service \\S+_${name}$`, 'm').test(shoal.result.stdout);
+      return (
+        isChanged && world.services.some((one) => one.name === name && one.isJob && one.program === 'fails')
+      );
+    },
+  },
+  {
     reason: 'starts by itself once they are',
     explains: (difference, outcome) =>
       concerns(difference, (name) =>
