@@ -59,7 +59,7 @@ export interface ContainerState {
   /** Set when the kernel has killed a process of the last run because the whole node had no memory left. */
   readonly isKilledByNode?: true;
   /** When the kernel last killed a process of the last run, for the node's or the container's memory. Absent if the kernel's log doesn't say. */
-  readonly memoryKillAtMs?: number | undefined;
+  readonly memoryKillAtMs?: number;
   /** The time of the last exit. Absent on engines without real containers. */
   readonly finishedAt?: string;
   /** The result of Engine.endedWithEngine. Absent until that method has been called. */

@@ -225,14 +225,14 @@ export class SimulatedEngine implements Engine {
     this.#nextPid += 1;
     container.run += 1;
     container.endedWithEngine = false;
+    const { memoryKillAtMs: _ofLastRun, ...lasting } = container.state;
     container.state = {
-      ...container.state,
+      ...lasting,
       phase: 'running',
       pid: this.#nextPid,
       exitCode: 0,
       error: '',
       oomKilled: false,
-      memoryKillAtMs: undefined,
       health: hasHealthCheck(container.request) ? 'starting' : 'none',
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
       ports: assignPorts(container.request, () => this.#nextPort++),
