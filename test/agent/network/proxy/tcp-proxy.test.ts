@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { networkInterfaces } from 'node:os';
 import { text } from 'node:stream/consumers';
 import * as fc from 'fast-check';
 import {
@@ -22,6 +23,14 @@ import { desired, endpoint, here, network, service } from '../desired-objects.ts
 const host = '127.0.0.97';
 const boundMs = 20_000;
 
+async function portFreeOn(address: string): Promise<number> {
+  const server = createServer().listen(0, address);
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
+}
+
 describe('a proxy of published ports', function () {
   this.timeout(60_000);
   let proxy: TcpProxy;
@@ -30,11 +39,7 @@ describe('a proxy of published ports', function () {
 
   beforeEach(async () => {
     servers = [];
-    const free = createServer().listen(0, host);
-    await once(free, 'listening');
-    ({ port } = free.address() as AddressInfo);
-    free.close();
-    await once(free, 'close');
+    port = await portFreeOn(host);
     proxy = new TcpProxy(realClock, host);
   });
 
@@ -218,17 +223,20 @@ describe('a proxy of published ports', function () {
   });
 
   it('accepts IPv6 and IPv4 clients on a dual-stack listener, and reports their addresses unchanged', async function () {
+    if (!networkInterfaces().lo?.some(({ address }) => address === '::1')) return this.skip();
     proxy.stop();
     proxy = new TcpProxy(realClock, bothFamilies);
-    await tell(await shown('a'));
+    const target = await shown('a');
+    // The port is free on this file's own address, but another test may use it on another address.
+    await waitFor('a port that is free on all addresses', boundMs, async () => {
+      port = await portFreeOn(bothFamilies);
+      return (await tell(target)).size === 0;
+    });
     const families = new Map<string, string>();
     for (const address of ['127.0.0.1', '::1']) {
       const socket = connect({ host: address, port, allowHalfOpen: true });
       socket.end();
-      const answer = await text(socket).catch((error: NodeJS.ErrnoException) => error.code ?? '');
-      // The test's host may have no IPv6.
-      if (address === '::1' && /^E/.test(answer)) return this.skip();
-      families.set(address, answer.slice(24, 32));
+      families.set(address, (await text(socket)).slice(24, 32));
     }
     assert.deepEqual([...families.values()], ['2111000c', '21210024']);
     assert.equal(proxy.listening.get(`tcp/${port}`)?.host, '::');
