@@ -213,6 +213,8 @@ function backendDefaults({ httpsPort }: HostSettings): string {
   const common = `  mode http
   # Tells the task when the client has left.
   option abortonclose
+  # Otherwise the kernel holds back each piece of a stream for 200 ms, to fill its packet.
+  option http-no-delay
   ${defaultPageSettings.join('\n  ')}
   timeout connect 2s
   timeout server 1h

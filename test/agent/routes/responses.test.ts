@@ -143,6 +143,26 @@ describeWithEachHaproxy('the responses of routes', (started, isNewer) => {
       assert.equal(received, 'first\nlast');
     });
 
+  // The kernel holds back a partial packet for 200 ms, so one faster event is proof, also on a busy machine.
+  for (const method of ['GET', 'POST'])
+    it(`are streamed without a delay, for ${method}`, async () => {
+      const response = await node.open('plain.test', {
+        method,
+        path: '/hold?content-type=text/event-stream',
+      });
+      await once(response, 'data');
+      const delaysMs: number[] = [];
+      for (let event = 0; event < 10; event += 1) {
+        const sentMs = performance.now();
+        held.write('event\n');
+        await once(response, 'data');
+        delaysMs.push(performance.now() - sentMs);
+      }
+      held.end();
+      await once(response, 'end');
+      assert.ok(Math.min(...delaysMs) < 100, `events took ${delaysMs.map(Math.round).join(', ')} ms`);
+    });
+
   it('carry websockets with compress and a rate, which counts no messages', async () => {
     const headers = { host: 'gzip.test', ...gzip };
     const socket = new WebSocket(`ws://127.0.0.1:${node.httpPort}/echo`, { headers });
