@@ -20,7 +20,7 @@ is_unchanged() { [[ -z $(git status --porcelain) && $(git rev-parse HEAD) == "$c
 
 (($# == 0)) || fail 'this command takes no arguments: see "Making a release" in CONTRIBUTING.md'
 is_unchanged || fail 'commit or remove the changes that git status shows'
-[[ -d $(node -p 'require("./dist/test/corpus.js").corpus') ]] || fail 'the corpus is missing: see "Test data from other projects" in docs/testing.md'
+[[ -d $(node -p 'require("./dist/test/corpus.js").corpus') ]] || fail 'the corpus is missing: see "Test data from other projects" in docs/contributing/testing.md'
 [[ -z $(git tag --list "v$version") ]] || fail "v$version is already tagged: raise the version in package.json"
 grep -qxF "## $version" CHANGELOG.md || fail "CHANGELOG.md has no heading \"## $version\": write that section, or remove \"(unreleased)\""
 due=$(node dist/test/verify.js --list)

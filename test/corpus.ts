@@ -1,4 +1,4 @@
-/** Locates the corpus for all tests: test data from Docker and etcd that is not part of this repository. docs/testing.md describes its contents. */
+/** Locates the corpus for all tests: test data from Docker and etcd that is not part of this repository. docs/contributing/testing.md describes its contents. */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 

@@ -1,4 +1,4 @@
-# This workflow has not run yet: see docs/testing.md#github-actions.
+# This workflow has not run yet: see docs/contributing/testing.md#github-actions.
 name: tests
 
 on:

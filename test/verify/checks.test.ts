@@ -47,7 +47,7 @@ describe('the table of checks', () => {
   });
 
   it('has the campaigns of the manual', () => {
-    const rows = read('docs/testing.md').matchAll(/^\| `campaign\/(\S+)` +\| `([^`]+)`/gm);
+    const rows = read('docs/contributing/testing.md').matchAll(/^\| `campaign\/(\S+)` +\| `([^`]+)`/gm);
     assert.deepEqual(
       [...rows].map((row) => row.slice(1)),
       campaigns.map(([name, , , command]) => [name, command]),

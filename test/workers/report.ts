@@ -110,7 +110,7 @@ function corpusLines(groups: readonly string[]): string[] {
   if (groups.length === 0) return [];
   return [
     'These groups of tests did not run, because they need the corpus of test data from Docker and etcd.',
-    `${whyNoCorpus}. See "Test data from other projects" in docs/testing.md.`,
+    `${whyNoCorpus}. See "Test data from other projects" in docs/contributing/testing.md.`,
     ...groups.map((group) => `not run: ${group}`),
   ];
 }
