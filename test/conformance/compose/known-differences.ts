@@ -1,5 +1,5 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
-/** Lists the intended differences between our compiler and the docker CLI 28. docs/docker-compatibility.md has the same list. */
+/** Lists the intended differences between our compiler and the docker CLI 28. manager/api/docker/README.md has the same list. */
 import type { Difference } from './differences.ts';
 import { environment } from './generator/scalars.ts';
 
@@ -38,7 +38,7 @@ function isRefusedFor(reason: RegExp, { field, shoal }: Difference): boolean {
 /** The period in nanoseconds that applies when `monitor` is missing or 0. */
 const defaultMonitor = 5e9;
 
-/** The entries have the same order as in docs/docker-compatibility.md. */
+/** The entries have the same order as in manager/api/docker/README.md. */
 export const knownDifferences: readonly KnownDifference[] = [
   {
     what: 'a value of another type, such as a number in quotes; an item that a list has twice',

@@ -1,6 +1,6 @@
 /**
  * Runs one scenario on a stock Docker Swarm and on Shoal, and compares what programs see. Docker Swarm's result is the
- * expected one, except for the differences in docs/docker-compatibility.md. Connections to virtual addresses and
+ * expected one, except for the differences in manager/api/docker/README.md. Connections to virtual addresses and
  * ingress ports are left out, because Docker Swarm needs IPVS for them, which not every kernel has.
  * SHOAL_OBSERVATIONS=1 prints all results.
  */

@@ -1,10 +1,10 @@
-/** Reads the differences from Docker Swarm that docs/docker-compatibility.md lists, and checks observations against them. */
+/** Reads the differences from Docker Swarm that manager/api/docker/README.md lists, and checks observations against them. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
 import type { Observations } from './compared-cluster.ts';
 
-const page = 'docs/docker-compatibility.md';
+const page = 'manager/api/docker/README.md';
 const heading = '## What programs see at run time';
 
 export interface KnownDifference {

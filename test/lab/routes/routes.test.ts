@@ -356,7 +356,7 @@ function traefikTests(): void {
 
   it("the documentation's stack with Traefik loses no request during a rolling update", async () => {
     await waitForHaproxyOn();
-    const page = readFileSync(join(repositoryRoot, 'docs/services.md'), 'utf8');
+    const page = readFileSync(join(repositoryRoot, 'docs/swarm.md'), 'utf8');
     const [, stack = ''] = /^### Traefik\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(page) ?? [];
     await h1.shoalWithInput(stack, 'stack', 'deploy', '-d', '--resolve-image', 'never', '-c', '-', 'edge');
     const before = await waitForRunning(h1, 'edge_shop', 3);

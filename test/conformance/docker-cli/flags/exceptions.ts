@@ -1,4 +1,4 @@
-/** Lists the intended differences between our client's flags and docker's. The table in docs/docker-compatibility.md has the same rows. */
+/** Lists the intended differences between our client's flags and docker's. The table in manager/api/docker/README.md has the same rows. */
 
 export interface Exception {
   readonly flags: string;

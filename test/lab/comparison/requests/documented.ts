@@ -1,4 +1,4 @@
-/** Recognizes the disagreements that docs/docker-compatibility.md lists with their reasons. */
+/** Recognizes the disagreements that manager/api/docker/README.md lists with their reasons. */
 
 /** The keys are the first cells of that table. A pattern is matched against a disagreement, which ends with the request's path. */
 export const documented: Readonly<Record<string, RegExp>> = {

@@ -77,7 +77,7 @@ describe('lab: random requests to Docker Swarm and to Shoal', () => {
   });
 
   it('the manual lists each difference that is accepted', () => {
-    const page = readFileSync(join(repositoryRoot, 'docs/docker-compatibility.md'), 'utf8');
+    const page = readFileSync(join(repositoryRoot, 'manager/api/docker/README.md'), 'utf8');
     assert.deepEqual(
       Object.keys(documented).filter((subject) => !page.includes(`\n| ${subject} `)),
       [],
