@@ -146,11 +146,11 @@ function systemFaults(host: HostFacts, release: Release, installation: Installat
   // Debian's testing has no release number.
   if (!oldest || (host.release !== '' && compareVersions(host.release, oldest) < 0))
     return [
-      `it runs ${`${system} ${host.release}`.trim() || 'an unknown system'}, and setup needs Debian 12, Ubuntu 22.04 or newer. For other systems, see docs/install.md`,
+      `it runs ${`${system} ${host.release}`.trim() || 'an unknown system'}, and setup needs Debian 12, Ubuntu 22.04 or newer. For other systems, see docs/setup.md#other-distributions`,
     ];
   const neededBytes = neededBytesOf(host);
   return [
-    !host.has.includes('systemd') && 'it does not run systemd, which the package needs (docs/install.md)',
+    !host.has.includes('systemd') && 'it does not run systemd, which the package needs (docs/setup.md)',
     !host.has.includes('perl') && 'its essential package perl-base is missing: install it',
     installation?.hasShoal &&
       !release.architectures.includes(architecture) &&

@@ -140,11 +140,11 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /nodes/:id/renew-certificate': "Renews the node's certificate.",
   },
   Monitoring: {
-    'GET /swarm/problems': 'Lists the [problems](../problems.md#the-json-format).',
+    'GET /swarm/problems': 'Lists the [problems](../../manager/problems/README.md#the-json-format).',
     'GET /swarm/diagnosis':
-      'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts) unless `stored=true`, and returns the `Problems` that `doctor` prints.',
+      'Runs the [tests of the hosts](../../manager/problems/README.md#tests-of-the-hosts) unless `stored=true`, and returns the `Problems` that `doctor` prints.',
     'GET /swarm/what-if':
-      'Says [what the loss of each node would do](../what-if.md#the-json-format). Takes `?nodes=A,B` and `?stack=NAME`.',
+      'Says [what the loss of each node would do](../../manager/what-if/README.md#the-json-format). Takes `?nodes=A,B` and `?stack=NAME`.',
     'GET /swarm/checks':
       'Runs the same tests, and returns their measurements. `wireguard=true` includes the ports of WireGuard while nothing is encrypted.',
     'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',

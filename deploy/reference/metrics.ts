@@ -32,9 +32,9 @@ export function metricsPage(): string {
 - In \`shoal_backup_*\`, \`of\` is \`volume\` or \`cluster\`.
 - In \`shoal_network_connections_total\`, \`to\` is \`virtual_address\` or \`published_port\`.
 - In \`shoal_network_drops_total\`, \`reason\` is \`stranger\` (vxlan from a host that is not on the network), \`unencrypted\`, \`isolated\` (from another network) or \`refused\` (no task).
-- In \`shoal_problems\`, \`kind\` is a [kind of problem](../problems.md#the-list).
+- In \`shoal_problems\`, \`kind\` is a [kind of problem](../../manager/problems/README.md#kinds-of-problems).
 - In \`shoal_route_requests_total\`, \`code\` is a class such as \`2xx\`. HAProxy's own redirects and errors count too.
-- In \`shoal_volume_copy_synced_ratio\`, \`role\` is \`primary\` or \`secondary\`, and \`state\` is \`current\` or another [state of a copy](../replicated-volumes.md#status), with a hyphen for a space.
+- In \`shoal_volume_copy_synced_ratio\`, \`role\` is \`primary\` or \`secondary\`, and \`state\` is \`current\` or another [state of a copy](../../manager/volumes/replication/README.md#what-volume-ls-shows), with a hyphen for a space.
 - For a job, \`shoal_service_tasks_desired\` counts the unfinished tasks, so it is 0 between runs.`,
   );
 }

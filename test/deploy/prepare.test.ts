@@ -11,6 +11,6 @@ describe('deploy/prepare.sh', () => {
     const { status, stderr } = spawnSync('sh', [script], { cwd: 'docs', env, encoding: 'utf8' });
     assert.equal(status, 1);
     assert.match(stderr, /In a clone, run: npm run package -- npm && npm install --global dist\/packages/);
-    assert.doesNotMatch(readFileSync('docs/install.md', 'utf8'), /npm (install|pack).*git\+/);
+    assert.doesNotMatch(readFileSync('docs/setup.md', 'utf8'), /npm (install|pack).*git\+/);
   });
 });

@@ -1,5 +1,5 @@
 /**
- * Three Debian 13 hosts with systemd and ufw and a workstation follow the README, docs/install.md and docs/getting-started.md, deploy the examples, and run nginx, an
+ * Three Debian 13 hosts with systemd and ufw and a workstation follow the README, docs/setup.md and docs/getting-started.md, deploy the examples, and run nginx, an
  * application and PostgreSQL from a private registry. The tests build on each other. ../setup/setup.test.ts has the tutorial's first two steps.
  */
 import assert from 'node:assert/strict';
@@ -153,7 +153,7 @@ describe('lab: Debian 13 with systemd', function () {
         Array(3).fill('noexec'),
       );
       await onAllHosts(firewallScript('ufw', nodesSubnet).replace('ufw enable', 'ufw --force enable'));
-      await internet.reader.follow('install.md', 'A cluster by hand');
+      await internet.reader.follow('setup.md', 'Installing by hand');
       await workstation.shell(`shoal context create shoal ssh://${lab.destinations.join(' ssh://')}
         shoal context use shoal`);
       for (const line of readmeCommands(/^shoal /)) {

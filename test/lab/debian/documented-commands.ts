@@ -54,5 +54,5 @@ export function readmeHttpsCommands(authorityFlags: readonly string[]): string[]
 
 /** Returns the script that sets up a firewall for a cluster. `nodes` is the subnet of the nodes' addresses. */
 export function firewallScript(firewall: 'ufw' | 'firewalld', nodes: string): string {
-  return commandsIn('docs/install.md', firewall, /./).join('\n').replaceAll('10.77.0.0/24', nodes);
+  return commandsIn('docs/setup.md', firewall, /./).join('\n').replaceAll('10.77.0.0/24', nodes);
 }

@@ -77,7 +77,7 @@ export function tutorialTests(lab: SetupLab, internet: () => Internet): void {
     await h1.shell('apt-get install --yes --reinstall /mnt/shoal_*.deb');
     await getHealth(lab, internet(), h1);
     assert.equal(await h1.shell('pgrep -x haproxy'), before);
-    // docs/install.md names this exception.
+    // cli/daemon/README.md names this exception.
     const journal = await h1.shell('journalctl -b -u shoald | grep -vF "(wireguard-go)"');
     assert.doesNotMatch(journal, /left-over|remains running/);
   });

@@ -185,7 +185,7 @@ describe('lab: installations', () => {
       const simulated = ['--network', 'none', '--entrypoint', 'sh', image, '-c', oneNodeCluster];
       assert.equal(await engine('run', '--rm', ...simulated), '2/2');
 
-      // Runs the image with the host's engine, as docs/install.md describes.
+      // Runs the image with the host's engine, as cli/daemon/README.md describes.
       const flags = `-d --name shoald --privileged --network host --pid host --cgroupns host -v ${host.dataDir}:/var/lib/shoal
         -v /var/run/docker.sock:/var/run/docker.sock -v /run/shoal:/run/shoal`;
       await engine('run', ...flags.split(/\s+/), image);
