@@ -226,7 +226,7 @@ export class HostDirectories {
     const mountPoint = (await mountPoints()).find((one) => isWithin(replaces, one));
     if (mountPoint)
       refuse(
-        `${mountPoint} is a mount point, so ${path} can't be replaced. Change the service to mount a directory below the mount point, or copy the files by hand (docs/directories.md)`,
+        `${mountPoint} is a mount point, so ${path} can't be replaced. Change the service to mount a directory below the mount point, or copy the files by hand (docs/volumes.md#directories)`,
       );
     const isKnown = entries.get(labels[stagingLabel] ?? '')?.path === path;
     if (!isForced && !isKnown && hasData(await pathState(replaces)))

@@ -285,7 +285,7 @@ function dumpObstacle(view: View, volume: Volume): string | undefined {
   const service = saver.Spec;
   if (serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
   if (serviceOption(service.Labels, 'backup.load') !== undefined) return undefined;
-  return `give service ${service.Name} the label shoal.backup.load (docs/restoring.md)`;
+  return `give service ${service.Name} the label shoal.backup.load (docs/backups.md#dumps)`;
 }
 
 function mayLackEarlierData(volume: Volume): boolean {

@@ -9,7 +9,7 @@ import type { MirrorEntry } from './devices.ts';
 /** The file is an array, so each entry has this number. */
 const format = 1;
 const remedy =
-  'the copies that it listed are not affected. Follow the steps at the end of docs/replicated-volumes.md';
+  'the copies that it listed are not affected. Follow the steps in docs/volumes.md#reading-a-copy-without-the-cluster';
 
 export function readMirrorFile(dataDir: string): MirrorEntry[] {
   const path = join(dataDir, 'mirrors.json');

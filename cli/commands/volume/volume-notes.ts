@@ -114,7 +114,7 @@ async function waysToLeave(
     if (!plan?.Stays) ways.add(isPinned ? leavingPinnedNode : `${shoal} node drain ${Node} --move-volumes`);
     else if (plan.Stays.HasFile)
       ways.add(
-        `back up ${first} once its tasks have stopped, and restore it with --node (docs/directories.md)`,
+        `back up ${first} once its tasks have stopped, and restore it with --node (docs/backups.md#restoring)`,
       );
     else if (first) ways.add(`${shoal} volume move ${first} ${target}${named}`);
   }

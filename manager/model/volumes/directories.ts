@@ -168,7 +168,7 @@ export function refusalOfNewDirectories(
       return `the directories ${Path} and ${nested.Path} (volume ${nested.Spec.Name}) overlap, so they can't be moved, and can be restored only one at a time, with --alone`;
     const left = isLeaving && leftBehind(view, Spec.Name);
     if (left)
-      return `${left} on node ${ownerName(view, volume)}, which the cluster does not record and can't move. Remove that mount, or move the data by hand (docs/directories.md)`;
+      return `${left} on node ${ownerName(view, volume)}, which the cluster does not record and can't move. Remove that mount, or move the data by hand (docs/volumes.md#directories)`;
   }
   return undefined;
 }

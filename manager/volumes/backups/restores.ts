@@ -53,7 +53,7 @@ async function download(run: Run, volume: Volume, staging: string): Promise<void
     // If the damage can't be stored now, the next check will find it.
     await retryOnConflict(() => storeDamage(run, name, cause.message)).catch(() => {});
     // A repair is not advised here, because it would remove the snapshot that the user needs.
-    const message = `${cause.message}. Nothing was replaced. Restore another snapshot listed by "${shoal} volume snapshots ${name}", or get the intact files of this snapshot with "restic restore" (docs/restoring.md)`;
+    const message = `${cause.message}. Nothing was replaced. Restore another snapshot listed by "${shoal} volume snapshots ${name}", or get the intact files of this snapshot with "restic restore" (docs/backups.md#single-files)`;
     throw new ShoalError('failed-precondition', message, { cause });
   }
 }

@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type LabHost, repositoryRoot } from '../lab.ts';
 
-const pages = ['docs/getting-started.md', 'docs/restoring.md'];
+const pages = ['docs/getting-started.md', 'docs/backups.md'];
 
 export const documentedTarget = 's3:https://s3.example.com/shoal';
 

@@ -1,6 +1,6 @@
 /**
  * Tests that PostgreSQL backups taken under load restore with correct balances, and that the cluster survives the loss of all machines. New machines
- * restore the cluster and its data with the commands of docs/restoring.md. The old machines use Debian's restic. They also load a dump, even
+ * restore the cluster and its data with the commands of docs/backups.md. The old machines use Debian's restic. They also load a dump, even
  * after the database's node is lost. With `--all`, the target is an S3 server and the new machines have a newer restic. Otherwise the target is a shared
  * directory.
  */

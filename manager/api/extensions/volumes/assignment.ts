@@ -93,7 +93,7 @@ function checkUsers(view: View, name: string): void {
 export function checkNewName(view: View, name: string, holder?: ClusterNode): void {
   if (isDirectoryName(name) && !mountedPath(view, name, holder).Path)
     refuse(
-      `${name} is the name of a host directory, and the cluster has no record of it. A directory is recorded once a service that writes to it has started. To access the directory's snapshots, restore them with --as NAME (docs/directories.md)`,
+      `${name} is the name of a host directory, and the cluster has no record of it. A directory is recorded once a service that writes to it has started. To access the directory's snapshots, restore them with --as NAME (docs/backups.md#after-the-loss-of-all-machines)`,
     );
   if (isSlotPin(name) ? boundUsersOf(view, name).length > 0 : validName.test(name)) return;
   if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
