@@ -42,7 +42,7 @@ const nodeLabels = {
   'shoal.reboot':
     '`AVAILABILITY:BOOT_ID`: the drained node gets this availability when it is back from another boot; `node reboot` sets it',
   'shoal.routes':
-    '`false` keeps the node from serving [routes](../routes.md) and from holding the [entry address](../entry-address.md). If any node has `true`, only the nodes with `true` do both',
+    '`false` keeps the node from serving [routes](../routes.md) and from holding the [entry address](../routes.md#on-a-lan). If any node has `true`, only the nodes with `true` do both',
 };
 
 const engineLabels = {
@@ -103,7 +103,7 @@ export function labelsPage(): string {
     'Labels',
     "Shoal stores the settings that Docker's API has no field for as labels.",
     '## Services',
-    'Set these labels under `labels` or `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples and limits.',
+    'Set these labels under `labels` or `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples.',
     table(['label', 'flag', 'default', 'description'], services),
     '## Cluster',
     'The flags of `shoal swarm update` set these labels, and `shoal info` shows those that are set. The value of `shoal.acme.agreed` is the URL of the directory whose terms you have accepted.',
@@ -116,7 +116,7 @@ export function labelsPage(): string {
     '## Images and containers',
     'The label `shoal.cleanup` with the value `keep` protects an image or container from the cleanup policy.',
     '## Volumes, networks and tasks',
-    'The label `shoal.volume.copies` also works on a volume that a service mounts ([replicated volumes](../replicated-volumes.md)).',
+    'The label `shoal.volume.copies` also works on a volume that a service mounts ([replicated volumes](../volumes.md#replicated-volumes)).',
     "Shoal sets the following labels for its own use. Don't set them yourself.",
     described(internalLabels),
   );
