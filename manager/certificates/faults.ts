@@ -51,7 +51,7 @@ export const unknownName: Fault = {
   kind: 'name',
   Message: 'the name has no address in DNS',
   Remedy:
-    'add an A record with the public address of a node; the order starts when the leader can resolve the name. Without a public address, use DNS-01 (docs/certificates.md)',
+    'add an A record with the public address of a node; the order starts when the leader can resolve the name. Without a public address, use DNS-01 (docs/routes.md#dns-01)',
 };
 
 export const noServingNode: Fault = {
@@ -68,7 +68,7 @@ export function hookFault(action: string, { Message, Output }: HookFailure): Fau
   return {
     ...ofHook,
     Message: `the DNS hook can't ${action}: ${Message}`,
-    Remedy: `admins see its output, and can correct it with "${shoal} secret update" or "${shoal} swarm update" (docs/certificates.md); the order is then retried at once`,
+    Remedy: `admins see its output, and can correct it with "${shoal} secret update" or "${shoal} swarm update" (docs/routes.md#dns-01); the order is then retried at once`,
     HookOutput: Output,
   };
 }
@@ -166,7 +166,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
     case 'connection':
       return fault(
         `can't connect to ${host} on port 80`,
-        `${wrong?.remedy ?? 'open port 80 of the nodes to the internet, or use DNS-01 (docs/certificates.md)'}, ${retry}`,
+        `${wrong?.remedy ?? 'open port 80 of the nodes to the internet, or use DNS-01 (docs/routes.md#dns-01)'}, ${retry}`,
         wrong?.finding,
       );
     case 'unauthorized':
@@ -210,7 +210,7 @@ function rateLimit(detail: string, host: string, retry: string): [what: string, 
     return [`has reached a rate limit for ${host}`, `wait for the next attempt, or ${ownCertificate}`];
   return [
     `has reached its limit of new certificates for the domain of ${host}`,
-    `wait, which can take weeks for many names because Let's Encrypt allows 50 a week, or use a wildcard: add its route and a DNS hook (docs/certificates.md), or ${ownCertificate}`,
+    `wait, which can take weeks for many names because Let's Encrypt allows 50 a week, or use a wildcard: add its route and a DNS hook (docs/routes.md#dns-01), or ${ownCertificate}`,
   ];
 }
 

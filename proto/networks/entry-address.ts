@@ -68,7 +68,7 @@ export function requireUsableEntryAddress(
   if (servers.some((node) => whyCannotHold(node, address) === undefined)) return;
   const advice = nodes.some((node) => lanOf(node, address))
     ? ''
-    : ". Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/entry-address.md). A node reports a new address of its own within a minute";
+    : ". Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/routes.md#rented-servers). A node reports a new address of its own within a minute";
   throw refusal([`no serving node can hold it${advice}`, ...obstaclesOf(nodes, address)].join('\n  '));
 }
 

@@ -31,7 +31,7 @@
 # network namespace, so several labs (LAB_NAME) can run side by side with the same subnet.
 #
 # As on real hosts, /run is mounted noexec, resolv.conf has the search domain lab.test and a resolver (on the switch) that
-# answers NXDOMAIN, and a firewall drops incoming packets except those of other hosts to the ports of docs/networks.md.
+# answers NXDOMAIN, and a firewall drops incoming packets except those of other hosts to the ports of docs/setup.md#firewalls.
 #
 # Profiles: LAB_NET and LAB_PREFIX (24; the length of the LAN's prefix), LAB_SECOND_NET (e.g. 192.168.77: an eth1 in this /24 on a
 #   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd (or for some hosts only:

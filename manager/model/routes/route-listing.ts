@@ -150,7 +150,7 @@ function whyNothingIsOrdered(view: View, service: Service, host: string) {
   if (isWildcard(host) && !settings.dnsHook && !isPrivateName(settings, host))
     return {
       Reason: 'the certificate of a wildcard is ordered by DNS-01, and the cluster has no DNS hook',
-      Remedy: `an admin sets one with "${shoal} swarm update --acme-dns-image IMAGE --acme-dns-secret SECRET" (docs/certificates.md); to use your own certificate: ${replaceCertificateCommand(service)}`,
+      Remedy: `an admin sets one with "${shoal} swarm update --acme-dns-image IMAGE --acme-dns-secret SECRET" (docs/routes.md#dns-01); to use your own certificate: ${replaceCertificateCommand(service)}`,
     };
   if (!isPrivateName(settings, host)) return undefined;
   return {

@@ -57,7 +57,7 @@ describe('cli: users', function () {
     assert.equal(status, 0, stderr);
     return stdout.trim();
   };
-  /** Installs the user's credentials for both clients, as docs/access.md describes. */
+  /** Installs the user's credentials for both clients, as docs/access.md and the README of manager/api/access describe. */
   const install = async (context: string): Promise<void> => {
     await output(docker('context', 'import', context, `${context}.tar`));
     mkdirSync(path(context));

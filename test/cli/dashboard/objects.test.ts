@@ -63,7 +63,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
   const asUser = (folder: string, ...words: string[]) =>
     runShoal(['-H', endpoint, ...words], { env: { SHOAL_CERT_PATH: folder } });
 
-  /** Unpacks the file as docs/access.md says, and returns the folder for SHOAL_CERT_PATH. */
+  /** Unpacks the file as the README of manager/api/access says, and returns the folder for SHOAL_CERT_PATH. */
   async function download(verb: string, name: string): Promise<string> {
     const [file, request] = await Promise.all([
       page.waitForEvent('download'),

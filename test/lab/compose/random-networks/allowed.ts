@@ -94,7 +94,8 @@ export const allowed: readonly Allowed[] = [
     },
   },
   {
-    reason: "Docker's proxy hides an IPv6 client from a container without IPv6",
+    // Docker's proxy hides that client.
+    reason: "A task sees an IPv6 client's address even if the task's own networks have no IPv6",
     applies: ({ kind, shoal: { request, clients } }) =>
       kind === 'client' && isIpv6(request.to) && clients.every((client) => client === request.from),
   },
