@@ -35,9 +35,9 @@ export function isWithin(path: string, folder: string): boolean {
   return folder === '.' || path === folder || path.startsWith(`${folder}/`);
 }
 
-/** A README beside the code changes no behaviour, so only the checks of the whole repository cover it. */
+/** A README beside the code changes no behaviour, so only the checks of the whole repository, and those that name it, cover it. */
 function isCoveredBy(path: string, folder: string): boolean {
-  return isWithin(path, folder) && (folder === '.' || !path.endsWith('/README.md'));
+  return isWithin(path, folder) && (folder === '.' || folder === path || !path.endsWith('/README.md'));
 }
 
 function rowOf(name: string): Row {

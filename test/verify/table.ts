@@ -66,8 +66,8 @@ export const table: readonly Row[] = [
   { checks: ['lint', 'tidy', 'checklist', 'tested-sentences', 'docs', 'verify'], covers: ['.'] },
   { checks: ['quick', 'workers'], covers: [...shared, 'test'] },
   { checks: ['deploy'], covers: [...product, '.ci', 'deploy/demo', 'deploy/reference'] },
-  { checks: ['lab/compose/random-parts'], covers: [...shared, 'docs/compose.md'] },
-  { checks: ['lab/compose/keys'], covers: [...projects, 'docs/compose.md'] },
+  { checks: ['lab/compose/random-parts'], covers: [...shared, 'docs/compose.md', 'cli/compose/README.md'] },
+  { checks: ['lab/compose/keys'], covers: [...projects, 'cli/compose/README.md'] },
   { checks: ['lab/compose/random-networks-parts'], covers: [...shared, 'docs/networks.md'] },
   {
     checks: ['mutants', 'campaign/mutants'],

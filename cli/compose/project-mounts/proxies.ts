@@ -128,7 +128,9 @@ function notesOf(survey: Survey, roles: Roles): string[] {
       );
   const nameNotes = noteOn(
     helpers.filter((key) => usesContainerName.test(settingsOf(serviceOf(survey, key)))),
-    "won't find a container by its container_name. Use a label instead (docs/compose.md#proxies)",
+    "won't find a container by its container_name. Use a label instead. For docker-gen, write -notify-filter label=LABEL. " +
+      'For acme-companion, remove NGINX_PROXY_CONTAINER and NGINX_DOCKER_GEN_CONTAINER, and give the proxy the label ' +
+      'com.github.nginx-proxy.nginx and docker-gen the label com.github.nginx-proxy.docker-gen',
   );
   return [...placementNotes, ...nameNotes];
 }

@@ -92,7 +92,7 @@ export function ipv6Notes(
   if (affected.length === 0 || inCluster.some(({ Ingress, EnableIPv6 }) => Ingress && EnableIPv6)) return [];
   const names = affected.map(([key]) => key);
   return [
-    `${shortList(names, 3)}: published ports won't answer on IPv6, because the cluster's ingress network has none. Give the ports "mode: host", which opens them only on the task's node, or replace that network (docs/compose.md#ipv6)`,
+    `${shortList(names, 3)}: published ports won't answer on IPv6, because the cluster's ingress network has none. Give the ports "mode: host", which opens them only on the task's node, or replace that network (docs/networks.md#ipv6)`,
   ];
 }
 

@@ -1,4 +1,4 @@
-/** The keys of Compose that a cluster refuses, each with its alternative. docs/compose.md lists them. */
+/** The keys of Compose that a cluster refuses, each with its alternative. cli/compose/README.md lists them. */
 import { refusedServiceKeys } from '../schema.ts';
 import type { Path } from '../yaml/yaml-tree.ts';
 

@@ -1,12 +1,12 @@
 /** The observations in which Shoal differs from Docker Compose. */
 
-/** The keys are titles of observations. `reason` is a phrase of the sentence in docs/compose.md that explains the difference. */
+/** The keys are titles of observations. `reason` is a phrase of the sentence in `documentedDifferences` that explains the difference. */
 export const knownDifferences: Readonly<Record<string, readonly [withShoal: string, reason: string]>> = {
   'the name of a container that is not healthy yet': [
     'exit 1',
     'reachable only after its health check has passed',
   ],
-  '`up` after a mounted file has changed': ['start app, stop app', 'a changed file restarts its services'],
+  '`up` after a mounted file has changed': ['start app, stop app', 'replaces the containers that mount them'],
   'an anonymous volume after `down` and `up`': ['b', 'outlives updates and `down`'],
   '`down -v` without a terminal': ['exit 2, volume: true', '`down -v` asks'],
   'a stopped service with `always` after a reboot': ['eager exited 0', 'also through updates and reboots'],

@@ -3,12 +3,13 @@
  * or the Compose in SHOAL_COMPOSE_BIN. SHOAL_OBSERVATIONS=1 prints each result as it arrives.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaDockerFolder } from '../../cli/compose/plugin.ts';
 import { isInstalled } from '../../conda-programs.ts';
 import { formCluster } from '../cluster.ts';
-import { Lab, labMissing, repositoryRoot } from '../lab.ts';
+import { Lab, labMissing } from '../lab.ts';
+import { documentedDifferences } from './documented-differences.ts';
 import { commands } from './life-commands.ts';
 import { knownDifferences } from './life-differences.ts';
 import { afterReboot, events, reboot } from './life-events.ts';
@@ -104,8 +105,8 @@ describe('lab: the life of a project under shoal compose and under docker compos
     assert.ok(titles.size - Object.keys(knownDifferences).length >= 80);
   });
 
-  it('docs/compose.md gives the reason for each known difference', () => {
-    const page = readFileSync(join(repositoryRoot, 'docs/compose.md'), 'utf8');
+  it('the documentation gives the reason for each known difference', () => {
+    const page = documentedDifferences();
     assert.deepEqual(
       Object.values(knownDifferences)
         .map(([, reason]) => reason)

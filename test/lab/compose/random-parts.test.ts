@@ -1,9 +1,9 @@
 /** Tests the pure parts of the random comparison with Compose. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { repositoryRoot } from '../lab.ts';
+import { documentedDifferences } from './documented-differences.ts';
 import { allowed, faultOfCompose } from './random/allowed.ts';
 import { commandsPerSequence, sequenceOf } from './random/generator.ts';
 import { OpenTrials } from './random/open-trials.ts';
@@ -11,8 +11,8 @@ import { type Sequence, stepText } from './random/sequence.ts';
 import { shrink } from './random/shrink.ts';
 
 describe('the random comparison with Compose', () => {
-  it('allows only differences that docs/compose.md explains', () => {
-    const page = readFileSync(join(repositoryRoot, 'docs/compose.md'), 'utf8');
+  it('allows only differences that the documentation explains', () => {
+    const page = documentedDifferences();
     assert.deepEqual(
       allowed.map(({ reason }) => reason).filter((reason) => !page.includes(reason)),
       [faultOfCompose],

@@ -51,7 +51,7 @@ export const invalidFiles = documentsOf('invalid.yaml');
 
 /** Returns the keys of the table's rows that say `outcome`. Of `networks.driver: macvlan`, that is `driver`. */
 export function keysInManual(outcome: 'refused' | 'differs'): Set<string> {
-  const manual = readFileSync(join(repositoryRoot, 'docs/compose.md'), 'utf8');
+  const manual = readFileSync(join(repositoryRoot, 'cli/compose/README.md'), 'utf8');
   const section = manual.split(/^## /m).find((text) => text.startsWith('What the keys become')) ?? '';
   const rows = section.split('\n').map((line) => line.split('|').map((cell) => cell.trim()));
   const cells = rows.filter((row) => row[2] === outcome && row[3]).map((row) => row[1]!);

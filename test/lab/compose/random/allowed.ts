@@ -3,7 +3,7 @@ import { type Difference, type Observation, type Outcome, programText } from './
 import type { Service } from './sequence.ts';
 
 export interface Allowed {
-  /** A phrase of the sentence in docs/compose.md that gives the reason. */
+  /** A phrase of the sentence in `documentedDifferences` that gives the reason. */
   readonly reason: string;
   /** What Shoal's command must tell the user. */
   readonly note?: RegExp;
