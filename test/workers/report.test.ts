@@ -53,7 +53,10 @@ describe('reports of tests', () => {
   it('list the test groups that did not run because the corpus is absent, with the reason', () => {
     const needCorpus = ['test/a.test.ts: a (needs compose/)'];
     const lines = closingLines(merge([other, { ...emptyReport, needCorpus }]));
-    assert.match(lines[1]!, /^SHOAL_CORPUS is not set, and \/.* does not exist\. See .* docs\/testing\.md/);
+    assert.match(
+      lines[1]!,
+      /^SHOAL_CORPUS is not set, and \/.* does not exist\. See .* docs\/contributing\/testing\.md/,
+    );
     assert.deepEqual(lines.slice(2), [
       'not run: test/a.test.ts: a (needs compose/)',
       '3 passed, 0 failed, 0 skipped',
