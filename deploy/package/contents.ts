@@ -6,6 +6,7 @@ import {
   chmodSync,
   copyFileSync,
   cpSync,
+  globSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -86,7 +87,9 @@ interface Manifest {
 export async function writeContents(root: string, target: string): Promise<void> {
   rmSync(target, { recursive: true, force: true });
   const protocols = readdirSync(join(root, 'proto')).filter((name) => name.endsWith('.proto'));
-  for (const path of [...copied, ...protocols.map((name) => join('proto', name))]) {
+  // The manual links to these pages for formats and rare cases.
+  const featurePages = globSync('{agent,cli,manager}/**/README.md', { cwd: root });
+  for (const path of [...copied, ...featurePages, ...protocols.map((name) => join('proto', name))]) {
     mkdirSync(dirname(join(target, path)), { recursive: true });
     copyFileSync(join(root, path), join(target, path));
     chmodSync(join(target, path), executable.has(path) ? 0o755 : 0o644);

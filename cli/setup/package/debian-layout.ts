@@ -13,7 +13,7 @@ export const emptyFolders = ['etc/shoal'];
 /** Where the release's files are installed unchanged. The first pattern that matches applies. */
 const places: readonly (readonly [RegExp, string])[] = [
   [/^(dist\/|proto\/|package\.json$|deploy\/(run-daemon|shoald|host-socket\/switch\.sh)$)/, `${home}/$&`],
-  [/^(docs\/|deploy\/(examples|monitoring)\/|[A-Z]+\.md$)/, `${documents}/$&`],
+  [/^(docs\/|deploy\/(examples|monitoring)\/|[\w/-]+\.md$)/, `${documents}/$&`],
   [/^deploy\/(?=shoald\.(service|socket)$)/, 'usr/lib/systemd/system/'],
   [/^deploy\/host-socket\/(?=shoal-relay)/, 'usr/lib/systemd/system/'],
   [/^deploy\/needrestart\.conf$/, needrestartPath],

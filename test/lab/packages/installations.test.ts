@@ -125,6 +125,7 @@ describe('lab: installations', () => {
       const inside = `mount -t proc proc "${debian}/proc"\nexec chroot "${debian}" sh -c '${script.replaceAll("'", "'\\''")}'`;
       assert.equal(await apart(inside), '2/2');
       assert.ok(existsSync(join(debian, 'usr/lib/systemd/system/shoald.socket')));
+      assert.ok(existsSync(join(debian, 'usr/share/doc/shoal/manager/problems/README.md')));
       // The Debian package has its own Node, so it needs neither npm nor the cache.
       const installation = join(debian, 'usr/lib/shoal');
       await run('cmp', [
